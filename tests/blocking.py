@@ -30,17 +30,6 @@ _NOT_RUNNING = {
 #: The calls that still have to leave the reactor, by the file that makes them.
 _TOLERATED = {
     # writes of streams
-    "files/commit.py",
-    "files/committers.py",
-    "files/held.py",
-    "files/journal.py",
-    "files/reserve.py",
-    "files/log.py",
-    "files/stream.py",
-    "files/consumers.py",
-    "files/checkpoint.py",
-    "files/upkeep.py",
-    "files/store.py:_create",
     "files/store.py:free_bytes",
     #
     # reads

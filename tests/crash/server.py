@@ -128,14 +128,14 @@ def _acknowledge_early() -> None:
 
 
 def _skip_journal_syncs() -> None:
-    """Let the thread without Python sync another file instead of the journal."""
-    write, other = journal.Journal.write, os.open(__file__, os.O_RDONLY)
+    """Leave out the syncs of a journal that exists."""
+    begin = journal.Journal.begin_write
 
-    def mislead(self: journal.Journal, *arguments: Any) -> int:
-        descriptor = write(self, *arguments)
-        return other if threading.current_thread() is threading.main_thread() else descriptor
+    def only_write(self: journal.Journal, *arguments: Any) -> list[Any]:
+        steps = begin(self, *arguments)
+        return steps[:1] if len(steps) == 2 else steps
 
-    journal.Journal.write = mislead  # type: ignore[method-assign, assignment]
+    journal.Journal.begin_write = only_write  # type: ignore[method-assign, assignment]
 
 
 class _Any(int):

@@ -181,10 +181,11 @@ cdef class RecordReader:
         wanted = max(wanted, size)
         self.length = self.used = 0
         held = self.log.held
-        data = None if held is None else held.read(place, wanted)
+        end = held.end
+        data = None if place < end else held.read(place, wanted)
         if data is None:
             segment = self.log.segments[place >> 32]
-            end = segment.size if held is None else held.first_offset(segment)
+            end = <uint32_t>end if place >> 32 == end >> 32 else segment.size
             if offset + size > end:
                 return 0
             # After a miss or an error, the Python code fetches the message.

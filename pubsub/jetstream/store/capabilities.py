@@ -28,7 +28,7 @@ class Capabilities(NamedTuple):
     is_compiled: bool
     #: It is the file store, whose log may be read directly.
     has_plain_files: bool
-    #: It has ``prefetch`` and ``time_now`` of the file store.
+    #: It has ``prefetch``, ``time_now`` and ``backlog`` of the file store.
     prefetches: bool
     #: It provides ``IFetchingStreamStore``.
     fetches: bool

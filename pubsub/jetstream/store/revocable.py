@@ -35,6 +35,8 @@ class RevocableIndex(MessageIndex):
         self._removed: list[Removed | RemovedPart | _Cleared] = []
         #: whether there can be a ``_Cleared`` among them
         self._cleared = False
+        #: ``removals`` of the last :meth:`hand_over`
+        self._handed_over = 0
 
     def remove(self, seq: int) -> bytes:
         """Remove a message; return its subject, ``b""`` if it does not exist."""
@@ -62,8 +64,13 @@ class RevocableIndex(MessageIndex):
 
     @property
     def can_revert(self) -> bool:
-        """Whether there are removals that may still be reverted."""
-        return bool(self._removed)
+        """Whether there are removals that are neither permanent nor handed over."""
+        return len(self._removed) > max(self._handed_over - self._kept.removals, 0)
+
+    def hand_over(self) -> Mark:
+        """Note that a write has all changes so far; return the position to keep if it succeeds."""
+        self._handed_over = self._kept.removals + len(self._removed)
+        return tuple.__new__(Mark, (self._handed_over, self.last_seq))
 
     def mark(self) -> Mark:
         """The current position."""
@@ -100,7 +107,7 @@ class RevocableIndex(MessageIndex):
             else:
                 self.restore(each.seq, each.subject, each.size, each.place)
         self.forget_after(kept.last_seq)
-        self._removed, self._kept = [], kept
+        self._removed, self._kept, self._handed_over = [], kept, 0
 
     def _restore_part(self, removed: RemovedPart) -> None:
         """Add messages that were removed together again."""

@@ -6,11 +6,12 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from itertools import chain
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from twisted.logger import Logger
 
 from pubsub.gojson import omit_empty
+from pubsub.jetstream.store.capabilities import capabilities
 from pubsub.jetstream.streams.arrivals import Arrivals, by_subject
 from pubsub.jetstream.streams.commits import Commits
 from pubsub.jetstream.streams.ids import MessageIds
@@ -24,6 +25,8 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
     from pubsub.jetstream.interfaces import IReplication, IStreamAccount, IStreamReader
+    from pubsub.jetstream.store.files.backlog import Backlog
+    from pubsub.jetstream.store.files.stream import FileStream
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.router_interfaces import IOutlet
     from pubsub.steps import Steps
@@ -62,6 +65,10 @@ class StreamContext(StreamView):
         self.commits = Commits(store, clock, account.slices, failed, self.work.has_backlog)
         #: ``None`` unless this server leads a group of replicas
         self.replication: IReplication | None = None
+        #: makes publishers wait while the disk is behind
+        self.backlog: Backlog | None = (
+            cast("FileStream", store).backlog if capabilities(store).prefetches else None
+        )
         self.readers: dict[str, IStreamReader] = {}
         self._unlisted: set[str] = set()
         #: increases whenever consumers may select other subjects than before

@@ -35,7 +35,6 @@ from pubsub.router.transforms import SubjectTransform
 
 if TYPE_CHECKING:
     from pubsub.interfaces import IMessageTrace
-    from pubsub.jetstream.interfaces import IReplication
     from pubsub.jetstream.streams.commits import Waiting
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.jetstream.streams.duplicates import Duplicates
@@ -187,7 +186,9 @@ class Intake:
         if self.held is not None:
             return self._store_held(self.held)
         if stream.replication is not None and stream.replication.is_congested:
-            return self._wait(stream.replication)
+            return self._wait(stream.replication.drained(), "replicas store")
+        if stream.backlog is not None and stream.backlog.is_congested:
+            return self._wait(stream.backlog.drained(), "disk stores")
         ids = self._ids
         needs_ids = ids.is_unprepared and (ids.are_due or _contains(batch, b"Msg-Id"))
         if needs_ids and (reading := ids.prepare_soon()) is not None:
@@ -216,17 +217,18 @@ class Intake:
             self.predecessors.prefetch({self.transformed(each[1]) for each in islice(batch, _NEXT)})
         return self.held and self._store_held(self.held)
 
-    def _wait(self, replication: IReplication) -> Steps[None]:
-        """Wait for the followers, and refuse the messages for which there is no room meanwhile."""
+    def _wait(self, drained: Steps[None], bottleneck: str) -> Steps[None]:
+        """Wait out a congestion, and refuse the messages for which there is no room meanwhile."""
         stream, error = self._stream, ApiError(errors.STREAM_TOO_MANY_REQUESTS)
         answer, code = self._refusal(error), status(429, "Too Many Requests")
-        for waiting in replication.drained():
+        for waiting in drained:
             yield waiting
             refused = self.collect(stream.account.server_limits.max_buffered_size)
             if refused and stream.may_log():
                 self._log.warn(
                     "Stream {account} > {stream} drops messages, as they arrive faster than its "
-                    "replicas store them; publishers should wait for acknowledgements",
+                    "{bottleneck} them; publishers should wait for acknowledgements",
+                    bottleneck=bottleneck,
                     account=stream.account.name,
                     stream=stream.config.name,
                 )

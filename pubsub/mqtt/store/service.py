@@ -274,6 +274,8 @@ class SessionService(StreamService):
             return None
         if stream.replication is not None and stream.replication.is_congested:
             return self.guarded(stream.replication.drained(), self.epoch)
+        if stream.backlog is not None and stream.backlog.is_congested:
+            return self.guarded(stream.backlog.drained(), self.epoch)
         work, intake, seconds = None, self._intake, stream.clock.seconds
         address, start = self.address, len(names.MESSAGES)
         intake.begin()

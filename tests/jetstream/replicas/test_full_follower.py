@@ -10,7 +10,6 @@ from twisted.internet.defer import succeed
 
 from pubsub.jetstream.replicas.replica import Replica
 from pubsub.jetstream.store.files import startup, store
-from pubsub.jetstream.store.files.held import HeldWrites
 from tests.jetstream.catalog.kit import health
 from tests.jetstream.replicas.failover import failover
 from tests.jetstream.replicas.recovering import (
@@ -22,6 +21,7 @@ from tests.jetstream.replicas.recovering import (
     segments,
     use_short_logs,
 )
+from tests.jetstream.store.disk import TestDisk
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
 
@@ -77,18 +77,19 @@ def test_it_begins_again_when_a_quorum_has_a_smaller_stream(
 
 @pytest.mark.parametrize("then", ["room", "power cut", "deletion"])
 def test_a_disk_that_fills_while_a_group_ends(monkeypatch: pytest.MonkeyPatch, then: str) -> None:
-    def refusing(log, *arguments):
-        if is_full:
+    def refusing(disk, descriptor, data, offset):
+        path, file = disk._open[descriptor]
+        if is_full and "/streams/" in path and offset + len(data) > len(file.data):
             raise OSError(errno.ENOSPC, "No space left on device")
-        return append(log, *arguments)
+        return write(disk, descriptor, data, offset)
 
     def filling(replica):
         nonlocal is_full
         is_full = is_full is None
         return dissolve(replica)
 
-    is_full, append, dissolve = None, HeldWrites._append, Replica.dissolve
-    monkeypatch.setattr(HeldWrites, "_append", refusing)
+    is_full, write, dissolve = None, TestDisk.write, Replica.dissolve
+    monkeypatch.setattr(TestDisk, "write", refusing)
     monkeypatch.setattr(Replica, "dissolve", filling)
     with failover() as world:
         cluster = world.cluster

@@ -126,6 +126,10 @@ class _Known:
         self.confirmed = confirmed
         #: the next sequence of a backup that is under way
         self.backup = 0
+        #: The consumers at the last confirmed commit. They keep their progress in a revert.
+        self.consumers = dict(model.consumers)
+        #: whether changes were reverted after that commit
+        self.is_reverted = False
 
 
 class Interleaving:
@@ -140,6 +144,8 @@ class Interleaving:
         self.number = 0
         #: the share of writes in the background and of calls of the archive that fail
         self.faults = chance.choice((0.0, 0.0, 0.03))
+        #: the same for the writes of segments and journals
+        self.log_faults = chance.choice((0.0, 0.08))
         self.deeds = [deed for deed in self._deeds() if chance.random() < 0.9]
         self.known: dict[str, _Known] = {}
         #: the names of streams that are being deleted
@@ -174,6 +180,11 @@ class Interleaving:
             if "log_failure" in event:
                 self.errors.append(f"{formatEvent(event)} {event['log_failure'].getTraceback()}")
 
+        def revert(stream: Any) -> StoreFailed:
+            self._reverted(stream)
+            return real_revert(stream)
+
+        real_revert, stream_module.FileStream.revert = stream_module.FileStream.revert, revert
         globalLogPublisher.addObserver(observe)  # type: ignore[arg-type]
         try:
             for _ in range(steps):
@@ -189,6 +200,7 @@ class Interleaving:
             self.reopen()
             assert not self.errors, self.errors[0]
         finally:
+            stream_module.FileStream.revert = real_revert
             globalLogPublisher.removeObserver(observe)  # type: ignore[arg-type]
 
     # the machine
@@ -205,7 +217,9 @@ class Interleaving:
                 if self.chance.random() < 0.8:
                     self.commit(known)
         elif kind < 0.3308:
-            self.crash()
+            # a rejected write may reappear until the next sync
+            if not any(each.is_reverted or each.stream.failure for each in self.known.values()):
+                self.crash()
         elif kind < 0.34:
             self.files.clock.rightNow += self.chance.choice((0.01, 0.01, 1.0))
         else:
@@ -238,14 +252,17 @@ class Interleaving:
         finally:
             self._calm = calm
 
-    def _called(self, name: str, path: str) -> None:
+    def _called(self, name: str, path: str) -> int | None:
         """Let a call of the disk fail, or go on with other things while it lasts."""
         if self._calm:
-            return
+            return None
         is_optional = path.endswith(_COPIES) or path.startswith("/archive/")
         if name == "write" and is_optional and self.chance.random() < self.faults:
             self.totals["failed writes"] += 1
             raise OSError(errno.ENOSPC, "No space left on device")
+        is_log = path.endswith((".log", ".journal")) and name == "write"
+        if is_log and self.chance.random() < self.log_faults:
+            return self.chance.randrange(100)
         # the manifest is written with a lock, for which another thread would wait for ever here
         is_locked = path == "/store" or "manifest" in path
         if name in ("sync", "sync_directory") and self._depth < 3 and not is_locked:
@@ -256,6 +273,7 @@ class Interleaving:
             except Exception:  # noqa: BLE001  the store must not take it for its own
                 self.errors.append(traceback.format_exc())
             self._depth -= 1
+        return None
 
     def _drain(self, until: Callable[[], object] = lambda: False) -> None:
         """Do what is due without new requests."""
@@ -307,16 +325,31 @@ class Interleaving:
     def commit(self, known: _Known) -> None:
         state = known.model.copy(), known.config
         known.states.append(state)
+        consumers = dict(known.model.consumers)
 
         def confirm(_: object) -> None:
             if self._successor is None:
-                known.confirmed = True
+                known.confirmed, known.consumers, known.is_reverted = True, consumers, False
                 at = next((at for at, each in enumerate(known.states) if each is state), 0)
                 del known.states[:at]
                 for seq in [seq for seq in known.erased if seq in state[0].removed]:
                     self.secrets.add(known.erased.pop(seq))
 
-        self._in_reactor(lambda: known.stream.commit().addCallbacks(confirm, self._failed))
+        self._in_reactor(lambda: known.stream.commit().addCallbacks(confirm, self._refused))
+
+    def _refused(self, failure: Failure) -> None:
+        if not (self.log_faults and failure.check(StoreFailed) and failure.value.full):
+            self._failed(failure)
+
+    def _reverted(self, stream: Any) -> None:
+        """Expect exactly the last confirmed commit."""
+        known = self.known.get(stream.name)
+        if known is not None and known.stream is stream and self._successor is None:
+            del known.states[1:]
+            known.model, known.config = known.states[0][0].copy(), known.states[0][1]
+            known.model.consumers, known.erased = dict(known.consumers), {}
+            known.is_reverted = True
+            self.totals["reverts"] += 1
 
     def _failed(self, failure: Failure) -> None:
         self.errors.append(failure.getTraceback())
@@ -429,8 +462,15 @@ class Interleaving:
             assert all(live[key] == size for key, size in stream._index.live.items())
             self.totals["messages checked"] += len(model.messages)
 
+    def _end_failures(self) -> None:
+        if self.log_faults:
+            for known in self.known.values():
+                self.commit(known)
+            self._drain()
+
     def calm_down(self) -> None:
         """Let the store finish its work, and check its files."""
+        self._end_failures()
         for known in self.known.values():
             self.commit(known)
         for seconds in (0, 1, 1, 30, 1, 1, 30):
@@ -464,6 +504,7 @@ class Interleaving:
     def reopen(self) -> None:
         """Close the store in the midst of its work, and start again."""
         closing: list[Deferred[None]] = []
+        self._end_failures()
         for known in self.known.values():
             self.commit(known)
             self._in_reactor(lambda: closing.append(known.stream.close()))  # noqa: B023

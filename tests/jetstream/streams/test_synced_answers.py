@@ -52,7 +52,7 @@ class Site:
 @pytest.fixture
 def site(tmp_path, monkeypatch):
     syncs = Syncs()
-    monkeypatch.setattr(commit, "compiled_syncer", lambda clock, disk: syncs)
+    monkeypatch.setattr(commit, "DiskThreads", lambda *_: syncs)
     monkeypatch.setattr(World, "backend", NativeBackend())
     site = Site(tmp_path, syncs)
     yield site

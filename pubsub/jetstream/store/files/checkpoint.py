@@ -65,7 +65,7 @@ class Checkpoints:
         self._rest: Iterator[int] | None = None
         #: whether the end is in the buffer of the log
         self._ending = False
-        self._running = self._stopped = False
+        self._running = self._stopped = self._has_failed = False
 
     @property
     def is_incomplete(self) -> bool:
@@ -101,6 +101,7 @@ class Checkpoints:
         """Continue after the log has written its entries, or was read at the start."""
         if self._stopped or not self.is_incomplete:
             return
+        self._has_failed = False
         if self._ending:
             self._log.checkpoint = self._log.active.number
             self._ended()
@@ -110,14 +111,14 @@ class Checkpoints:
 
     def discarded(self) -> None:
         """Begin again with the next commit, since the log could not write its entries."""
-        self._rest, self._ending = None, False
+        self._rest, self._ending, self._has_failed = None, False, True
 
     def stop(self) -> None:
         """Stop; the next start begins an incomplete checkpoint again."""
         self._stopped = True
 
     def _write_between_commits(self) -> Steps[None]:
-        while not self._stopped and self.is_incomplete and self._write_step():
+        while not (self._stopped or self._has_failed) and self.is_incomplete and self._write_step():
             yield
         self._running = False
 

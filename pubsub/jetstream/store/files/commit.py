@@ -1,36 +1,40 @@
-"""Makes the changes of all streams durable, in groups.
+"""Writes the changes of all streams and makes them durable, in groups and in threads.
 
-Writes are fast, syncs are slow. One thread syncs the files that were written, and all commits that
-arrive meanwhile share the next sync. So the reactor never waits for a disk, and the number of
-messages acknowledged per second hardly depends on the duration of a sync.
+What a log needs follows from its ``pending`` writes, and from the commits that wait for them. It
+gets that in one of three kinds of ``jobs``, which begin at the end of a turn or of another job:
 
-A sync begins at the end of a turn, and is one call however many streams have made small writes:
-that of the only stream's segment, or that of the ``journal``.
+round     The writes of all logs that have few, and one sync: of the only log's segment, or of the
+          ``journal``. The commits that arrive meanwhile share the next round, so the number of
+          messages acknowledged per second hardly depends on the duration of a sync.
+own       The write and the syncs of one log with many bytes, or with a new file. Several run in
+          parallel, beside the round. If all are busy, large writes go through the journal, too.
+writing   The writes that must not wait for a sync: those of replicas, those under a sync interval,
+          and those of a log that has so many that it has to write and sync at the same time.
 """
 
 from __future__ import annotations
 
-import os
+from bisect import bisect_left
+from collections import deque
 from collections.abc import Callable, Iterable, Sequence
-from itertools import compress, zip_longest
+from itertools import islice
+from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
-from twisted.internet.defer import Deferred, DeferredLock, inlineCallbacks
+from twisted.internet.defer import Deferred, DeferredLock, fail, inlineCallbacks, succeed
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.health import DISK_FULL
 from pubsub.histogram import Histogram
-from pubsub.jetstream.store.files.disk import (
-    SyncFailed,
-    open_patiently,
-    store_failed,
-    sync_paths,
-)
+from pubsub.jetstream.store.files.backlog import Backlog
+from pubsub.jetstream.store.files.disk import SyncFailed, store_failed, sync_paths
+from pubsub.jetstream.store.files.io import THREADS, DiskThreads
+from pubsub.jetstream.store.files.jobs import CommitJob, LogWork
 from pubsub.jetstream.store.files.journal import FULL, remove_journal
+from pubsub.jetstream.store.files.pending import SMALL
 from pubsub.jetstream.store.files.reserve import Reserve
-from pubsub.jetstream.store.files.syncing import compiled_syncer
 from pubsub.steps import NOTICEABLE, Slices, report_operation
 from pubsub.store_interfaces import StoreFailed, StoreProblem
 
@@ -42,76 +46,30 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.files.disk import Disk
     from pubsub.jetstream.store.files.interfaces import Committed
     from pubsub.jetstream.store.files.journal import Journal
-    from pubsub.jetstream.store.files.log import SyncWork, Write
 
-__all__ = ["GroupCommit", "sync_files"]
+__all__ = ["GroupCommit"]
 
 _log = Logger()
 
 #: From this number of streams on, one journal is faster than a sync of each. One sync takes 0.1 ms,
 #: ten take 1.3 ms, and the journal of ten 0.2 ms.
 MANY = 2
-#: The reactor itself writes the journal for up to so many streams, which are 2 MB at most.
-_MOST_AT_ONCE = 64
+#: The most logs in one job, and bytes in one write of the journal: milliseconds of the reactor.
+_MOST_LOGS, _MOST_COPIED = 512, 4 * 1024 * 1024
+#: The number of own jobs at a time. The other threads stay free for a round and for writing.
+_PARALLEL = THREADS // 2
+#: A log with more pending bytes writes them at once, and not with its next sync.
+_MOST_JOINED = 1024 * 1024
 #: Seconds without commits after which a stream is notified.
 SETTLED = 1.0
+#: Seconds after which streams look at their queues while the disk is behind.
+_REVIEW = 0.1
 
-
-def sync_files(
-    disk: Disk,
-    group: Sequence[SyncWork],
-    journal: Journal | None = None,
-    advanced: Callable[[], object] = bool,
-) -> list[OSError | None]:
-    """Sync what several streams have written; return the error of each, if any. Runs in a thread.
-
-    :param journal: gets the writes of streams that wrote little.
-    :param advanced: called after each stream that has needed syncs of its own.
-    """
-    if journal is not None:
-        try:
-            journal.add(*_for_journal(group))
-        except OSError:
-            # without the journal, the files themselves have to be synced
-            journal = None
-    results: list[OSError | None] = []
-    synced: set[str] = set()
-    for work in group:
-        try:
-            if journal is None or work.write is None or work.has_gap:
-                _sync_work(disk, work, synced)
-                advanced()
-        except OSError as error:
-            results.append(error)
-        else:
-            results.append(None)
-    return results
-
-
-def _for_journal(group: Sequence[SyncWork]) -> tuple[list[Write], list[str]]:
-    """The small writes, and the files that they belong to."""
-    writes = [work.write for work in group if work.write]
-    return writes, [path for work in group if work.write for path in work.paths]
-
-
-def _sync_work(disk: Disk, work: SyncWork, synced: set[str]) -> None:
-    for path, descriptor in work.paths.items():
-        if descriptor is None:
-            opened = open_patiently(disk, path)
-            try:
-                disk.sync(opened)
-            finally:
-                disk.close(opened)
-        else:
-            disk.sync(descriptor)
-    for path in work.directories:
-        if path not in synced:
-            disk.sync_directory(path)
-            synced.add(path)
+_PLACE = itemgetter(0)
 
 
 class GroupCommit:
-    """Syncs the streams of one store.
+    """Writes and syncs the streams of one store.
 
     :param in_thread: runs a function in a thread; returns a Deferred with the result.
     :param interval: seconds between two syncs; 0.0 to sync for each commit.
@@ -136,39 +94,41 @@ class GroupCommit:
         self.slices = Slices(clock)
         self._interval = interval
         self._journal = journal
-        self._syncer = compiled_syncer(clock, disk)
+        self.threads = DiskThreads(disk, clock, in_thread)
+        self.backlog = Backlog()
         self._retiring = DeferredLock()
         self._forgetting: list[tuple[Deferred[None], bool]] = []
-        #: The streams for the next sync, those in the current one, and those that could not write:
-        #: each with the number of its last commit that waits for this, or 0.
-        self._waiting: dict[Committed, int] = {}
-        self._group: dict[Committed, int] = {}
+        #: the streams that may need a sync, and those that may need writing
+        self._unsynced: dict[Committed, None] = {}
+        self._unwritten: dict[Committed, None] = {}
+        #: the logs that wait for a job of their own
+        self._queued: deque[LogWork] = deque()
+        #: the jobs in flight, the oldest first, each with what waits for its end
+        self._jobs: dict[CommitJob, list[Deferred[None]]] = {}
+        self._round: CommitJob | None = None
+        self._writing: CommitJob | None = None
+        self._own_jobs = 0
+        #: the streams that could not write, with the number of the last commit that has to fail
         self._refused: dict[Committed, int] = {}
-        #: the results of :meth:`sync` that wait for the next sync, and for the current one
-        self._waiters: dict[Committed, list[Deferred[None]]] = {}
-        self._group_waiters: dict[Committed, list[Deferred[None]]] = {}
-        self._syncing = self._uses_journal = False
-        self._began = 0.0
-        self._advances = 0
+        #: the streams that return to the state on disk, and the results of :meth:`idle`
+        self._reloading: set[Committed] = set()
+        self._idle: dict[Committed, list[Deferred[None]]] = {}
         self.syncs = Histogram()
-        self._work: Sequence[SyncWork] = ()
-        #: what the thread without Python syncs; the journal last, if it is used
-        self._descriptors: list[int | None] = []
         # streams that commit in the same turn share the sync
         self._soon = EndOfTurnCall(clock, self._begin)
-        #: begins the next sync when the interval is over
+        #: the streams to sync when the interval is over
+        self._due: dict[Committed, None] = {}
         self._later: IDelayedCall | None = None
+        self._review: IDelayedCall | None = None
         self._quiet: dict[Committed, None] = {}
         self._settling: IDelayedCall | None = None
         #: the logs whose syncs have failed since the start
         self.failed: set[str] = set()
         #: see :meth:`distrust`
         self._distrusted: set[str] = set()
-        #: fire when the current sync has ended
-        self._ending: list[Deferred[None]] = []
         #: the last journal that has to stay until the next start, if any
         self._kept = ""
-        self.reserve = Reserve(disk, clock, self._free_journal)
+        self.reserve = Reserve(disk, clock, in_thread, self._free_journal)
         self.note_ends: Callable[[Iterable[Committed]], object] = lambda streams: None
         #: what goes wrong outside commits, by whatever reports and withdraws it
         self.troubles: dict[object, StoreProblem] = {}
@@ -180,42 +140,95 @@ class GroupCommit:
 
     def progress(self) -> object:
         """A value that changes whenever the disk has done some work; ``None`` while it has none."""
-        return (self._began, self._advances) if self._syncing else None
-
-    def _advanced(self) -> None:
-        self._advances += 1
+        return next((job.began for job in self._jobs), None)
 
     def _free_journal(self) -> None:
         """Give the space of the journal to a full disk; a journal that stays is logged."""
         if self._journal is not None:
             self.forget_journal().addErrback(lambda _: None)
 
-    def commit(self, stream: Committed, number: int) -> None:
-        """Report a commit to the stream's queue when its writes are on disk, or at once with a sync
-        interval."""
-        if self._interval:
-            self._waiting[stream] = 0
-            self._begin_later()
-            stream.commit_queue.durable(number)
-        else:
-            self._waiting[stream] = number
-            if not (self._syncing or self._soon.is_planned):
-                self._soon.plan()
+    # requests
 
-    def sync(self, stream: Committed) -> Deferred[None]:
-        """Fires when everything that the stream has written is on disk."""
-        done: Deferred[None] = Deferred()
-        self._waiting.setdefault(stream, 0)
-        self._waiters.setdefault(stream, []).append(done)
-        if not self._syncing:
+    def commit(self, stream: Committed, number: int) -> None:
+        """Report a commit to the stream's queue when its changes are on disk; with a sync interval,
+        when they are written."""
+        held = stream.log.held
+        if self._interval:
+            self._due[stream] = None
+            if self._later is None:
+                self._later = self.clock.callLater(self._interval, self._sync_due)
+            if not held.writes:
+                stream.commit_queue.durable(number)
+                return
+        held.commits.append((stream.changes_end, number))
+        self.write(stream)
+
+    def write(self, stream: Committed) -> None:
+        """Plan the jobs that a stream needs."""
+        held = stream.log.held
+        can_write = (held.writes or held.must_shorten) and not (held.flight or held.is_stalled)
+        commits = () if self._interval else held.commits
+        joins = can_write and commits and held.size <= _MOST_JOINED
+        if can_write and not joins:
+            self._unwritten[stream] = None
+        if not held.is_syncing and (
+            joins
+            or (commits and commits[0][0] <= held.end)
+            or (held.syncs and min(map(_PLACE, held.syncs)) <= held.end)
+        ):
+            self._unsynced[stream] = None
+        if (self._unsynced and not self._round) or (self._unwritten and not self._writing):
             self._soon.plan()
+        if self.backlog.is_congested and self._review is None:
+            self._review = self.clock.callLater(_REVIEW, self._review_backlog)
+
+    def written(self, stream: Committed) -> Deferred[None]:
+        """Fires when the pending writes of a stream are in its files, or have failed."""
+        held = stream.log.held
+        if not held.writes or held.is_stalled:
+            return succeed(None)
+        done: Deferred[None] = Deferred()
+        held.attempts.append((held.target, done))
+        return done
+
+    def sync(self, stream: Committed, place: int | None = None) -> Deferred[None]:
+        """Fires when a stream is on disk up to a place, by default with its pending writes."""
+        if stream.is_broken:
+            return fail(stream.failure)
+        done: Deferred[None] = Deferred()
+        held = stream.log.held
+        held.syncs.append((held.target if place is None else place, done))
+        self.write(stream)
+        return done
+
+    def sync_unawaited(self, stream: Committed, place: int | None = None) -> None:
+        """The same if only the stream has to learn of a failure."""
+        if not stream.log.is_synced:
+            self.sync(stream, place).addErrback(lambda failure: failure.trap(StoreFailed))
+
+    def idle(self, stream: Committed) -> Deferred[None]:
+        """Fires when no job has the files of a stream, and none is planned."""
+        done: Deferred[None] = Deferred()
+        self._idle.setdefault(stream, []).append(done)
+        self._check_idle(stream)
         return done
 
     def refuse(self, stream: Committed, number: int) -> None:
         """Fail a commit after the earlier ones have ended, because the stream could not write."""
         self._refused[stream] = number
-        if not self._syncing:
-            self._soon.plan()
+        self._soon.plan()
+
+    # timers
+
+    def _sync_due(self) -> None:
+        due, self._due, self._later = self._due, {}, None
+        for stream in due:
+            self.sync_unawaited(stream)
+
+    def _review_backlog(self) -> None:
+        self.backlog.review()
+        is_over = not self.backlog.is_congested
+        self._review = None if is_over else self.clock.callLater(_REVIEW, self._review_backlog)
 
     def _settle(self, streams: dict[Committed, None]) -> None:
         """Notify the streams that have not committed since the last call."""
@@ -229,15 +242,15 @@ class GroupCommit:
             self._quiet = {}
 
     def stop(self) -> None:
-        """Stop the timers and the sync thread; all streams are closed."""
+        """Stop the timers and the threads; all streams are closed."""
         self.slices.stop()
-        self.reserve.close()
         self._soon.cancel()
-        for call in (self._later, self._settling):
+        for call in (self._later, self._settling, self._review):
             if call is not None and call.active():
                 call.cancel()
-        if self._syncer is not None:
-            self._syncer.stop()
+        self.threads.stop()
+
+    # the journal
 
     def forget_journal(self, erase: bool = False) -> Deferred[None]:
         """Fires when no journal contains any earlier write.
@@ -246,7 +259,7 @@ class GroupCommit:
         """
         done: Deferred[None] = Deferred()
         self._forgetting.append((done, erase))
-        if not self._syncing:
+        if self._round is None:
             self._end_journal()
         return done
 
@@ -274,8 +287,7 @@ class GroupCommit:
         if path:
             try:
                 yield self.in_thread(sync_paths, self._disk, covered)
-                if self._syncing:
-                    yield self._end_of_sync()
+                yield from self._jobs_in_flight()
                 self._check_syncs(covered)
                 yield self.in_thread(remove_journal, self._disk, path, erase)
             except (OSError, StoreFailed) as error:
@@ -300,151 +312,200 @@ class GroupCommit:
         if directory not in self.failed:
             self._distrusted.add(directory)
 
-    def _end_of_sync(self) -> Deferred[None]:
-        done: Deferred[None] = Deferred()
-        self._ending.append(done)
-        return done
-
-    def _begin_later(self) -> None:
-        if self._later is None and not self._syncing:
-            self._later = self.clock.callLater(self._interval, self._begin)
+    # beginning jobs
 
     def _begin(self) -> None:
-        if self._later is not None:
-            if self._later.active():
-                self._later.cancel()
-            self._later = None
-        # the end of the last sync may have begun the next one since this call was planned
-        if not self._syncing:
-            self._sync()
+        self._start_jobs()
         if self._refused:
             self._refuse()
 
-    def _sync(self) -> None:
-        """Sync the waiting streams: in the thread without Python if possible."""
-        assert not self._syncing
-        group = self._waiting
-        if not group:
-            return
-        self._group, self._waiting = group, {}
-        self._group_waiters, self._waiters = self._waiters, {}
-        self._syncing = True
-        self._work = work = [stream.log.begin_sync() for stream in group]
-        self._began = self.clock.seconds()
-        small = len(work) >= MANY and len([each for each in work if each.write])
-        journal = self._journal if small >= MANY and not self.reserve.is_short else None
-        self._uses_journal = journal is not None
-        if self._syncer is None or (journal and (small > _MOST_AT_ONCE or not journal.path)):
-            self._sync_in_python(journal)
-            return
-        descriptors = self._descriptors = []
-        for paths, directories, write, has_gap in work:
-            if journal is None or write is None or has_gap:
-                descriptors += (None,) if directories else paths.values()
-        if None in descriptors:
-            self._sync_in_python(journal)
-            return
-        try:
-            if journal is not None:
-                descriptors.append(journal.write(*_for_journal(work)))
-        except OSError:
-            self._sync_in_python(None)
+    def _start_jobs(self) -> None:
+        while self._unsynced and self._round is None:
+            self._begin_round()
+        while self._queued and self._own_jobs < _PARALLEL:
+            self._own_jobs += 1
+            self._jobs[CommitJob(self, [self._queued.popleft()], self._ended)] = []
+        while self._unwritten and self._writing is None:
+            self._begin_writing()
+
+    def _begin_round(self) -> None:
+        shared: list[LogWork] = []
+        journal, copied, copies = self._journal, 0, 0
+        for stream in [*islice(self._unsynced, _MOST_LOGS)]:
+            del self._unsynced[stream]
+            work, held = LogWork(), stream.log.held
+            work.stream = stream
+            is_free = not (held.flight or held.is_stalled or self._interval)
+            if is_free and held.commits and held.writes and held.size <= _MOST_JOINED:
+                work.flight, work.is_written = held.begin_flight(), False
+            _, _, writes, size = work.sync = held.begin_sync(work.flight)
+            # without a journal, the first sync of a job makes all its writes durable
+            if journal is not None and (
+                writes is None
+                or self.reserve.is_short
+                or (size > SMALL and self._own_jobs + len(self._queued) < _PARALLEL)
+            ):
+                self._queued.append(work)
+                continue
+            shared.append(work)
+            copied, copies = copied + size, copies + bool(writes)
+            if copied > _MOST_COPIED and journal is not None:
+                break
+        if shared:
+            self._round = CommitJob(self, shared, self._ended, journal if copies >= MANY else None)
+            self._jobs[self._round] = []
+
+    def _begin_writing(self) -> None:
+        logs = []
+        for stream in [*islice(self._unwritten, _MOST_LOGS)]:
+            del self._unwritten[stream]
+            held = stream.log.held
+            if (held.writes or held.must_shorten) and not (held.flight or held.is_stalled):
+                work = LogWork()
+                work.stream, work.flight, work.is_written = stream, held.begin_flight(), False
+                logs.append(work)
+        if logs:
+            self._writing = CommitJob(self, logs, self._ended)
+            self._jobs[self._writing] = []
+
+    # ending them
+
+    def _ended(self, job: CommitJob) -> None:
+        """End the commits of a job. Their clients wait for all that is done here."""
+        if job is not self._writing:
+            seconds = self.clock.seconds() - job.began
+            self.syncs.add(seconds if seconds > 0 else 0.0)
+            if seconds >= NOTICEABLE:
+                report_operation("sync of streams", seconds, streams=len(job.logs))
+        # all before any callback, which could commit a stream whose failure is not known yet
+        for work in job.logs:
+            self._note_outcome(work)
+        waiting = self._jobs.pop(job)
+        if job is self._writing:
+            self._writing = None
+        elif job is self._round:
+            self._round = None
+            if self._forgetting or job.journal is not None:
+                self._end_journal()
         else:
-            self._syncer.sync(descriptors, self._descriptors_synced)
+            self._own_jobs -= 1
+        if self._settling is None and self._quiet:
+            self._settling = self.clock.callLater(SETTLED, self._settle, self._quiet)
+            self._quiet = {}
+        if self._unsynced or self._unwritten or self._queued:
+            # the next jobs run while the acknowledgements of this one are sent
+            self._start_jobs()
+        for work in job.logs:
+            self._report(work)
+        for done in waiting:
+            done.callback(None)
+        if self._refused:
+            self._refuse()
+        if self.backlog.is_congested and self.backlog.size <= self.backlog.limit:
+            self.backlog.review()
 
-    def _sync_in_python(self, journal: Journal | None) -> None:
-        """Sync in a thread that can open files, but has to wait for the interpreter."""
-        synced = self.in_thread(sync_files, self._disk, self._work, journal, self._advanced)
-        synced.addCallbacks(self._ended, self._thread_failed)
+    def _note_outcome(self, work: LogWork) -> None:
+        """Update the state of a log, and plan its next jobs."""
+        stream, error = work.stream, work.error
+        log = stream.log
+        held = log.held
+        if not work.is_written:
+            assert error is not None
+            assert work.flight is not None
+            held.flight = None
+            held.stall()
+            if work.sync is not None:
+                held.cancel_sync(work.sync)
+            stream.committer.write_failed(work.flight, error, work.remains)
+        else:
+            if work.flight is not None:
+                held.end_flight()
+                stream.committer.written()
+            if work.sync is not None and (error or log.directory in self._distrusted):
+                self._sync_failed(stream, error or OSError(None, "an earlier sync has failed"))
+            elif work.sync is not None:
+                held.end_sync(work.sync)
+                self._quiet[stream] = None
+        reached = held.end if self._interval else log.synced
+        if count := bisect_left(held.commits, (reached + 1,)):
+            work.durable = held.commits[count - 1][1]
+            del held.commits[:count]
+        if held.syncs and work.sync is not None:
+            work.synced = [each[1] for each in held.syncs if each[0] <= log.synced]
+            held.syncs = [each for each in held.syncs if each[0] > log.synced]
+        if held.writes or held.commits or held.syncs or held.must_shorten:
+            self.write(stream)
 
-    def _thread_failed(self, failure: Failure) -> None:
-        self._ended([OSError(None, failure.getErrorMessage())] * len(self._work))
+    def _report(self, work: LogWork) -> None:
+        """Call those that have waited for the work."""
+        stream = work.stream
+        held = stream.log.held
+        if work.durable:
+            stream.commit_queue.durable(work.durable)
+        for done in work.synced:
+            done.callback(None)
+        while held.attempts and (held.is_stalled or held.attempts[0][0] <= held.end):
+            held.attempts.pop(0)[1].callback(None)
+        if stream in self._idle:
+            self._check_idle(stream)
 
-    def _descriptors_synced(self, numbers: Sequence[int]) -> None:
-        """End a sync of the thread without Python, which has an error number for each file."""
-        errors = _errors_of(numbers, self._descriptors, self._work) if any(numbers) else ()
-        if self._journal is not None and self._uses_journal:
-            if numbers[-1]:
-                for stream in compress(self._group, errors):
-                    # the system reports an error only once
-                    self.distrust(stream.log.directory)
-                self._sync_in_python(None)
-                return
-            self._journal.failed = False
-        self._ended(errors)
+    def _check_idle(self, stream: Committed) -> None:
+        held = stream.log.held
+        is_planned = (held.writes or held.must_shorten) and not held.is_stalled
+        is_failing = stream in self._refused or stream in self._reloading
+        if not (held.flight or held.is_syncing or is_planned or stream in self._unsynced):
+            for done in () if is_failing else self._idle.pop(stream, ()):
+                done.callback(None)
+
+    # failures
+
+    def _sync_failed(self, stream: Committed, error: OSError) -> None:
+        """Stop a stream, and fail its commits when it shows only what is on disk."""
+        held, directory = stream.log.held, stream.log.directory
+        self.failed.add(directory)
+        self._distrusted.discard(directory)
+        self._unsynced.pop(stream, None)
+        held.stall()
+        syncs, held.syncs, held.is_syncing = held.syncs, [], False
+        last, held.commits = held.commits[-1][1] if held.commits else 0, []
+        failure = store_failed(f"sync {directory}", error)
+        self._reloading.add(stream)
+        stream.sync_failed(failure)
+        self._stop_stream(stream, failure, last, [done for _, done in syncs])
+
+    @inlineCallbacks
+    def _stop_stream(
+        self, stream: Committed, failure: StoreFailed, last: int, syncs: list[Deferred[None]]
+    ) -> Generator[Any, Any, None]:
+        yield from self._jobs_in_flight(stream)
+        yield stream.committer.restore()
+        self._reloading.remove(stream)
+        stream.commit_queue.fail(failure, max(last, self._refused.pop(stream, 0)))
+        for done in syncs:
+            done.errback(failure)
+        self._check_idle(stream)
+
+    def _jobs_in_flight(self, stream: Committed | None = None) -> Generator[Any, Any, None]:
+        """Wait for the present jobs, or for those of one stream."""
+        for job in [*self._jobs]:
+            if job in self._jobs and any(stream in (None, each.stream) for each in job.logs):
+                self._jobs[job].append(Deferred())
+                yield self._jobs[job][-1]
 
     def _refuse(self) -> None:
         """Fail the commits that could not be written, of streams without an earlier commit."""
         for stream in [*self._refused]:
-            if stream in self._group or self._waiting.get(stream) or stream in self._waiters:
+            held = stream.log.held
+            if stream in self._reloading or (held.commits and held.commits[0][0] <= held.end):
                 # after a failure, the stream takes all that is left for durable
                 continue
-            number = self._refused.pop(stream)
-            stream.commit_queue.fail(stream.revert(), number)
-
-    def _ended(self, errors: Any) -> None:
-        """End the commits of the group. Their clients wait for all that is done here.
-
-        :param errors: the OSError of each stream, or ``None``; may be empty if there is none.
-        """
-        seconds = self.clock.seconds() - self._began
-        self._syncing = False
-        group, self._group, self._work = self._group, {}, ()
-        waiters, self._group_waiters = self._group_waiters, {}
-        self.syncs.add(seconds if seconds > 0 else 0.0)
-        if seconds >= NOTICEABLE:
-            report_operation("sync of streams", seconds, streams=len(group))
-        failures = self._failures(group, errors) if any(errors) or self._distrusted else {}
-        for stream in group:
-            stream.log.end_sync(stream not in failures)
-            self._quiet[stream] = None
-        # only a sync of the journal can fill it, or make it fail
-        if self._forgetting or self._uses_journal:
-            self._end_journal()
-        if self._settling is None:
-            self._settling = self.clock.callLater(SETTLED, self._settle, self._quiet)
-            self._quiet = {}
-        for stream, failure in failures.items():
-            # before any callback, which could commit this stream: its next sync would succeed
-            stream.sync_failed(failure)
-        for stream in failures:
-            later = self._waiting.pop(stream, 0), self._refused.pop(stream, 0)
-            group[stream] = max(group[stream], *later)
-            waiters.setdefault(stream, []).extend(self._waiters.pop(stream, ()))
-        if self._waiting:
-            if not self._interval or self._waiters:
-                # start the next sync before the acknowledgements of this group are sent
-                self._sync()
-            else:
-                self._begin_later()
-        if self._ending:
-            ending, self._ending = self._ending, []
-            for done in ending:
-                done.callback(None)
-        for stream, number in group.items():
-            if stream in failures:
-                stream.commit_queue.fail(failures[stream], number)
-            elif number:
-                stream.commit_queue.durable(number)
-            for done in waiters.get(stream, ()):
-                done.errback(failures[stream]) if stream in failures else done.callback(None)
-        if self._refused:
-            self._refuse()
-
-    def _failures(
-        self, group: Iterable[Committed], errors: Sequence[OSError | None]
-    ) -> dict[Committed, StoreFailed]:
-        """Find and remember the streams whose sync has failed, or cannot be trusted."""
-        failures = {}
-        for stream, found in zip_longest(group, errors):
-            directory, error = stream.log.directory, found
-            if error is None and directory in self._distrusted:
-                error = OSError(None, "an earlier sync has failed")
-            if error is not None:
-                failures[stream] = store_failed(f"sync {directory}", error)
-                self.failed.add(directory)
-                self._distrusted.discard(directory)
-        return failures
+            number, held.commits = self._refused.pop(stream), []
+            lost = held.take_unreachable()
+            failure = stream.revert()
+            stream.commit_queue.fail(failure, number)
+            for done in lost:
+                done.errback(failure)
+            self._check_idle(stream)
 
 
 def _journal_ended(result: object, waiting: list[Deferred[None]]) -> None:
@@ -456,12 +517,3 @@ def _journal_ended(result: object, waiting: list[Deferred[None]]) -> None:
             done.errback(result)
         else:
             done.callback(None)
-
-
-def _errors_of(
-    numbers: Sequence[int], descriptors: Sequence[int | None], group: Sequence[SyncWork]
-) -> list[OSError | None]:
-    """An error of each stream, from the error numbers of the files that were synced."""
-    found = dict(zip(descriptors, numbers, strict=True))
-    own = [max((found.get(each, 0) for each in work.paths.values()), default=0) for work in group]
-    return [OSError(number, os.strerror(number)) if number else None for number in own]

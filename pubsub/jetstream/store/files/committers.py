@@ -6,21 +6,25 @@ that is under way outlasts a change of the committer.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
-from twisted.internet.defer import fail, succeed
+from twisted.internet.defer import fail, inlineCallbacks, succeed
 
+from pubsub.jetstream.store.files.disk import is_full, store_failed
 from pubsub.jetstream.store.files.held import HeldWrites
 from pubsub.jetstream.store.interfaces import CommitAbandoned
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
+    from collections.abc import Generator
+
     from twisted.internet.defer import Deferred
     from twisted.python.failure import Failure
 
     from pubsub.consensus.interfaces import Position
     from pubsub.jetstream.store.commit_queue import Commit
     from pubsub.jetstream.store.files.commit import GroupCommit
+    from pubsub.jetstream.store.files.pending import Flight
     from pubsub.jetstream.store.files.stream import FileStream
 
 __all__ = ["LocalCommitter", "ReplicaCommitter"]
@@ -32,6 +36,8 @@ class LocalCommitter:
     def __init__(self, stream: FileStream, group: GroupCommit) -> None:
         self._stream = stream
         self._group = group
+        #: goes on after a flight
+        self.written = stream.written
 
     def commit(self, commit: Commit) -> None:
         """Begin to make all changes durable."""
@@ -48,15 +54,40 @@ class LocalCommitter:
             self._group.commit(stream, commit.number)
 
     def flush(self) -> None:
-        """Do nothing, as no write is held."""
+        """Begin to write what no commit waits for."""
+        self._group.write(self._stream)
 
-    def sync(self) -> Deferred[None]:
+    def sync(self, place: int | None = None) -> Deferred[None]:
         """Fires when the files are on disk, even with a sync interval."""
-        return succeed(None) if self._stream.log.is_synced else self._group.sync(self._stream)
+        stream = self._stream
+        return succeed(None) if stream.log.is_synced else self._group.sync(stream, place)
+
+    def find_space(self, flight: Flight) -> Deferred[bool]:
+        """Give a write space from the reserve, if that is meant for it."""
+        # a new stream has no use for the rest of a disk
+        if not self._stream.log.synced:
+            return succeed(False)
+        reserve = self._group.reserve
+        messages, removal = self._stream.purpose_of(flight)
+        return reserve.release(flight.size, reserve.kept_from(messages=messages, removal=removal))
+
+    def write_failed(self, flight: Flight, error: OSError, remains: OSError | None) -> None:
+        """Fail the commits of a flight, and all later ones."""
+        stream, path = self._stream, flight.segment.path
+        if is_full(error) and stream.purpose_of(flight)[0]:
+            self._group.reserve.refused(flight.size)
+        stream.write_failed(store_failed(f"write {path}", error))
+        if remains is not None:
+            # recovery might take them for entries
+            stream.break_down(store_failed(f"cut {path}", remains))
+        self._group.refuse(stream, stream.commit_queue.begun)
 
     def sync_failed(self, failure: StoreFailed) -> None:
-        """Return to the state that is on disk."""
-        self._stream.reload()
+        """Do nothing before :meth:`restore`."""
+
+    def restore(self) -> Deferred[None]:
+        """Return to the state that is on disk, after a failed sync."""
+        return self._stream.reload()
 
     def sync_position(self) -> Deferred[int]:
         """Fail, as there is no position."""
@@ -90,9 +121,11 @@ class ReplicaCommitter(HeldWrites):
     """
 
     def __init__(self, stream: FileStream, group: GroupCommit, local: LocalCommitter) -> None:
-        stream.log.shorten()
+        stream.log.held.shorten()
         super().__init__(stream, group)
-        stream.log.held = self
+        stream.log.held.uncommitted = self
+        stream.keep(stream.log.held.target)
+        group.write(stream)
         self._local = local
 
     def commit(self, commit: Commit) -> None:
@@ -142,6 +175,12 @@ class ReplicaCommitter(HeldWrites):
 
         self.sync().addCallbacks(lambda _: queue.durable(number), failed)
 
+    def written(self) -> None:
+        """Go on after a flight."""
+        super().written()
+        if not self._stream.group and self.is_empty and not self.is_broken:
+            self._hand_back()
+
     def sync_failed(self, failure: StoreFailed) -> None:
         """Write nothing any more, and have the replica repaired."""
         super().sync_failed(failure)
@@ -154,7 +193,16 @@ class ReplicaCommitter(HeldWrites):
         stream.write()
         self.record_position()
         self.flush()
-        return fail(StoreFailed(stream.write_error)) if stream.write_error else self.sync()
+        if self.is_broken:
+            return self.sync()
+        end = self._pending.target
+
+        def sync(_: None) -> Deferred[None]:
+            if self._pending.end < end or self._pending.is_stalled:
+                raise StoreFailed(stream.write_error)
+            return self._group.sync(stream, end)
+
+        return self._group.written(stream).addCallback(sync)
 
     def sync_position(self) -> Deferred[int]:
         """Make the applied entries durable; the result is the index of the last one."""
@@ -163,8 +211,11 @@ class ReplicaCommitter(HeldWrites):
         if not self._stream.has_changes:
             self.record_position()
         self.flush()
-        index = self.written.index if self.written else 0
-        return self._local.sync().addCallback(lambda _: index)
+        return self._group.written(self._stream).addCallback(self._sync_written)
+
+    def _sync_written(self, _: None) -> Deferred[int]:
+        index = self.position.index if self.position else 0
+        return self._local.sync(self._pending.end).addCallback(lambda _: index)
 
     def replicated(self) -> ReplicaCommitter:
         """The committer for the stream as a replica."""
@@ -184,22 +235,25 @@ class ReplicaCommitter(HeldWrites):
 
     def _hand_back(self) -> None:
         self.close()
-        self._stream.committer, self._stream.log.held = self._local, None
+        self._stream.committer, self._pending.uncommitted = self._local, None
 
     def lacks_only_position(self, recorded: Position | None) -> bool:
         """Whether files with this position have all changes of the applied entries."""
-        return self.is_complete and self.written == recorded
+        return self.is_complete and self.position == recorded
 
-    def finish(self) -> Deferred[None]:
+    @inlineCallbacks
+    def finish(self) -> Generator[Any, Any, None]:
         """Write the applied entries, and wait for the disk."""
         stream = self._stream
         if stream.failure is None:
             stream.add_changes()
             stream.write()
             self.record_position()
-        self.flush()
+        self._write_released()
+        yield self._group.written(stream)
         if stream.failure is not None or stream.write_error:
             stream.stop_writing()
             self.close()
         # a sync after a failed one would succeed without the lost data
-        return succeed(None) if stream.is_broken else self._local.sync()
+        if not stream.is_broken:
+            yield self._local.sync(self._pending.end)

@@ -170,11 +170,11 @@ class FileConsumer(KeptProgress):
         self._new: list[int] = []
         self._acknowledged: set[int] = set()
         self._replaced = False
-        #: the deliveries and acknowledgements in the entries since the last successful write
+        #: the deliveries and acknowledgements in the entries since the last write
         self._unwritten = (b"", b"")
         #: whether these entries were lost, and whether one entry can have all their changes
         self._lost, self._joinable = False, True
-        #: the highest sequence that they acknowledge
+        #: the highest sequence that an entry acknowledges, since the last complete progress
         self._highest = 0
         #: removes this consumer from the consumers of the stream
         self.forget: Callable[[FileConsumer], object] = lambda consumer: None
@@ -273,7 +273,7 @@ class FileConsumer(KeptProgress):
         """Add the changes to the log."""
         if self._replaced or (self._acknowledged and self._delivered[1] > LAST_IN_RUNS):
             self._add(records.PROGRESS, self.name.encode(), self.encode())
-            self._unwritten, self._joinable = (b"", b""), False
+            self._unwritten, self._joinable, self._highest = (b"", b""), False, 0
         else:
             acknowledged = b""
             if self._acknowledged:
@@ -289,10 +289,19 @@ class FileConsumer(KeptProgress):
         self._new = []
         self._acknowledged = set()
 
-    def written(self) -> None:
-        """Forget the changes in the entries so far, as the log has written them."""
-        self._unwritten = (b"", b"")
-        self._lost, self._joinable, self._highest = False, True, 0
+    def written(self) -> tuple[bytes, bytes, bool]:
+        """Forget the changes in the entries so far, as a write has them; return the arguments for
+        :meth:`take_back`."""
+        changes = *self._unwritten, self._joinable
+        self._unwritten, self._lost, self._joinable = (b"", b""), False, True
+        return changes
+
+    def take_back(self, delivered: bytes, acknowledged: bytes, is_joinable: bool) -> None:
+        """Repeat the changes of a write that has failed, before all later ones."""
+        self._joinable &= is_joinable
+        if not self._replaced:
+            self._unwritten = delivered + self._unwritten[0], acknowledged + self._unwritten[1]
+        self.write_again()
 
     def write_again(self) -> None:
         """Repeat the changes since :meth:`written` with the next commit, as their entries were
@@ -311,7 +320,7 @@ class FileConsumer(KeptProgress):
     def forget_changes(self) -> None:
         """Write none of the changes so far."""
         self.written()
-        self._replaced = False
+        self._replaced, self._highest = False, 0
         self._new = []
         self._acknowledged = set()
 

@@ -193,6 +193,9 @@ class StreamDirectories:
 
     def remove(self, directory: str, stream_id: bytes) -> None:
         """Delete the files of a stream. Runs in a thread."""
+        if stream_id not in self._manifest.streams and not self._disk.is_directory(directory):
+            # its first write has failed
+            return
         _remove_stream(self._framed, directory, stream_id, self._trash)
         try:
             if self._manifest.discard(stream_id):

@@ -52,7 +52,7 @@ _ATTEMPTS = 5_000
 READ_AHEAD = 65_536
 #: The number of files with read-ahead data.
 MOST_AHEAD = 32
-#: The number of files to keep open for a sync; others are opened again for it.
+#: The number of files that one job leaves open; others are opened again for the next one.
 MOST_HELD = 64
 #: The number of descriptors to keep open. A process may have 1,024 or more, mostly for connections.
 MOST_OPEN = 256
@@ -123,12 +123,25 @@ class Disk:
         while written < len(data):
             written += os.pwrite(descriptor, memoryview(data)[written:], offset + written)
 
-    def append(
-        self, descriptor: int, data: bytes | bytearray, offset: int
+    def encode(
+        self, path: str, data: bytes | bytearray, offset: int
     ) -> tuple[int, bytes | bytearray]:
-        """Write data behind all other; return where it is in the file, and its bytes there."""
-        self.write(descriptor, data, offset)
+        """Prepare to append to a segment; return the offset and the bytes for the file itself.
+
+        This and the next three methods access no file: a job of ``io`` does that.
+        """
         return offset, data
+
+    def pad(self, path: str, start: int, end: int) -> tuple[int, int]:
+        """Prepare to write zeros ahead; return their offset and size in the file itself."""
+        return start, end - start
+
+    def cut(self, path: str, size: int) -> int:
+        """Prepare to truncate between two appends; return the size for the file itself."""
+        return size
+
+    def adopt(self, path: str, descriptor: int) -> None:
+        """Accept a descriptor of the file itself."""
 
     def write_ahead(self, descriptor: int, start: int, end: int) -> None:
         """Write zeros behind all data, so that later writes do not change the size of the file."""
@@ -485,10 +498,11 @@ class OpenFiles:
         return False
 
     def hold(self, path: str) -> int | None:
-        """The descriptor of a file, valid until ``release``; ``None`` if too many are held."""
-        if len(self._held) >= MOST_HELD:
+        """The descriptor of a file, valid until ``release``; ``None`` if it is not open."""
+        descriptor = self._open.get(path)
+        if descriptor is None:
             return None
-        descriptor = self._open.get(path) or self.descriptor(path)
+        self._open.move_to_end(path)
         self._held[path] = self._held.get(path, 0) + 1
         return descriptor
 

@@ -188,6 +188,11 @@ class Eraser:
         """Overwrite messages that the log already marks as deleted."""
         self._places.update(messages)
 
+    def spare(self, messages: Iterable[Erased]) -> None:
+        """Take back :meth:`erase`, as the log could not write the deletion."""
+        for each in messages:
+            self._places.pop(each.seq, None)
+
     def copied(self, messages: Iterable[Erased]) -> None:
         """Note the places of removed messages in a segment that replaces their own."""
         self._places.update(each for each in messages if each.seq in self._places)

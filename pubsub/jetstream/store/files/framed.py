@@ -67,6 +67,14 @@ def file_id(path: str) -> str:
     return f"{stream[0] if stream else ''}/{number[0] if number else name}"
 
 
+def _add_frames(found: FramedFile, data: bytes | bytearray, offset: int) -> tuple[int, bytes]:
+    """Add contents behind all others; return the place and the bytes of their frames."""
+    made, place = [*found.framing.encode_all(data, offset, found.kind)], found.end
+    for at, frame in made:
+        found.add(at, found.end, min(frames.PART, offset + len(data) - at), len(frame))
+    return place, b"".join(frame for _, frame in made)
+
+
 class FramedDisk(Disk):
     """Adds encryption and compression to a disk.
 
@@ -489,29 +497,54 @@ class FramedDisk(Disk):
         elif found.archived:
             raise OSError(None, f"{found.path} is in the archive")
         elif offset == found.size:
-            self.append(descriptor, data, offset)
+            self._append(descriptor, found, data, offset)
         elif offset + len(data) <= found.size:
             self._replace(descriptor, found, data, offset)
         else:
             self.truncate(descriptor, offset)
-            self.append(descriptor, data, offset)
+            self._append(descriptor, found, data, offset)
 
-    def append(
-        self, descriptor: int, data: bytes | bytearray, offset: int
+    def _append(
+        self, descriptor: int, found: FramedFile, data: bytes | bytearray, offset: int
+    ) -> None:
+        count = len(found.offsets) - 1
+        place, whole = _add_frames(found, data, offset)
+        try:
+            self.inner.write(descriptor, whole, place)
+        except OSError:
+            found.cut(count)
+            raise
+
+    def encode(
+        self, path: str, data: bytes | bytearray, offset: int
     ) -> tuple[int, bytes | bytearray]:
-        """Write data behind all other; return where it is in the file, and its bytes there."""
-        found = self._open.get(descriptor)
+        """Prepare to append to a segment; return the offset and the bytes for the file itself."""
+        if self.encrypted and not offset:
+            self._by_path[path] = FramedFile(path, self.framing_of(path))
+        found = self._by_path.get(path)
+        return (offset, data) if found is None else _add_frames(found, data, offset)
+
+    def pad(self, path: str, start: int, end: int) -> tuple[int, int]:
+        """Prepare to write zeros ahead; return their offset and size in the file itself."""
+        found, size = self._by_path.get(path), end - start
         if found is None:
-            self.inner.write(descriptor, data, offset)
-            return offset, data
-        made = [*found.framing.encode_all(data, offset, found.kind)]
-        whole = b"".join(frame for _, frame in made)
-        place = found.end
-        self.inner.write(descriptor, whole, place)
-        for at, frame in made:
-            size = min(frames.PART, offset + len(data) - at)
-            found.add(at, found.end, size, len(frame))
-        return place, whole
+            return start, size
+        start = max(found.zeroed, found.end)
+        found.zeroed = start + size + size // _OVERHEAD
+        return start, found.zeroed - start
+
+    def cut(self, path: str, size: int) -> int:
+        """Prepare to truncate between two appends; return the size for the file itself."""
+        found = self._by_path.get(path) if size else self._by_path.pop(path, None)
+        if found is None:
+            return size
+        found.cut(bisect_left(found.offsets, size))
+        return found.end
+
+    def adopt(self, path: str, descriptor: int) -> None:
+        """Accept a descriptor of the file itself."""
+        if (found := self._by_path.get(path)) is not None:
+            self._open[descriptor] = found
 
     def _replace(
         self, descriptor: int, found: FramedFile, data: bytes | bytearray, offset: int
@@ -609,17 +642,6 @@ class FramedDisk(Disk):
         elif start < end and not found.archived:
             self.inner.write_again(descriptor, found.places[found.find(start, end)[0]], found.end)
 
-    def write_ahead(self, descriptor: int, start: int, end: int) -> None:
-        """Write zeros behind the contents, so that later writes do not change the file's size."""
-        found = self._open.get(descriptor)
-        if found is None:
-            self.inner.write_ahead(descriptor, start, end)
-            return
-        size = end - start
-        found.zeroed = max(found.zeroed, found.end)
-        self.inner.write(descriptor, bytes(size + size // _OVERHEAD), found.zeroed)
-        found.zeroed += size + size // _OVERHEAD
-
     def truncate(self, descriptor: int, size: int) -> None:
         """Truncate a file."""
         found = self._open.get(descriptor)
@@ -636,7 +658,7 @@ class FramedDisk(Disk):
                 keep = self.read(descriptor, size - start, start)
             found.cut(number)
             if keep:
-                self.append(descriptor, keep, found.size)
+                self._append(descriptor, found, keep, found.size)
         found.zeroed = 0
         self.inner.truncate(descriptor, found.end)
 

@@ -6,8 +6,8 @@ segments awaits a sync before it acts, so it depends on committed changes only.
 
 A write is *released* when the commit that it contains or follows is committed; on a follower at
 once. It then learns its position (see ``positions``). No client waits for the file, as the Raft
-log has the entry, so many released writes go there together. If that fails, they stay here and are
-repeated: a replica never reverts a change.
+log has the entry, so many released writes go on to ``pending`` together. If they fail there,
+they are retried: a replica never reverts a change.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from collections import deque
 from operator import attrgetter
 from typing import TYPE_CHECKING, TypeAlias
 
-from twisted.internet.defer import Deferred, fail
+from twisted.internet.defer import Deferred, fail, succeed
 from twisted.logger import Logger
 
 from pubsub.health import WRITE_FAILED
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.disk import is_full, store_failed
-from pubsub.jetstream.store.files.placed import offset_of, place_at, segment_of
+from pubsub.jetstream.store.files.placed import offset_of, place_at
 from pubsub.jetstream.store.files.positions import BLANK, stamp
 from pubsub.jetstream.store.files.reserve import BASE
 from pubsub.store_interfaces import StoreFailed
@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.commit_queue import Commit
     from pubsub.jetstream.store.files.commit import GroupCommit
     from pubsub.jetstream.store.files.log import Segment
+    from pubsub.jetstream.store.files.pending import Flight
     from pubsub.jetstream.store.files.stream import FileStream
 
 __all__ = ["HeldWrites", "Unstamped"]
@@ -54,7 +55,7 @@ _place = attrgetter("place")
 class _Piece:
     """Writes that follow each other in a segment.
 
-    :ivar written: the number of bytes that are in the file; at most ``released``.
+    :ivar written: the number of bytes that were passed on; at most ``released``.
     :ivar position: that of the log after the released bytes.
     """
 
@@ -73,11 +74,10 @@ Unstamped: TypeAlias = "tuple[_Piece, int, int, Position | None]"
 
 
 class HeldWrites:
-    """The writes of one log that are not in its files. This sets ``write_error`` of the stream.
+    """The writes of one log that are not pending yet. This sets ``write_error`` of the stream.
 
     :ivar unstamped: ``writes`` of the leader's last commit with records, until it is committed.
-    :ivar end: the place up to which the files are written.
-    :ivar written: the position that they record.
+    :ivar position: the one that the files record.
     :ivar is_broken: whether nothing may be written any more.
     """
 
@@ -86,19 +86,20 @@ class HeldWrites:
     def __init__(self, stream: FileStream, group: GroupCommit) -> None:
         self._stream = stream
         self._group = group
-        log = stream.log
+        self._pending = stream.log.held
         self._pieces: deque[_Piece] = deque()
         self.unstamped: list[Unstamped] | None = None
-        self.end = place_at(log.active.number, log.active.size)
-        self.written = stream.applied
+        self.position = stream.applied
+        #: the end of each pending write, and the position there
+        self._positions: deque[tuple[int, Position | None]] = deque()
         #: the standing at the last release
         self._recorded = stream.group, stream.applied, stream.ahead_until, stream.erased_at
         #: the members in the log, and the segment that has them
         self._members: tuple[bytes, int] | None = None
         #: the bytes that were released since the last attempt to write
         self._promised = 0
-        #: the syncs that wait until the files reach a place
-        self._syncs: list[tuple[int, Deferred[None]]] = []
+        #: the last place that a sync has waited for
+        self._awaited = 0
         self.is_broken = False
         self._write_timer: IDelayedCall | None = None
         self._sync_timer: IDelayedCall | None = None
@@ -106,12 +107,16 @@ class HeldWrites:
     @property
     def is_empty(self) -> bool:
         """Whether the files have all writes."""
-        return not self._pieces
+        return not (self._pieces or self._pending.writes)
 
     @property
     def is_complete(self) -> bool:
         """Whether the files have all committed writes."""
-        return not self._pieces or self._pieces[0].written == self._pieces[0].released
+        return not (self._has_released or self._positions)
+
+    @property
+    def _has_released(self) -> bool:
+        return bool(self._pieces) and self._pieces[0].written < self._pieces[0].released
 
     # holding and releasing
 
@@ -178,11 +183,14 @@ class HeldWrites:
             return False
         self._promised += size
         reserve.promised += size
+        reserve.applied += size
+        if reserve.applied > reserve.next_look:
+            reserve.watch(self._group.backlog.size)
         if self._write_timer is None:
             self._write_timer = self._group.clock.callLater(_LATE, self._write_released)
         if self._sync_timer is None and at < end:
             self._sync_timer = self._group.clock.callLater(_SYNC_AFTER, self._sync_late)
-        return reserve.promised > _MOST or reserve.is_short or bool(self._syncs)
+        return reserve.promised > _MOST or reserve.is_short or self._awaited > self._pending.target
 
     # writing
 
@@ -195,54 +203,59 @@ class HeldWrites:
         if self._write_timer is not None and self._write_timer.active():
             self._write_timer.cancel()
         self._group.reserve.promised -= self._promised
-        self._write_timer, self._promised, error = None, 0, ""
+        self._write_timer, self._promised = None, 0
         if self.is_broken:
             return
-        while not self.is_complete:
+        pending, backlog = self._pending, self._group.backlog
+        if pending.is_stalled:
+            pending.stall(False)
+        while self._has_released:
             piece = self._pieces[0]
             is_whole = piece.released - piece.written == len(piece.data)
             data = piece.data if is_whole else piece.data[piece.written : piece.released]
-            try:
-                self._write(piece, data)
-            except OSError as failure:
-                error = str(store_failed(f"write {piece.segment.path}", failure))
-                self._write_timer = self._group.clock.callLater(_AGAIN, self._write_released)
-                break
+            pending.add(piece.segment, data, offset_of(piece.place) + piece.written)
+            self._positions.append((pending.target, piece.position))
             piece.written = piece.released
-            self.end, self.written = piece.place + piece.written, piece.position
             if piece.written == len(piece.data):
                 self._pieces.popleft()
-        while self._syncs and self._syncs[0][0] <= self.end:
-            self._group.sync(self._stream).chainDeferred(self._syncs.pop(0)[1])
-        if bool(error) != bool(self._stream.write_error):
-            self._report(error)
+        self._group.write(self._stream)
+        if backlog.size > 2 * backlog.limit and pending.writes and not self._stream.write_error:
+            # the publishers of other servers do not wait for this disk
+            self._report(f"cannot write {self._stream.log.directory}: the disk does not keep up")
 
-    def _write(self, piece: _Piece, data: bytearray) -> None:
-        """Append a write to its file, on a full disk into the reserve: unlike a commit, it cannot
-        be refused, and the removals that free space have to follow it."""
-        reserve, size = self._group.reserve, len(data)
-        try:
-            self._append(piece, data)
-        except OSError as error:
-            if not is_full(error):
-                raise
-            kept = reserve.kept_from(messages=False, removal=not _has_message(data))
-            if not reserve.release(size, kept):
-                reserve.refused(size)
-                raise
-            self._append(piece, data)
+    def written(self) -> None:
+        """Go on after a flight."""
+        while self._positions and self._positions[0][0] <= self._pending.end:
+            self.position = self._positions.popleft()[1]
+        if self._stream.write_error and not (self._pending.writes or self.is_broken):
+            if self._has_released:
+                self._write_released()
+            else:
+                self._report("")
 
-    def _append(self, piece: _Piece, data: bytearray) -> None:
-        log, offset = self._stream.log, offset_of(piece.place) + piece.written
-        try:
-            log.append(piece.segment, data, offset)
-        except OSError:
-            try:
-                log.remove_remains(piece.segment, offset)
-            except OSError:
-                # the same bytes overwrite them, or the next start treats them like those of a crash
-                self._group.failed.add(log.directory)
-            raise
+    def find_space(self, flight: Flight) -> Deferred[bool]:
+        """Give a write space from the reserve: unlike a commit, it cannot be refused, and the
+        removals that free space have to follow it."""
+        reserve, writes = self._group.reserve, self._pending.writes[: flight.count]
+        is_removal = not any(_has_message(each[1]) for each in writes)
+        return reserve.release(flight.size, reserve.kept_from(messages=False, removal=is_removal))
+
+    def write_failed(self, flight: Flight, error: OSError, remains: OSError | None) -> None:
+        """Report a failed flight, and retry it later."""
+        if remains is not None:
+            # the same bytes overwrite them, or the next start treats them like those of a crash
+            self._group.failed.add(self._stream.log.directory)
+        if is_full(error):
+            self._group.reserve.refused(flight.size)
+        if self.is_broken:
+            return
+        if self._write_timer is not None:
+            self._write_timer.cancel()
+        self._group.reserve.promised -= self._promised
+        self._promised = 0
+        self._write_timer = self._group.clock.callLater(_AGAIN, self._write_released)
+        if not self._stream.write_error:
+            self._report(str(store_failed(f"write {flight.segment.path}", error)))
 
     def _sync_late(self) -> None:
         self._sync_timer = None
@@ -251,9 +264,8 @@ class HeldWrites:
             return
         if self._stream.write_error:
             self._sync_timer = self._group.clock.callLater(_SYNC_AFTER, self._sync_late)
-        elif not self._stream.log.is_synced:
-            # the group commit tells the stream about a failure
-            self._group.sync(self._stream).addErrback(lambda failure: failure.trap(StoreFailed))
+        else:
+            self._group.sync_unawaited(self._stream)
 
     def _report(self, error: str) -> None:
         stream = self._stream
@@ -273,23 +285,16 @@ class HeldWrites:
             stream = self._stream
             return fail(StoreFailed(stream.write_error or f"{stream.log.directory} is closed"))
         self.flush()
-        if self.is_empty:
+        if not self._pieces:
             return self._group.sync(self._stream)
-        done: Deferred[None] = Deferred()
-        self._syncs.append((self._pieces[-1].place + len(self._pieces[-1].data), done))
-        return done
+        self._awaited = self._pieces[-1].place + len(self._pieces[-1].data)
+        return self._group.sync(self._stream, self._awaited)
 
     # reading
 
-    def first_offset(self, segment: Segment) -> int:
-        """The offset in a segment from which on its bytes are not in the file."""
-        if not self._pieces or segment.number < segment_of(self.end):
-            return segment.size
-        return offset_of(self.end) if segment.number == segment_of(self.end) else 0
-
     def read(self, place: int, size: int) -> bytes | None:
-        """Up to ``size`` bytes from a place on, of one piece; ``None`` if they are in the file."""
-        if place < self.end or not self._pieces:
+        """Up to ``size`` bytes from a place on, of one piece; ``None`` if it is not held."""
+        if not self._pieces:
             return None
         piece = self._pieces[bisect_right(self._pieces, place, key=_place) - 1]
         start = place - piece.place
@@ -304,22 +309,22 @@ class HeldWrites:
         if not self.is_broken:
             self.is_broken = True
             self._report(str(failure))
-            self._fail_syncs()
+
+    def restore(self) -> Deferred[None]:
+        """Do nothing after a failed sync: the group repairs the replica."""
+        return succeed(None)
 
     def close(self) -> None:
         """Drop the writes that are not released, or cannot be written."""
-        self._write_released()
         self.is_broken = True
+        self._group.reserve.promised -= self._promised
         self._group.troubles.pop(self, None)
         for timer in (self._write_timer, self._sync_timer):
             if timer is not None:
                 timer.cancel()
-        self._write_timer = self._sync_timer = None
-        self._fail_syncs()
-
-    def _fail_syncs(self) -> None:
-        while self._syncs:
-            self.sync().chainDeferred(self._syncs.pop(0)[1])
+        self._write_timer, self._sync_timer, self._promised = None, None, 0
+        for done in self._pending.take_unreachable():
+            self.sync().chainDeferred(done)
 
 
 def _has_message(data: bytearray) -> bool:

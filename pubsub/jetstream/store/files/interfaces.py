@@ -9,6 +9,7 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
     from pubsub.jetstream.store.commit_queue import CommitQueue
+    from pubsub.jetstream.store.files.committers import LocalCommitter, ReplicaCommitter
     from pubsub.jetstream.store.files.log import StreamLog
     from pubsub.jetstream.store.interfaces import IReplicatedStream
     from pubsub.store_interfaces import StoreFailed
@@ -21,6 +22,11 @@ class Committed(Protocol):
 
     log: StreamLog
     commit_queue: CommitQueue
+    committer: LocalCommitter | ReplicaCommitter
+    #: the place behind the entries of the last commit
+    changes_end: int
+    failure: StoreFailed | None
+    is_broken: bool
 
     def revert(self) -> StoreFailed:
         """Revert the changes that could not be written; return the reason."""

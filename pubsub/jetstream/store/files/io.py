@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from twisted.internet.interfaces import IReactorFDSet
@@ -103,6 +104,7 @@ class DiskThreads:
         self, disk: Disk, clock: IReactorTime, in_thread: Callable[..., Deferred[Any]]
     ) -> None:
         self._disk = disk
+        self._clock = clock
         self._in_thread = in_thread
         self._compiled: Any = None
         self.run: Callable[[list[Step], Ended], None] = self._run_in_python
@@ -113,7 +115,11 @@ class DiskThreads:
             self.run = self._compiled.run
 
     def _run_in_python(self, steps: list[Step], ended: Ended) -> None:
-        self._in_thread(perform, self._disk, steps).addCallbacks(
+        performed = self._in_thread(perform, self._disk, steps)
+        if performed.called:
+            # a program without a reactor has no threads
+            ended = partial(self._clock.callLater, 0, ended)
+        performed.addCallbacks(
             lambda result: ended(*result),
             # nothing is known about the files then
             lambda failure: ended(0, SyncFailed(None, failure.getErrorMessage())),

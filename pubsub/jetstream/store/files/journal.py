@@ -26,11 +26,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 from zlib import crc32
 
-from pubsub.jetstream.store.files import records
+from pubsub.jetstream.store.files import io, records
 from pubsub.jetstream.store.files.damage import Fault, FileFindings
 from pubsub.jetstream.store.files.disk import sync_paths
 from pubsub.jetstream.store.files.frames import is_complete
-from pubsub.jetstream.store.files.log import Write, segment_name
+from pubsub.jetstream.store.files.log import segment_name
+from pubsub.jetstream.store.files.pending import Write
 from pubsub.jetstream.store.files.references import is_reference
 from pubsub.jetstream.store.files.torn import may_be_torn, one_bit_away, sector_parts
 
@@ -98,7 +99,7 @@ def _decode(data: bytes, at: int, head: bytes | None = None) -> Write | None:
 
 
 class Journal:
-    """The active journal. Only one thread may use it at a time.
+    """The active journal. It has one write in flight at most.
 
     :param directory: the directory of the journals.
     :ivar covered: the files that may need the journal after a crash.
@@ -109,37 +110,19 @@ class Journal:
         self._disk = disk
         self._directory = directory
         self._number = 0
-        self._descriptor = -1
+        #: its descriptor, once a thread has created the file
+        self._opened: list[int] = []
         self.path = ""
         self.size = self._zeroed = 0
         self.covered: dict[str, None] = {}
         self.failed = False
 
-    def add(self, writes: Sequence[Write], paths: Iterable[str]) -> None:
-        """Add writes, and return when they are on disk.
+    def begin_write(self, writes: Sequence[Write], paths: Iterable[str]) -> list[io.Step]:
+        """The steps that add writes, and make them durable.
 
         :param paths: the files that the writes belong to.
-        :raises OSError: the writes may be lost; their own files have to be synced instead.
         """
-        new = self._descriptor < 0
-        if new:
-            self._number += 1
-            path = f"{self._directory}/{self._number:08x}.journal"
-            self._descriptor = self._disk.open(path, create=True)
-            self.path = path
-        self._disk.sync(self.write(writes, paths))
-        if new:
-            self._disk.sync_directory(self._directory)
-            with contextlib.suppress(OSError):
-                self._disk.close(self._disk.open(_witness(self.path), create=True))
-        self.failed = False
-
-    def write(self, writes: Sequence[Write], paths: Iterable[str]) -> int:
-        """Add writes to a journal that has a ``path``; return the descriptor to sync. The caller
-        resets ``failed`` after that sync.
-
-        :raises OSError: see :meth:`add`.
-        """
+        assert not self.failed
         self.failed = True
         parts: list[bytes | bytearray] = [] if self.size else [MAGIC]
         marks = [(*writes[0][:2], self._zeroed, b"")] if writes and self.size else []
@@ -150,17 +133,26 @@ class Journal:
         if size > self._zeroed:
             parts.append(bytes(_AHEAD))
             self._zeroed = size + _AHEAD
-        self._disk.write(self._descriptor, b"".join(parts), self.size)
-        self.size = size
+        offset, self.size = self.size, size
         self.covered.update(dict.fromkeys(paths))
-        return self._descriptor
+        if self._opened:
+            (file,) = self._opened
+            return [(io.WRITE, file, offset, b"".join(parts)), (io.SYNC, file, 0, None)]
+        self._number += 1
+        path = self.path = f"{self._directory}/{self._number:08x}.journal"
+        return [
+            (io.CREATE, path, 0, self._opened),
+            (io.WRITE, path, 0, b"".join(parts)),
+            (io.SYNC, path, 0, None),
+            (io.SYNC_DIRECTORY, self._directory, 0, None),
+            (io.CREATE, _witness(path), 0, None),
+        ]
 
     def end(self) -> tuple[str, list[str]]:
-        """Close the journal; return its path and the files that it covers."""
-        if self._descriptor >= 0:
-            self._disk.close(self._descriptor)
-        found = self.path, [*self.covered]
-        self._descriptor = -1
+        """Close the journal; return its path, if it has a file, and the files that it covers."""
+        found = self.path if self._opened else "", [*self.covered]
+        if self._opened:
+            self._disk.close(self._opened.pop())
         self.path = ""
         self.size = self._zeroed = 0
         self.covered = {}

@@ -1,49 +1,35 @@
 """The log of one stream: appends entries to segments, and tracks how much of them is on disk.
 
-Entries are collected in a buffer. ``write`` passes the buffer to the operating system in one call.
-Written data is on disk when a sync that started later has ended (``begin_sync``, ``end_sync``). The
-last segment is the active one: all new entries are appended to it.
-
-While small writes follow each other quickly, the active segment is longer than its entries: zeros
-are written ahead. A sync that does not have to change the size of a file takes a third of the time,
-and much less if other programs write to the same file system.
-
-The log of a replica passes its writes to ``held``, which appends them to the files later.
+Entries are collected in a buffer. ``write`` passes the buffer on to ``pending``, in a replica by
+way of ``held``. The last segment is the active one: all new entries are appended to it.
 
 Each segment repeats the state of the stream and of its consumers (see ``checkpoint``). Then older
 segments are needed only for their messages, and can be removed when they have none.
-
-This is one file because writes, syncs and reads depend on the same sizes of the segments.
 """
 
 from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 from zlib import crc32
 
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.hints import hint_path
+from pubsub.jetstream.store.files.pending import PendingWrites, Write
 from pubsub.jetstream.store.files.placed import offset_of, place_at, segment_of
 
 if TYPE_CHECKING:
     from pubsub.jetstream.store.files.disk import Disk, OpenFiles
-    from pubsub.jetstream.store.files.held import HeldWrites
 
-__all__ = ["Segment", "SegmentDamaged", "StreamLog", "SyncWork", "remove_segments", "segment_name"]
+__all__ = ["Segment", "SegmentDamaged", "StreamLog", "remove_segments", "segment_name"]
 
 #: The number of synced bytes after which the log records that they are on disk: recovery treats
 #: damage in that part differently (see ``recovery``).
 _MARK_AFTER = 4096
 #: The size of the entry that records how much is on disk.
 SMALL_MARK = records.FIXED + 8
-#: Data that is not synced yet is also kept in memory for the journal, up to this number of bytes.
-_MUCH = 32 * 1024
-#: The number of consecutive small writes after which zeros are written ahead, and how many at most.
-_OFTEN = 16
-_AHEAD = 256 * 1024
 
 
 def segment_name(number: int) -> str:
@@ -59,7 +45,6 @@ class Segment:
     :ivar first_entry: the number of its first entry.
     :ivar size: the number of written bytes, with those that are held.
     :ivar state: the bytes of its checkpoint; 0 if unknown.
-    :ivar zeroed: the end of the zeros that were written ahead; 0 if there are none.
     :ivar fixed: the number of bytes that cannot be reclaimed.
     :ivar base: the last sequence before the segment.
     :ivar last_seq: the last sequence when the next segment was started.
@@ -86,7 +71,6 @@ class Segment:
         "size",
         "state",
         "subjects",
-        "zeroed",
     )
 
     def __init__(self, number: int, path: str, size: int = 0, first_entry: int = 0) -> None:
@@ -94,7 +78,7 @@ class Segment:
         self.path = path
         self.size = size
         self.first_entry = first_entry
-        self.fixed = self.zeroed = self.state = 0
+        self.fixed = self.state = 0
         self.base = self.last_seq = 0
         self.subjects: range | None = None
         self.removals: list[int] = []
@@ -108,28 +92,6 @@ class SegmentDamaged(ValueError):
     def __init__(self, path: str, offset: int) -> None:
         super().__init__(f"{path} is damaged at {offset}")
         self.path, self.offset = path, offset
-
-
-class Write(NamedTuple):
-    """Data that was written to a segment."""
-
-    stream_id: bytes
-    segment: int
-    offset: int
-    data: bytes | bytearray
-
-
-class SyncWork(NamedTuple):
-    """The files and directories to sync for a log."""
-
-    #: files with their descriptors; None if a file has to be opened for the sync
-    paths: dict[str, int | None]
-    directories: list[str]
-    #: the data written since the last sync, unless it is much or begins a segment
-    write: Write | None = None
-    #: An entry before ``write`` may not be on disk. A gap there would end the log, so a journal
-    #: does not suffice.
-    has_gap: bool = False
 
 
 class StreamLog:
@@ -161,26 +123,14 @@ class StreamLog:
         self.least_number = 1
         self.is_queue = False
         self.segment_synced: Callable[[], object] = lambda: None
-        self.held: HeldWrites | None = None
-        self._named = False
-        #: the segment whose last entry from before the start may not be on disk, until a sync
-        self._inherited = ""
-        #: that entry, if a journal can repeat it
-        self._inherited_write: Write | None = None
+        self.held = PendingWrites(self)
+        #: the argument for :meth:`revert` that takes back the last write
+        self.before_write = 0, 0, 0
         #: whole entries, which belong at the end of the active segment; a new one's header first
         self._buffer = bytearray()
-        self._unsynced: dict[str, int | None] = {}
-        #: The bytes that were written since the last sync began, as they are in the file; ``None``
-        #: if they are not for a journal. They begin at the segment and offset ``_copy_at``.
-        self._copy: bytes | None = b""
-        self._copy_at = (0, 0)
-        self._small_writes = 0
-        self._new_names: list[str] = []
         #: The segments of the job that is under way (see ``upkeep``). Only that job replaces,
         #: deletes or overwrites them. Entries may still be appended to the active one.
         self._owned: set[Segment] | None = None
-        self._syncing: dict[str, int | None] = {}
-        self._sync_end = 0
         #: the last key that was given to a joined segment; other segments use their numbers as keys
         self._joined = 1 << 31
 
@@ -193,8 +143,7 @@ class StreamLog:
         number = max((each.last_number for each in self.segments.values()), default=0) + 1
         number = max(number, self.least_number)
         path = f"{self.directory}/{segment_name(number)}"
-        if self.segments:
-            self.shorten()
+        self.held.shorten()
         self.active = self.segments[number] = Segment(number, path, 0, self.entry)
         self._buffer += records.make_header(self.stream_id, number, self.entry)
 
@@ -247,6 +196,7 @@ class StreamLog:
         self.active = segments[max(segments)]
         self.entry = self._written_entry = entry
         self._buffer = bytearray()
+        self.held.end = self.held.target = place_at(self.active.number, self.active.size)
 
     def all_synced(self, marked: int, after: int) -> None:
         """Record that everything that was read is on disk.
@@ -258,7 +208,7 @@ class StreamLog:
         self.synced = marked if end == after else end
         self._marked = self._written_mark = marked
         if self.synced != end:
-            self._inherited = self.active.path
+            self.held.inherit(self.active.path, None)
 
     def read_inherited(self) -> None:
         """Keep the last entry for a journal, if it may not be on disk. Otherwise the first commit
@@ -267,10 +217,10 @@ class StreamLog:
         :raises OSError: the entry cannot be read.
         """
         active, at = self.active, offset_of(self.synced)
-        if self._inherited:
+        if self.synced != self.held.end:
             data = self.files.disk.read(self.files.descriptor(active.path), active.size - at, at)
             if records.read_record(data, 0, self.salt) is not None:
-                self._inherited_write = Write(self.stream_id, active.number, at, data)
+                self.held.inherit(active.path, Write(self.stream_id, active.number, at, data))
 
     def add(
         self,
@@ -303,26 +253,18 @@ class StreamLog:
             buffer[start:end] = entry
 
     def write(self) -> bool:
-        """Write the buffered entries; return whether there were any.
-
-        :raises OSError: some entries may be in the file, but ``active.size`` does not include them.
-        """
+        """Pass the buffered entries on; return whether there were any."""
         if not self._buffer:
             return False
         active = self.active
         first = records.unpack_record(self._buffer)[5] if active.size else active.first_entry
         assert not (first - self._written_entry) & records.ENTRY_BITS
-        if self.held is not None:
-            self.held.hold()
-            return True
-        size = len(self._buffer)
-        # for this write and another like it, so that the zeros are renewed before they run out
-        has_room = active.size + 2 * size <= active.zeroed
-        descriptor = self.append(active, self._buffer, active.size)
-        self.take()
-        self._small_writes = self._small_writes + 1 if size <= _MUCH else 0
-        if not has_room and self._small_writes >= _OFTEN:
-            self._write_ahead(descriptor)
+        if self.held.uncommitted is not None:
+            self.held.uncommitted.hold()
+        else:
+            self.before_write = self._written_entry, self._written_mark, self.checkpoint
+            offset = active.size
+            self.held.add(active, self.take(), offset)
         return True
 
     def take(self) -> bytearray:
@@ -331,58 +273,6 @@ class StreamLog:
         self.active.size += len(data)
         self._written_entry, self._written_mark = self.entry, self._marked
         return data
-
-    def append(self, segment: Segment, data: bytearray, offset: int) -> int:
-        """Write entries at the end of a file; return its descriptor.
-
-        :raises OSError: some of them may be in the file.
-        """
-        path = segment.path
-        kept = self._unsynced.get(path)
-        descriptor = self.files.descriptor(path, not offset) if kept is None else kept
-        if not offset:
-            self._new_names.append(self.directory)
-            self._copy = None
-        at, written = self.files.disk.append(descriptor, data, offset)
-        copy = self._copy
-        if copy is None or len(copy) + len(data) > _MUCH:
-            self._copy = None
-        else:
-            self._copy = copy + written
-            if not copy:
-                self._copy_at = segment.number, at
-        if kept is None:
-            # a replica syncs rarely, and must not keep one of the few descriptors so long
-            self._unsynced[path] = self.files.hold(path) if self.held is None else None
-        return descriptor
-
-    def _write_ahead(self, descriptor: int) -> None:
-        """Write zeros for later entries."""
-        active = self.active
-        # a small stream must not waste much space
-        start, end = max(active.size, active.zeroed), active.size + min(active.size // 2, _AHEAD)
-        active.zeroed = end
-        # without the zeros, syncs only take longer
-        with contextlib.suppress(OSError):
-            self.files.disk.write_ahead(descriptor, start, end)
-
-    def shorten(self) -> None:
-        """Remove the zeros that were written ahead, as the next write is not expected soon."""
-        active = self.active
-        self._small_writes = 0
-        if active.zeroed > active.size:
-            # recovery ignores the zeros
-            with contextlib.suppress(OSError):
-                self.files.disk.truncate(self.files.descriptor(active.path), active.size)
-        active.zeroed = 0
-
-    def release_files(self) -> None:
-        """Hold no descriptors for the next sync, which is not expected soon: there are only a few
-        for all streams."""
-        for path, descriptor in self._unsynced.items():
-            if descriptor is not None:
-                self.files.release(path)
-                self._unsynced[path] = None
 
     @property
     def has_entries(self) -> bool:
@@ -417,40 +307,22 @@ class StreamLog:
             payload = records.pack_number(last_seq)
             self.add(records.SYNCED, segment, offset, payload=payload)
 
-    def directory_made(self, parent: str) -> None:
-        """Sync the parent of a new directory with the next sync."""
-        self._new_names.append(parent)
+    def revert(self, before: tuple[int, int, int] | None = None) -> None:
+        """Discard the buffer and the pending writes, with the segments that these have begun after
+        their first one.
 
-    def revert(self) -> None:
-        """Discard the entries that were not written."""
+        :param before: ``before_write`` of the first pending write, if there is one.
+        """
+        if before is not None:
+            self._written_entry, self._written_mark, self.checkpoint = before
+            place, _, first, *_ = self.held.writes[0]
+            self.held.discard()
+            for each in [each for each in self.segments.values() if each.number > first.number]:
+                del self.segments[each.key]
+            self.active, first.size = first, offset_of(place)
         self._buffer = bytearray()
         self.entry, self._marked = self._written_entry, self._written_mark
-
-    def cut(self) -> bool:
-        """Remove the remains of a failed write; return whether a new segment is needed.
-
-        :raises OSError: the remains may still be in the file.
-        """
-        active = self.active
-        active.removals = [offset for offset in active.removals if offset < active.size]
-        active.zeroed = 0
-        self.remove_remains(active, active.size)
-        if not active.size:
-            del self.segments[active.number]
-        return not active.size
-
-    def remove_remains(self, segment: Segment, size: int) -> None:
-        """Truncate a file after a failed write, or remove it if nothing is left.
-
-        :raises OSError: the remains may still be in the file.
-        """
-        if size:
-            self.files.changed(segment.path)
-            self.files.disk.truncate(self.files.descriptor(segment.path), size)
-            return
-        self.files.forget(segment.path)
-        with contextlib.suppress(FileNotFoundError):
-            self.files.disk.remove(segment.path)
+        self.active.removals = [at for at in self.active.removals if at < self.active.size]
 
     # ownership
 
@@ -475,8 +347,7 @@ class StreamLog:
         """Forget a closed segment that the job owns; its file stays."""
         assert segment is not self.active
         # the thread that syncs would use a descriptor that is closed here
-        assert segment.path not in self._syncing
-        assert segment.path not in self._unsynced
+        assert segment.number < segment_of(self.synced)
         self.files.forget(self.owned_path(segment))
         del self.segments[segment.key]
 
@@ -485,47 +356,14 @@ class StreamLog:
     @property
     def is_synced(self) -> bool:
         """Whether everything that was written is on disk."""
-        return not (self._unsynced or self._syncing)
+        held = self.held
+        return not (held.writes or held.unsynced or held.is_syncing)
 
     @property
     def ends_synced(self) -> bool:
         """Whether everything up to the end of the active segment is on disk."""
         active = self.active
-        end = active.number << 32 | active.size
-        return self.synced == end and not (self._unsynced or self._syncing)
-
-    def begin_sync(self) -> SyncWork:
-        """Start a sync: return the files that have unsynced data."""
-        self._syncing, self._unsynced = self._unsynced, {}
-        names, self._new_names = self._new_names, []
-        self._named = bool(names)
-        held, active = self.held, self.active
-        self._sync_end = active.number << 32 | active.size if held is None else held.end
-        copy, self._copy = self._copy, b""
-        # the constructor of a named tuple is Python code
-        write = tuple.__new__(Write, (self.stream_id, *self._copy_at, copy)) if copy else None
-        has_gap = False
-        if self._inherited:
-            self._syncing.setdefault(self._inherited, None)
-            last = self._inherited_write
-            if write and last and self._copy_at == (last.segment, last.offset + len(last.data)):
-                write = last._replace(data=last.data + write.data)
-            else:
-                has_gap = True
-            self._inherited, self._inherited_write = "", None
-        return tuple.__new__(SyncWork, (self._syncing, names, write, has_gap))
-
-    def end_sync(self, succeeded: bool) -> None:
-        """End the sync that was started."""
-        for path, descriptor in self._syncing.items():
-            if descriptor is not None:
-                self.files.release(path)
-        self._syncing = {}
-        if succeeded:
-            assert self.synced <= self._sync_end
-            self.synced = self._sync_end
-            if self._named:
-                self.segment_synced()
+        return self.synced == active.number << 32 | active.size
 
     # reading
 
@@ -544,21 +382,18 @@ class StreamLog:
         if offset >= segment.size:
             start = offset - segment.size
             return bytes(self._buffer[start : start + size])
-        held, end = self.held, segment.size
-        if held is not None:
-            if data := held.read(place, size):
-                return data
-            end = held.first_offset(segment)
+        if place >= self.held.end and (data := self.held.read(place, size)):
+            return data
+        end = self.held.first_offset(segment)
         return self.files.read(segment.path, size, offset, end, wait, segment is self.active)
 
     def file_size(self, segment: Segment) -> int:
         """The number of bytes of a segment that are in its file."""
-        return segment.size if self.held is None else self.held.first_offset(segment)
+        return self.held.first_offset(segment)
 
     def is_open(self, segment: Segment) -> bool:
         """Whether the file of a segment may lack some of its entries, or not exist."""
-        held = self.held
-        return segment is self.active or bool(held and held.first_offset(segment) < segment.size)
+        return segment is self.active or self.held.first_offset(segment) < segment.size
 
     def may_be_archived(self, segment: Segment) -> bool:
         """Whether a segment is in the archive, or its file would have to be opened to tell."""
@@ -581,10 +416,9 @@ class StreamLog:
     # shutdown
 
     def close(self) -> None:
-        """Close the files; the log must not be written any more."""
-        self.end_sync(False)
-        self._syncing, self._unsynced = self._unsynced, {}
-        self.end_sync(False)
+        """Close the files; no job has them, and the log must not be written any more."""
+        self.held.stall()
+        self.held.unsynced = {}
         for segment in self.segments.values():
             self.files.forget(segment.path)
 

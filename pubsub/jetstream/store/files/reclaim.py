@@ -366,15 +366,7 @@ class Reclaimer:
         joined.data.clear()
         segment = log.add_joined(run, path, size)
         segment.removals = joined.removals
-        # a revert restores the former dictionary of live bytes
-        while index.can_revert:
-            yield upkeep.next_write()
-        index.live[segment.key] = 0
-        while joined.moved:
-            self._move_some(joined.moved, segment.key)
-            yield upkeep.turn()
-            while index.can_revert:
-                yield upkeep.next_write()
+        yield from self._move(joined.moved, segment.key)
         segment.fixed = size - index.live[segment.key]
         self._replace(run, segment)
         with contextlib.suppress(OSError):
@@ -411,6 +403,22 @@ class Reclaimer:
             raise CancelledError from error
         segment.path = first
         self._dropped += others
+
+    def _move(self, moved: array[int], segment: int) -> Generator[Any, Any, None]:
+        """Update the places of the copied messages. A revert brings removed ones back with their
+        former places, and perhaps the former dictionary of live bytes: then this begins again."""
+        upkeep, index, reverts = self._upkeep, self._index(), -1
+        while reverts != upkeep.reverts:
+            reverts, left = upkeep.reverts, moved[:]
+            while True:
+                while index.can_revert:
+                    yield upkeep.next_write()
+                index.live.setdefault(segment, 0)
+                if not left:
+                    break
+                self._move_some(left, segment)
+                yield upkeep.turn()
+            yield upkeep.decided()
 
     def _move_some(self, moved: array[int], segment: int) -> None:
         """Update the places of the last messages in the list for one turn, and remove them."""

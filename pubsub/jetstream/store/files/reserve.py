@@ -7,14 +7,18 @@ for this, so that neither publishers nor other programs can take it. Its content
 When a write finds the disk full, the file is shortened by what the write needs. From then on the
 reserve is *short*, and the store refuses messages. Space that becomes free goes to the reserve
 first; when that is whole again, so is the store.
+
+The file changes in a thread, one change at a time.
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable
-from typing import TYPE_CHECKING
+import math
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, Any
 
+from twisted.internet.defer import Deferred, DeferredLock, succeed
 from twisted.logger import Logger
 
 from pubsub.jetstream.store.files.disk import is_full
@@ -35,8 +39,90 @@ _EACH, _MOST_STREAMS = 8 * 1024, 512
 _LAST = 64 * 1024
 #: A write can begin a block of the file system, and need one more to refer to it.
 _SLACK = 8 * 1024
+#: The most bytes that replicas apply between two looks at the free space.
+_BETWEEN_LOOKS = 8 * 1024 * 1024
 #: Seconds between two looks for free space while the disk is full.
 _AGAIN = 1.0
+
+
+class _ReserveFile:
+    """The file. Its methods run in a thread, and the reactor only reads its numbers.
+
+    :ivar free: the free bytes of the disk at the last look.
+    """
+
+    def __init__(self, disk: Disk, directory: str) -> None:
+        self._disk, self._directory = disk, directory
+        self._descriptor = -1
+        self.size = self.free = 0
+
+    def close(self) -> None:
+        if self._descriptor >= 0:
+            self._disk.close(self._descriptor)
+            self._descriptor = -1
+
+    def release(self, size: int, kept: int) -> bool:
+        return self.size - size >= kept and self.shorten(max(self.size - size - _SLACK, kept))
+
+    def lend(self, size: int) -> bool:
+        """Free what the disk lacks of a size; return whether it lacks any."""
+        missing = size + _SLACK - self.look()
+        self.shorten(max(self.size - missing, _LAST))
+        return missing > 0
+
+    def fill(self, wanted: int, refused: int) -> OSError | None:
+        """Grow to a size, and check that ``refused`` more bytes fit; or take what there is."""
+        try:
+            # a quota does not show in the free bytes, so only an attempt tells what fits
+            self._lengthen(max(wanted, self.size) + refused)
+        except OSError as error:
+            if is_full(error):
+                with contextlib.suppress(OSError):
+                    self._lengthen(min(wanted, self.size + self.look()))
+            self.look()
+            return error
+        self.shorten(self.size - refused)
+        return None
+
+    def look(self) -> int:
+        try:
+            self.free = self._disk.free_bytes(self._directory)
+        except OSError:
+            self.free = 0
+        return self.free
+
+    def shorten(self, size: int) -> bool:
+        """Reduce the file to a size; return whether it was larger."""
+        before = self.size
+        if size < before:
+            with contextlib.suppress(OSError):
+                self._disk.truncate(self._descriptor, size)
+                self.size = size
+        self.look()
+        return self.size < before
+
+    def _lengthen(self, size: int) -> None:
+        if self._descriptor < 0:
+            self._open()
+        if size > self.size:
+            try:
+                self._disk.allocate(self._descriptor, size)
+            except OSError:
+                self._disk.truncate(self._descriptor, self.size)
+                raise
+            self.size = size
+
+    def _open(self) -> None:
+        disk, path = self._disk, f"{self._directory}/reserve"
+        try:
+            self._descriptor = disk.open(path)
+        except FileNotFoundError:
+            self._descriptor = disk.open(path, create=True)
+        if size := disk.size(self._descriptor):
+            with contextlib.suppress(OSError):
+                # a copy of the store may have a hole in its place
+                disk.allocate(self._descriptor, size)
+                self.size = size
 
 
 class Reserve:
@@ -49,7 +135,14 @@ class Reserve:
 
     _log = Logger()
 
-    def __init__(self, disk: Disk, clock: IReactorTime, became_short: Callable[[], object]) -> None:
+    def __init__(
+        self,
+        disk: Disk,
+        clock: IReactorTime,
+        in_thread: Callable[..., Deferred[Any]],
+        became_short: Callable[[], object],
+    ) -> None:
+        self._in_thread = in_thread
         self._disk = disk
         self._clock = clock
         self._became_short = became_short
@@ -57,10 +150,15 @@ class Reserve:
         self.waiting: dict[Callable[[], object], None] = {}
         #: the bytes that replicas have applied but not written: these cannot be refused any more
         self.promised = 0
+        #: All bytes that replicas have ever applied; and the value of that at which to look at the
+        #: free space again.
+        self.applied = self.next_look = 0
+        #: the same for the value at which the disk is full, as of the last look
+        self._full_at = math.inf
         self._directory = ""
-        self._descriptor = -1
-        #: the size of the file
-        self._size = 0
+        self._file = _ReserveFile(disk, "")
+        self._changing = DeferredLock()
+        self._is_fill_planned = False
         #: the bytes that each stream needs to reclaim space, and those above ``BASE`` once more
         self._needs: dict[object, int] = {}
         self._large: dict[object, int] = {}
@@ -68,24 +166,20 @@ class Reserve:
         self._refused = 0
         #: the number of jobs that have borrowed space; it is not taken back before they have ended
         self._loans = 0
-        #: the free bytes after the last attempt to fill the reserve
-        self._free = -1
         self._timer: IDelayedCall | None = None
 
     def open(self, directory: str) -> None:
         """Keep the reserve in the directory of a store, if its disk allows that."""
         if self._disk.can_reserve:
-            self._directory = directory
+            self._directory, self._file = directory, _ReserveFile(self._disk, directory)
 
-    def close(self) -> None:
+    def close(self) -> Deferred[None]:
         """Leave the file for the next start, which may find the disk full."""
         self._directory, self.is_short = "", False
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        if self._descriptor >= 0:
-            self._disk.close(self._descriptor)
-            self._descriptor = -1
+        return self._changing.run(self._file.close)
 
     @property
     def problem(self) -> str:
@@ -110,10 +204,10 @@ class Reserve:
                 self._large[stream] = need
         wanted = self._wanted
         # not at the start, when the large streams may not be open yet
-        if shrinks and 2 * self._size > 3 * wanted:
-            self._shorten(wanted)
-        if self._size < wanted or self.is_short:
-            self._fill()
+        if shrinks and 2 * self._file.size > 3 * wanted:
+            self._change(self._file.shorten, wanted)
+        if shrinks or self._file.size < wanted or self.is_short:
+            self.fill()
 
     @property
     def _wanted(self) -> int:
@@ -125,7 +219,7 @@ class Reserve:
     @property
     def available(self) -> int:
         """The bytes that a job can count on."""
-        return max(self._size - _LAST, 0) + self._free_bytes()
+        return max(self._file.size - _LAST, 0) + self._file.free
 
     def kept_from(self, *, messages: bool, removal: bool) -> int:
         """The bytes of the reserve that a write must leave.
@@ -137,15 +231,44 @@ class Reserve:
             return self._wanted - BASE // 2 - self._wanted // 16
         return 0 if removal else _LAST
 
-    def release(self, size: int, kept: int) -> bool:
-        """Free the space for a write that found the disk full; return whether that was possible.
+    @contextlib.contextmanager
+    def loan(self) -> Iterator[None]:
+        """Do not take back the space that is released meanwhile."""
+        self._loans += 1
+        try:
+            yield
+        finally:
+            self._loans -= 1
+
+    def release(self, size: int, kept: int) -> Deferred[bool]:
+        """Free the space for a write that found the disk full; false if that is not possible.
 
         :param kept: see :meth:`kept_from`.
         """
         if not self._directory:
-            return False
+            return succeed(False)
         self._be_short()
-        return self._size - size >= kept and self._shorten(max(self._size - size - _SLACK, kept))
+        return self._change(self._file.release, size, kept)
+
+    def watch(self, pending: int) -> None:
+        """Foresee a full disk, at ``next_look``. When a thread finds it full, replicas may have
+        applied more than the reserve can take, and no removal could follow.
+
+        :param pending: the bytes that wait for their files, beside the ``promised`` ones.
+        """
+        unwritten = pending + self.promised
+        if self.applied > self._full_at:
+            self.refused(unwritten)
+        if not self._directory:
+            self.next_look += _BETWEEN_LOOKS
+        elif not self._changing.waiting:
+            written = self.applied - unwritten
+            self._changing.run(self._in_thread, self._file.look).addCallback(self._looked, written)
+
+    def _looked(self, free: int, written: int) -> None:
+        # the Raft log may take as much again
+        self._full_at = written + free // 2
+        self.next_look = written + min(free // 4, _BETWEEN_LOOKS)
 
     def refused(self, size: int) -> None:
         """Refuse messages until a write of this size fits, which did not."""
@@ -153,105 +276,74 @@ class Reserve:
             self._refused = size
             self._be_short()
 
-    def lend(self, size: int) -> bool:
-        """Free space for a job if the disk lacks it; return whether :meth:`repay` has to follow."""
+    def lend(self, size: int) -> Deferred[bool]:
+        """Free space for a job if the disk lacks it; true if :meth:`repay` has to follow."""
+
+        def lent(lacks: bool) -> bool:
+            if lacks or self.is_short:
+                self._loans += 1
+                self._be_short()
+                return True
+            return False
+
         if not self._directory or not size:
-            return False
-        missing = size + _SLACK - self._free_bytes()
-        if missing <= 0 and not self.is_short:
-            return False
-        self._loans += 1
-        self._be_short()
-        self._shorten(max(self._size - max(missing, 0), _LAST))
-        return True
+            return succeed(False)
+        return self._changing.run(lambda: self._in_thread(self._file.lend, size).addCallback(lent))
 
     def repay(self) -> None:
         """End a loan."""
         self._loans -= 1
-        self._fill()
-
-    def is_full(self) -> bool:
-        """Whether messages have to be refused. This notices at once when space was freed."""
-        if self.is_short and self._free_bytes() != self._free:
-            self._fill()
-        return self.is_short
+        self.fill()
 
     # the file
 
-    def _free_bytes(self) -> int:
-        try:
-            return self._disk.free_bytes(self._directory)
-        except OSError:
-            return 0
+    def _change(self, function: Callable[..., bool], *arguments: int) -> Deferred[bool]:
+        return self._changing.run(self._in_thread, function, *arguments)
 
-    def _shorten(self, size: int) -> bool:
-        """Reduce the file to a size; return whether it was larger."""
-        if size >= self._size:
-            return False
-        try:
-            self._disk.truncate(self._descriptor, size)
-        except OSError:
-            return False
-        self._size = size
-        return True
+    def fill(self) -> None:
+        """Begin to make the reserve whole, or to take as much as there is."""
+        if not self._is_fill_planned:
+            self._is_fill_planned = True
+            self._changing.run(self._fill)
 
-    def _fill(self) -> None:
-        """Make the reserve whole, or take as much as there is."""
+    def changed(self) -> Deferred[None]:
+        """Fires when the changes of the file that have begun are over."""
+        return self._changing.run(lambda: None)
+
+    def _fill(self) -> Deferred[None]:
+        self._is_fill_planned = False
         if self._loans or not self._directory:
-            return
-        wanted = self._wanted
-        try:
-            # a quota does not show in the free bytes, so only an attempt tells what fits
-            self._lengthen(max(wanted, self._size) + self._refused)
-        except OSError as error:
-            if is_full(error):
-                self._be_short()
-                with contextlib.suppress(OSError):
-                    self._lengthen(min(wanted, self._size + self._free_bytes()))
-                self._free = self._free_bytes()
-                return
-            # nothing says that the disk is full, and the streams report their own errors
-            self._log.warn(
-                "cannot set space aside in {path}: {error}",
-                path=self._directory,
-                error=error.strerror,
-            )
-        else:
-            self._shorten(self._size - self._refused)
-        self._refused = 0
-        self.is_short = False
+            return succeed(None)
+        before = self._refused, self.available
+        filled = self._in_thread(self._file.fill, self._wanted, self._refused)
+        return filled.addCallback(self._ended_filling, *before)
 
-    def _lengthen(self, size: int) -> None:
-        if self._descriptor < 0:
-            self._open_file()
-        if size > self._size:
-            try:
-                self._disk.allocate(self._descriptor, size)
-            except OSError:
-                self._disk.truncate(self._descriptor, self._size)
-                raise
-            self._size = size
+    def _ended_filling(self, error: OSError | None, refused: int, available: int) -> None:
+        if error is not None and is_full(error):
+            self._be_short()
+        elif not self._loans and refused == self._refused:
+            if error is not None:
+                # nothing says that the disk is full, and the streams report their own errors
+                text = "cannot set space aside in {path}: {error}"
+                self._log.warn(text, path=self._directory, error=error.strerror)
+            if self.is_short:
+                self._looked(self._file.free, self.applied)
+            self._refused, self.is_short = 0, False
+        if self.available > available or not self.is_short:
+            self._wake()
 
-    def _open_file(self) -> None:
-        disk, path = self._disk, f"{self._directory}/reserve"
-        try:
-            self._descriptor = disk.open(path)
-        except FileNotFoundError:
-            self._descriptor = disk.open(path, create=True)
-        size = disk.size(self._descriptor)
-        if size:
-            try:
-                # a copy of the store may have a hole in its place
-                disk.allocate(self._descriptor, size)
-            except OSError:
-                return
-            self._size = size
+    def _wake(self) -> None:
+        waiting, self.waiting = self.waiting, {}
+        for wake in waiting:
+            wake()
 
     def _be_short(self) -> None:
+        if not self._directory:
+            return
         if self._timer is None:
             self._timer = self._clock.callLater(_AGAIN, self._look_again)
         if not self.is_short:
-            self.is_short, self._free = True, -1
+            self.is_short = True
             # a disk that is almost full can change its state with each message
             if not self._is_logged:
                 self._is_logged = True
@@ -260,13 +352,10 @@ class Reserve:
 
     def _look_again(self) -> None:
         self._timer = None
-        if self.is_short:
-            self._fill()
-        waiting, self.waiting = self.waiting, {}
-        for wake in waiting:
-            wake()
+        self._wake()
         if self.is_short:
             self._be_short()
+            self.fill()
         elif self._is_logged:
             self._is_logged = False
             self._log.info("The disk of {path} has space again", path=self._directory)

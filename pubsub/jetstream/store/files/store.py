@@ -341,16 +341,8 @@ class FileStore:
         return stream
 
     def _create(self, directory: str, description: Description, first_seq: int) -> FileStream:
-        parent = os.path.dirname(directory)
         log = StreamLog(self._files, directory, id_of(directory))
-        try:
-            if not self._disk.is_directory(parent):
-                self._disk.make_directory(parent)
-            self._disk.make_directory(directory)
-        except OSError as error:
-            raise store_failed(f"make {directory}", error) from error
-        log.directory_made(os.path.dirname(parent))
-        log.directory_made(parent)
+        log.held.directories = [os.path.dirname(directory), directory]
         contents = Contents()
         contents.index = PlacedIndex(first_seq)
         contents.account, contents.name, contents.created, contents.config = description[:4]
@@ -368,7 +360,12 @@ class FileStore:
         self._open.remove(log)
         self._reports.problems.pop(log.directory, None)
         removed = self._in_thread(self._directories.remove, log.directory, log.stream_id)
-        return removed.addErrback(_failed_to_remove, log.directory).addCallback(lambda _: None)
+        return removed.addErrback(_failed_to_remove, log.directory).addCallback(
+            self._look_for_space
+        )
+
+    def _look_for_space(self, _: object) -> Deferred[None] | None:
+        return self._group.reserve.changed() if self.is_full() else None
 
     # replicas
 
@@ -531,7 +528,9 @@ class FileStore:
     def is_full(self) -> bool:
         """Whether messages have to be refused."""
         reserve = self._group.reserve
-        return reserve.is_short and reserve.is_full()
+        if reserve.is_short:
+            reserve.fill()
+        return reserve.is_short
 
     def free_bytes(self) -> int:
         """The free space in the file system."""
@@ -542,7 +541,8 @@ class FileStore:
         moving, self._moving = list(self._moving or ()), None
         idle: Deferred[Any] = DeferredList(moving)
         # a journal that cannot be removed is replayed by the next start
-        return idle.addCallback(lambda _: self._group.forget_journal()).addBoth(self._close)
+        idle.addCallback(lambda _: self._group.forget_journal())
+        return idle.addBoth(lambda _: self._group.reserve.close()).addBoth(self._close)
 
     def _close(self, _: object) -> None:
         self._group.stop()

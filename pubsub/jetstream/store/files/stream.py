@@ -7,9 +7,10 @@ What makes that write durable is up to the stream's committer (see ``committers`
 from __future__ import annotations
 
 import contextlib
+from bisect import bisect_left
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from twisted.internet.defer import fail, inlineCallbacks, succeed
 from twisted.logger import Logger
@@ -22,10 +23,10 @@ from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.checkpoint import Checkpoints
 from pubsub.jetstream.store.files.committers import LocalCommitter, ReplicaCommitter
 from pubsub.jetstream.store.files.consumers import FileConsumer
-from pubsub.jetstream.store.files.disk import is_full, store_failed
+from pubsub.jetstream.store.files.disk import OpenFiles
 from pubsub.jetstream.store.files.erase import Erased, Eraser
 from pubsub.jetstream.store.files.hint_writer import HintWriter
-from pubsub.jetstream.store.files.log import SMALL_MARK, StreamLog
+from pubsub.jetstream.store.files.log import SMALL_MARK, Segment, StreamLog
 from pubsub.jetstream.store.files.pack import Packer
 from pubsub.jetstream.store.files.placed import PlacedIndex, offset_of
 from pubsub.jetstream.store.files.ranges import SequenceRanges
@@ -53,6 +54,8 @@ if TYPE_CHECKING:
     from pubsub.consensus.interfaces import Position
     from pubsub.jetstream.store.files.commit import GroupCommit
     from pubsub.jetstream.store.files.interfaces import Containing
+    from pubsub.jetstream.store.files.pending import Flight
+    from pubsub.jetstream.store.revocable import Mark
 
 __all__ = ["LOST", "FileStream"]
 
@@ -63,10 +66,24 @@ RECLAIM_AFTER = 64 * 1024
 #: The number of bytes after which a new segment begins on a full disk. There, the entries of
 #: consumers must neither pile up, nor share their segment with many messages.
 _SHORT_SEGMENT = 16 * 1024
-#: How often a write gets space from the reserve: other programs may be faster to take it.
-_ATTEMPTS = 3
 #: A place after every possible entry.
 _END = 2**63
+
+
+class _Revertible(NamedTuple):
+    """The changes in a pending write of a single stream."""
+
+    #: the place behind the write, and ``before_write`` of the log
+    end: int
+    before: tuple[int, int, int]
+    #: the state after it: that of the index, the configuration, and the last time
+    mark: Mark
+    kept: tuple[bytes, int]
+    undo: list[Callable[[], object]]
+    deleted: list[FileConsumer]
+    #: whether it has messages, and whether it helps to free space
+    has_messages: bool
+    frees: bool
 
 
 @implementer(IFetchingStreamStore, IReplicatedStream)
@@ -84,6 +101,8 @@ class FileStream(ReadableStream):
     failure: StoreFailed | None = None
     #: the value of ``_changes`` at the last failed commit
     _refused_at = (0, 0)
+    #: the place behind the entries of the last commit
+    changes_end = 0
     #: whether the log cannot be written any more
     is_broken = False
     _closed = False
@@ -100,6 +119,7 @@ class FileStream(ReadableStream):
         self._group = group
         self._reserve = group.reserve
         self._home = home
+        self.backlog = log.held.backlog = group.backlog
         self.commit_queue = CommitQueue()
         self.committer: LocalCommitter | ReplicaCommitter = LocalCommitter(self, group)
         self._index: PlacedIndex
@@ -171,7 +191,13 @@ class FileStream(ReadableStream):
             consumer = self._consumers.get(name) or self._new_consumer(name, config)
             consumer.restore(config, kept.progress())
             consumer.damaged = kept.damaged
-        self._keep()
+        self._index.keep()
+        self._written.clear()
+        self._undo.clear()
+        self._revertible: list[_Revertible] = []
+        self._kept = self.config, self.last_time
+        #: the last sequence, as long as no message is appended
+        self._no_messages_until = self._index.last_seq
 
     @property
     def lost(self) -> Sequence[int]:
@@ -280,18 +306,14 @@ class FileStream(ReadableStream):
         has_checkpoint = log.checkpoint == log.active.number
         if not has_checkpoint:
             self._checkpoints.advance()
-        try:
-            wrote = log.write()
-        except OSError as error:
-            wrote = self._write_into_reserve(error, removes=self._index.can_revert)
-            if not wrote:
-                self.failure = store_failed(f"write {self.log.active.path}", error)
-                return
-        self._keep()
-        due = bool(self._erased)
+        wrote, due = log.write(), bool(self._erased)
         if due:
             self._eraser.erase(self._erased)
+            self._undo.append(partial(self._eraser.spare, self._erased))
             self._erased = []
+        self._hand_over()
+        held = log.held
+        self.changes_end = held.target
         is_short = self._reserve.is_short
         if self._index.freed > (0 if is_short else RECLAIM_AFTER):
             self._index.freed = 0
@@ -299,9 +321,10 @@ class FileStream(ReadableStream):
             due = True
         if not has_checkpoint:
             self._checkpoints.written()
-        if wrote:
-            if self.log.active.size > self._upkeep.covered:
-                self._upkeep.cover()
+        if wrote and log.active.size > self._upkeep.covered:
+            self._upkeep.cover()
+        # Each segment needs a job of its own, so segments grow while the disk is behind.
+        if wrote and max(held.end >> 32, 1) >= held.target >> 32:
             if is_short and is_wasteful(self.log, 0, _SHORT_SEGMENT):
                 self._reclaimer.removed()
                 self.renew()
@@ -314,38 +337,17 @@ class FileStream(ReadableStream):
         if due:
             self._upkeep.wake()
 
-    def _write_into_reserve(self, error: OSError, *, removes: bool) -> bool:
-        """Repeat a failed write if the reserve is meant for it; return whether that succeeded."""
-        if not is_full(error):
-            return False
-        size = self.log.buffered
-        reserve = self._reserve
-        has_messages = self._index.last_seq > self._no_messages_until
-        kept = reserve.kept_from(messages=has_messages, removal=removes)
-        # a new stream has no use for the rest of a disk
-        for _ in range(_ATTEMPTS if self.log.synced else 0):
-            if not reserve.release(size, kept):
-                break
-            with contextlib.suppress(OSError):
-                return self.log.write()
-        if has_messages:
-            reserve.refused(size)
-        return False
-
     def settle(self) -> None:
         """Prepare for a long time without other entries: reclaim the space that was not worth it
         so far, and record in the log how much is on disk."""
         if self._closed:
             return
-        self.log.shorten()
+        self.log.held.shorten()
         self.committer.flush()
-        was_synced = self.log.is_synced
         if not self._upkeep.closing and not self.has_changes and not self._changed:
             self._reclaim_rest()
         if self.log.is_synced and self.log.unmarked > SMALL_MARK:
             self._write_mark()
-        if was_synced:
-            self.log.release_files()
 
     def _reclaim_rest(self) -> None:
         index = self._index
@@ -398,14 +400,16 @@ class FileStream(ReadableStream):
         if self.has_changes:
             return False
         self.log.mark(self.last_seq, 1)
-        return self._write_more()
+        self._write_more()
+        return True
 
     def _write_step(self) -> bool:
         """Write a step of a checkpoint, unless there are changes; return whether that succeeded."""
         if self.has_changes or self._changed:
             return False
         self._checkpoints.advance()
-        return self._write_more()
+        self._write_more()
+        return True
 
     @property
     def has_changes(self) -> bool:
@@ -415,49 +419,54 @@ class FileStream(ReadableStream):
     @property
     def is_written(self) -> bool:
         """Whether the log has all removals, and the beginning of the active segment."""
-        return bool(self.log.active.size) and not self._index.can_revert
+        log = self.log
+        # a revert would make the segment before it the active one again
+        may_revert = self._revertible and log.held.end >> 32 != log.active.number
+        return bool(log.active.size) and not (may_revert or self._index.can_revert)
 
-    def _write_more(self) -> bool:
-        """Write entries that contain no changes; return whether that succeeded."""
-        try:
-            self.log.write()
-        except OSError as error:
-            # the state of many consumers must not take the space for the purges of other streams
-            is_small = self.log.active.state <= _SHORT_SEGMENT // 4
-            if not self._write_into_reserve(error, removes=is_small):
-                self._renew_segment()
-                return False
+    def _write_more(self) -> None:
+        """Write entries that contain no changes."""
+        self.log.write()
+        # the state of many consumers must not take the space for the purges of other streams
+        self._hand_over(frees=self.log.active.state <= _SHORT_SEGMENT // 4)
         self.committer.flush()
         self._checkpoints.written()
-        return True
 
-    def _renew_segment(self) -> None:
-        """Discard the entries that could not be written."""
-        self.log.revert()
-        self._checkpoints.discarded()
-        try:
-            if self.log.cut():
-                self.begin()
-        except OSError as error:
-            # recovery might take the remains of the failed write for entries
-            self.failure = store_failed(f"cut {self.log.active.path}", error)
-            self.is_broken = True
-            self._upkeep.halt()
+    def _hand_over(self, *, frees: bool = False) -> None:
+        """Note that the last write has all changes so far."""
+        index, held = self._index, self.log.held
+        is_final = held.uncommitted is not None or not held.writes
+        undo = self._undo.copy()
+        self._undo.clear()
+        for consumer in self._written.values():
+            undo.append(partial(consumer.take_back, *consumer.written()))
+        self._written.clear()
+        frees = frees or (not is_final and index.can_revert)
+        fields = (
+            *(held.target, self.log.before_write, index.hand_over(), (self.config, self.last_time)),
+            *(undo, self._deleted, index.last_seq > self._no_messages_until, frees),
+        )
+        # the constructor of a named tuple is Python code
+        self._revertible.append(tuple.__new__(_Revertible, fields))
+        self._deleted, self._no_messages_until = [], index.last_seq
+        if is_final:
+            self.keep(held.target)
 
-    def _keep(self) -> None:
-        """Mark all changes so far as written."""
-        self._index.keep()
-        if self._written or self._undo or self._deleted:
-            for consumer in self._written.values():
-                consumer.written()
-            self._written.clear()
-            self._undo.clear()
-            for consumer in self._deleted:
-                consumer.free()
-            self._deleted.clear()
-        self._kept = (self.config, self.last_time)
-        #: the last sequence, as long as no message is appended
-        self._no_messages_until = self._index.last_seq
+    def keep(self, end: int) -> None:
+        """Make the changes in the writes up to a place permanent."""
+        if count := bisect_left(self._revertible, (end + 1,)):
+            for each in self._revertible[:count]:
+                for consumer in each.deleted:
+                    consumer.free()
+            self._index.keep(each.mark)
+            self._kept = each.kept
+            del self._revertible[:count]
+
+    def written(self) -> None:
+        """Go on after a flight of a single stream."""
+        self.keep(self.log.held.end)
+        if self._upkeep.waits:
+            self._upkeep.written()
 
     def add_changes(self, proposed: Commit | None = None) -> None:
         """Add entries for the changes since the last commit.
@@ -513,6 +522,17 @@ class FileStream(ReadableStream):
 
     # failures
 
+    def purpose_of(self, flight: Flight) -> tuple[bool, bool]:
+        """Whether a flight has messages, and whether it helps to free space."""
+        end = self.log.held.writes[0][0] + flight.size
+        writes = [each for each in self._revertible if each.end <= end]
+        return any(each.has_messages for each in writes), any(each.frees for each in writes)
+
+    def write_failed(self, failure: StoreFailed) -> None:
+        """Write nothing until :meth:`revert`."""
+        self._refused_at = (0, 0) if self.has_changes else self._changes()
+        self.failure = failure
+
     def revert(self) -> StoreFailed:
         """Revert the changes that could not be written; return the reason."""
         failure = self.failure
@@ -525,7 +545,8 @@ class FileStream(ReadableStream):
         self._removed = []
         self._erased = []
         self._floor_rose = False
-        for undo in reversed(self._undo):
+        lost, self._revertible, self._deleted = self._revertible, [], []
+        for undo in reversed([*(undo for each in lost for undo in each.undo), *self._undo]):
             undo()
         self._undo.clear()
         # consumers continue, and their progress is written when writes succeed again
@@ -535,43 +556,60 @@ class FileStream(ReadableStream):
         for consumer in touched.values():
             if self._consumers.get(consumer.name) is consumer:
                 consumer.write_again()
+        self._revert_log(lost[0].before if lost else None)
         if self.is_broken:
             self.failure = failure
-            self.log.revert()
-        else:
-            self._renew_segment()
         if self._upkeep.waits:
             self._upkeep.written()
         return failure
+
+    def _revert_log(self, before: tuple[int, int, int] | None) -> None:
+        log = self.log
+        last = log.active.number
+        log.revert(before)
+        self._upkeep.reverts += before is not None
+        for number in range(log.active.number, last):
+            self._index.live.pop(number, None)
+        if not self.is_broken:
+            log.held.stall(False)
+            self._checkpoints.discarded()
+            if not log.active.size:
+                del log.segments[log.active.number]
+                self.begin()
+
+    def break_down(self, failure: StoreFailed) -> None:
+        """Write nothing any more."""
+        self.failure = failure
+        self.is_broken = True
+        self._checkpoints.stop()
+        self._upkeep.halt()
 
     def sync_failed(self, failure: StoreFailed) -> None:
         """Stop writing: data since the last sync may be lost.
 
         The sync is not repeated: it could succeed even though the system has dropped the data.
         """
-        self.failure = failure
-        self.is_broken = True
-        self._checkpoints.stop()
-        self._upkeep.halt()
+        self.break_down(failure)
         self.committer.sync_failed(failure)
 
-    def reload(self) -> None:
+    @inlineCallbacks
+    def reload(self) -> Generator[Any, Any, None]:
         """Return to the state that is on disk."""
-        for consumer in self._consumers.values():
-            consumer.keeps_lost_changes = False
-        segments = self.log.synced_segments()
-        if not segments:
-            self._adopt(self._before_first_sync())
-            return
+        log = self.log
+        segments, contents = log.synced_segments(), self._before_first_sync()
         try:
-            contents = read_log(
-                self.log.files, self.log.directory, self.log.stream_id, segments, _END
-            )
+            if segments:
+                contents = yield self._group.in_thread(_read_synced, log, segments)
         except (OSError, StoreFailed) as error:
-            # the commits of other streams must end all the same
-            self._log.error("cannot read {path}: {error}", path=self.log.directory, error=error)
+            # the commits must end all the same
+            self._log.error("cannot read {path}: {error}", path=log.directory, error=error)
             return
-        self.log.resume(contents.segments, contents.entry)
+        finally:
+            for consumer in self._consumers.values():
+                consumer.keeps_lost_changes = False
+        log.held.discard()
+        if segments:
+            log.resume(contents.segments, contents.entry)
         for first, last in contents.losses.lost.pairs():
             self.losses.lost.add(first, last)
             self.losses.add(contents.losses.text, last)
@@ -624,7 +662,6 @@ class FileStream(ReadableStream):
             self._undo.append(lambda: self._add_again(consumer))
 
     def _add_again(self, consumer: FileConsumer) -> None:
-        self._deleted.remove(consumer)
         self._consumers[consumer.name] = consumer
         consumer.write_again()
 
@@ -736,16 +773,19 @@ class FileStream(ReadableStream):
         """Commit all changes, overwrite erased messages, and close the files. A leader drops what
         is not committed."""
         if self._closed:
-            return succeed(None)
+            return self._group.idle(self)
         self._checkpoints.stop()
         last = self._step_down()
         closed = self._upkeep.close(self.committer.finish).addBoth(self._end)
         self._end_unknown(last)
         return closed
 
-    def _end(self, result: Failure | None) -> Failure | None:
+    def _end(self, result: Failure | None) -> Deferred[Any]:
         self.settle()
         self._closed = True
+        return self._group.idle(self).addCallback(lambda _: self._close_files(result))
+
+    def _close_files(self, result: Failure | None) -> Failure | None:
         self.committer.close()
         self.log.close()
         self._group.troubles.pop(self.log, None)
@@ -772,3 +812,9 @@ class FileStream(ReadableStream):
             forgotten = self._group.forget_journal(erase=True)
             return forgotten.addBoth(lambda _: self._home.remove_log(self.log))
         return self._home.remove_log(self.log)
+
+
+def _read_synced(log: StreamLog, segments: list[Segment]) -> Contents:
+    """Read the part of a log that is on disk. Runs in a thread."""
+    with contextlib.closing(OpenFiles(log.files.disk)) as files:
+        return read_log(files, log.directory, log.stream_id, segments, _END)

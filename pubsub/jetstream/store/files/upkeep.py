@@ -11,6 +11,7 @@ A job waits only through the steps of :class:`SegmentUpkeep`:
 step            waits for                        when the stream is closed or deleted
 =============== ================================ ===========================================
 ``sync``        the disk                         is awaited
+``decided``     the disk                         is awaited
 ``wait_for``    other work of the store          is awaited
 ``change``      a thread that writes files       is awaited
 ``turn``        the next turn of the reactor     is awaited
@@ -81,7 +82,11 @@ class SegmentUpkeep:
         self._stream = stream
         self._group = group
         self.choosers: Sequence[Chooser] = ()
-        self.waits = self._has_loan = False
+        self.waits = False
+        #: the number of reverts of the stream: so far, and when the job was chosen
+        self.reverts = self._chosen_at = 0
+        #: the result of ``Reserve.lend`` for the job
+        self._loan: Deferred[bool] | None = None
         self.covered = 0
         self._job: Job | None = None
         #: the position of the kind that is asked first
@@ -149,14 +154,14 @@ class SegmentUpkeep:
             self.wake()
 
     def _begin(self, job: Job, kind: Chooser) -> None:
-        self._job = job
+        self._job, self._chosen_at = job, self.reverts
         log = self._stream.log
         log.own(job.segments)
         if job.space:
             # an estimate may have been too low
             reserve = self._group.reserve
             failed = kind in self._pauses and reserve.is_short
-            self._has_loan = reserve.lend(reserve.available if failed else job.space)
+            self._loan = reserve.lend(reserve.available if failed else job.space)
         done = job.run()
         done.addCallbacks(self._recovered, self._failed, (kind,), errbackArgs=(kind, job))
         done.addBoth(self._ended)
@@ -166,9 +171,9 @@ class SegmentUpkeep:
         self._job = None
         if not self._halted:
             self.cover()
-        if self._has_loan:
-            self._has_loan = False
-            self._group.reserve.repay()
+        loan, self._loan = self._loan, None
+        if loan is not None:
+            loan.addCallback(lambda is_lent: self._group.reserve.repay() if is_lent else None)
         self.wake()
         if self._job is None:
             finished, self._finished = self._finished, []
@@ -206,13 +211,27 @@ class SegmentUpkeep:
     # the steps of a job
 
     def sync(self) -> Deferred[None]:
-        """Wait until all writes so far are durable; those of a replica, committed first."""
-        held = self._stream.log.held
+        """Wait until all writes so far are durable; those of a replica, committed first.
+
+        :raises StoreFailed: the job may have seen changes that were reverted.
+        """
+        if self.reverts != self._chosen_at:
+            raise StoreFailed("a write has failed")
+        held = self._stream.log.held.uncommitted
         return self._step(self._group.sync(self._stream) if held is None else held.sync())
+
+    def decided(self) -> Deferred[None]:
+        """Wait until the changes in all writes so far are either permanent or reverted."""
+        held = self._stream.log.held
+        if held.uncommitted is not None or not held.writes:
+            return self._step(succeed(None))
+        return self._step(self._group.sync(self._stream).addErrback(lambda _: None))
 
     def change(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
         """Call a function in a thread; it may change the files of the job's segments."""
-        return self._step(self._group.in_thread(function, *arguments))
+        has_space = succeed(None) if self._loan is None else self._group.reserve.changed()
+        has_space.addCallback(lambda _: self._group.in_thread(function, *arguments))
+        return self._step(has_space)
 
     def read(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
         """Call a function in a thread; it may wait for the archive, but changes no local file."""

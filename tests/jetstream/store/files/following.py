@@ -16,6 +16,7 @@ from typing import Any
 from zlib import crc32
 
 import pytest
+from twisted.internet.defer import inlineCallbacks
 
 from pubsub.jetstream.consumers.record import ConsumerRecord
 from pubsub.jetstream.store.files import checkpoint, reclaim, records, rollover
@@ -237,19 +238,22 @@ class Scene:
         self._observe_failures(patch)
 
     def _observe_failures(self, patch: pytest.MonkeyPatch) -> None:
-        revert, sync_failed = FileStream.revert, FileStream.sync_failed
+        revert, reload = FileStream.revert, FileStream.reload
         recover = FileStore.recover
 
         def revert_and_compare(store: FileStream) -> StoreFailed:
             failure = revert(store)
             follower = self._follower_of(store.log)
+            if not store.is_broken:
+                follower = self.followers[store.log.stream_id] = follower.before(store.log.held.end)
             if follower.writes and not store.is_broken:
                 # consumers keep their progress, and write it with the next commit
                 self._compare("revert", store, follower, progress=False)
             return failure
 
-        def reload_and_compare(store: FileStream, failure: StoreFailed) -> None:
-            sync_failed(store, failure)
+        @inlineCallbacks
+        def reload_and_compare(store: FileStream) -> Any:
+            yield reload(store)
             if store.log.synced:
                 self._compare(
                     "reload", store, self._follower_of(store.log).before(store.log.synced)
@@ -262,7 +266,7 @@ class Scene:
             return found
 
         patch.setattr(FileStream, "revert", revert_and_compare)
-        patch.setattr(FileStream, "sync_failed", reload_and_compare)
+        patch.setattr(FileStream, "reload", reload_and_compare)
         patch.setattr(FileStore, "recover", recover_and_compare)
 
     def _follower_of(self, log: StreamLog) -> Follower:

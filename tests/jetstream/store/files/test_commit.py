@@ -9,8 +9,6 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from pubsub.histogram import BOUNDS
-from pubsub.jetstream.store.files.commit import sync_files
-from pubsub.jetstream.store.files.log import SyncWork
 from pubsub.store_interfaces import IStreamStore, StoreFailed
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Files
@@ -23,19 +21,18 @@ def syncs_of(disk: TestDisk) -> list[str]:
     return found
 
 
-def test_file_that_cannot_be_synced_fails_alone() -> None:
-    disk = TestDisk()
-    for name in "abc":
-        disk.close(disk.open(f"/store/{name}", create=True))
+@pytest.mark.parametrize("needs_journal", [True, False])
+def test_file_that_cannot_be_synced_fails_alone(monkeypatch, needs_journal) -> None:
+    monkeypatch.setattr(TestDisk, "needs_journal", needs_journal)
+    files = Files()
 
     def fail(name: str, path: str) -> None:
-        if (name, path) == ("sync", "/store/b"):
+        if name == "sync" and "/b." in path:
             raise OSError(errno.EIO, "Input/output error")
 
-    disk.on_call = fail
-    results = sync_files(disk, [SyncWork({f"/store/{name}": None}, []) for name in "abc"])
-    assert [result and result.errno for result in results] == [None, errno.EIO, None]
-    assert not disk.open_files
+    files.disk.on_call = fail
+    commits = [files.create(name).commit() for name in "abc"]
+    assert [files.settle(each) is None for each in commits] == [True, False, True]
 
 
 def test_commits_share_the_next_sync() -> None:
@@ -94,10 +91,10 @@ def test_refused_commit_ends_after_those_before() -> None:
     stream.append(1, b"a", b"", b"")
     stream.commit().addBoth(ended.append)
     files.clock.advance(0)
+    files.threads.step()
     files.disk.free = 0
     stream.append(1, b"b", b"", b"")
     stream.commit().addErrback(lambda failure: ended.append(failure.check(StoreFailed)))
-    files.clock.advance(0)
     assert ended == []
     files.threads.release()
     for _ in range(3):
@@ -131,15 +128,21 @@ def test_commit_in_the_callback_of_another_stream_knows_of_a_failed_sync() -> No
 def test_failed_write_is_reported_only_after_the_earlier_commit_is_durable() -> None:
     """After a failure, a stream shows its consumers all messages that are left."""
     files = Files()
-    other, stream = files.create("A"), files.create("B")
-    assert [files.settle(each.commit()) for each in (other, stream)] == [None, None]
+    stream = files.create()
+    stream.append(1, b"a", b"", bytes(4 << 20))
+    assert files.settle(stream.commit()) is None
     ended: list[str] = []
-
-    def commit_twice(_: None) -> None:
-        for name, files.disk.free in (("written", 2**40), ("refused", 0)):
-            stream.append(1, b"a", b"", b"")
-            stream.commit().addBoth(lambda _, name=name: ended.append(name))
-
-    other.append(1, b"a", b"", b"")
-    files.settle(other.commit().addCallback(commit_twice))
-    assert (ended, stream.messages) == (["written", "refused"], 1)
+    files.threads.hold()
+    # so large that they are written apart from their syncs
+    for name, files.disk.free in (("written", 2**40), ("refused", 0)):
+        stream.append(1, b"a", b"", bytes(3 << 19))
+        stream.commit().addBoth(lambda _, name=name: ended.append(name))
+        files.clock.advance(0)
+        files.threads.held.pop()()
+    files.clock.advance(0)
+    files.threads.held.pop()()
+    files.clock.advance(0)
+    assert (ended, bool(stream.failure)) == ([], True)
+    files.threads.release()
+    files.clock.advance(0)
+    assert (ended, stream.messages) == (["written", "refused"], 2)

@@ -54,6 +54,9 @@ def templates(tmp_path_factory: pytest.TempPathFactory) -> Make:
                 store.publish(44 if name == "S" else 1, name)
             store.work()
         store.restart()
+        for stream in store.streams.values() if store.encrypted else ():
+            # with frames, the first sync after a start is not the journal's
+            store.clock.finish(stream._group.sync(stream))
         synced = store.files(store.path / "streams")
         if end == "power":
             # these commits are in the journal only

@@ -33,6 +33,14 @@ def inner_of(disk: FramedDisk) -> TestDisk:
     return disk.inner
 
 
+def append(disk, descriptor, data, offset):
+    """Append as a job of the group commit does; return the offset in the file."""
+    at, stored = disk.encode(LOG, data, offset)
+    disk.inner.write(descriptor, stored, at)
+    disk.adopt(LOG, descriptor)
+    return at
+
+
 def read_all(disk: FramedDisk, path: str = LOG) -> bytes:
     descriptor = disk.open(path)
     data = disk.read(descriptor, disk.size(descriptor), 0)
@@ -53,7 +61,7 @@ def test_random_changes_have_the_same_result_as_in_a_plain_file(
             data, offset = chance.randbytes(chance.randint(1, 120)), chance.randint(0, len(model))
             deed = chance.choice(("append", "append", "write", "truncate", "ahead", "again"))
             if deed == "append":
-                disk.append(descriptor, data, len(model))
+                append(disk, descriptor, data, len(model))
                 model += data
             elif deed == "write":
                 disk.write(descriptor, data, offset)
@@ -62,7 +70,8 @@ def test_random_changes_have_the_same_result_as_in_a_plain_file(
                 disk.truncate(descriptor, offset)
                 del model[offset:]
             elif deed == "ahead":
-                disk.write_ahead(descriptor, len(model), len(model) + 200)
+                at, size = disk.pad(LOG, len(model), len(model) + 200)
+                disk.inner.write(descriptor, bytes(size), at)
             else:
                 disk.write_again(descriptor, offset, len(model))
             assert disk.size(descriptor) == len(model)
@@ -86,7 +95,7 @@ def test_file_keeps_its_key_when_it_is_renamed() -> None:
 def test_damage_affects_one_frame_only() -> None:
     disk = make_disk()
     descriptor = disk.open(LOG, create=True)
-    places = [disk.append(descriptor, b"%d" % n * 9, 9 * n)[0] for n in range(5)]
+    places = [append(disk, descriptor, b"%d" % n * 9, 9 * n) for n in range(5)]
     whole = b"".join(b"%d" % n * 9 for n in range(5))
     damaged = whole[:18] + b"\xff" * 9 + whole[27:]
     for at in range(places[2], places[3]):

@@ -10,6 +10,7 @@ from random import Random
 from typing import Any
 
 import pytest
+from twisted.internet.defer import succeed
 from twisted.python.failure import Failure
 
 from pubsub.jetstream.store.files import reserve, rollover
@@ -94,7 +95,7 @@ def test_without_the_reserve_a_full_disk_refuses_a_purge(monkeypatch: pytest.Mon
     """This shows that the disk of these tests is really full."""
     files = small()
     stream = files.create()
-    monkeypatch.setattr(reserve.Reserve, "release", lambda *_: False)
+    monkeypatch.setattr(reserve.Reserve, "release", lambda *_: succeed(False))
     fill_up(files, stream)
     stream.remove_all(every(stream, lambda seq: seq % 2))
     failure = files.settle(stream.commit())
@@ -190,6 +191,9 @@ def test_store_resumes_when_another_program_frees_space() -> None:
     rest(files)
     assert is_reported(files)
     files.disk.capacity += MEGABYTE
+    # the question makes a thread look, without any time passing
+    files.store.is_full()
+    files.clock.advance(0)
     assert not files.store.is_full()
     assert not is_reported(files)
 
@@ -274,7 +278,10 @@ def test_next_start_gives_back_the_space_of_an_interrupted_purge(purge: str) -> 
         stream.append(1, b"a", b"", bytes(10_000))
         commit(files, stream)
     PURGES[purge](stream)
+    files.threads.hold()
     stream.commit()
+    files.clock.advance(0)
+    files.threads.step()
     files.disk.kill()
     files.restart()
     rest(files)

@@ -9,6 +9,7 @@ import pytest
 
 from pubsub.jetstream.store.files import held, records, recovery
 from pubsub.jetstream.store.files.disk import Disk
+from pubsub.jetstream.store.files.reserve import Reserve
 from pubsub.jetstream.store.interfaces import CommitAbandoned
 from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.store.disk import SmallDisk
@@ -132,7 +133,7 @@ def test_late_writes_of_many_streams_fit_into_the_reserve(
 ) -> None:
     """The control has no bound for them."""
     if control:
-        monkeypatch.setattr(held, "_MOST", 2**30)
+        monkeypatch.setattr(Reserve, "watch", lambda *_: None)
     home = Small()
     streams = [home.create(f"S{number}") for number in range(20)]
     for stream in streams:

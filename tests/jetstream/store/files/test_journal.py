@@ -10,8 +10,9 @@ import pytest
 from twisted.python.failure import Failure
 
 from pubsub.jetstream.store.files import commit
+from pubsub.jetstream.store.files.io import perform
 from pubsub.jetstream.store.files.journal import Journal, replay_journals
-from pubsub.jetstream.store.files.log import Write
+from pubsub.jetstream.store.files.pending import Write
 from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.files.test_recovery import open_again
@@ -46,7 +47,7 @@ def test_bytes_of_a_journal() -> None:
     disk = TestDisk()
     disk.make_directory("/store/journal")
     used = Journal(disk, "/store/journal")
-    used.add([Write(b"\x01" * 8, 2, 3, b"data")], ["/store/x"])
+    perform(disk, used.begin_write([Write(b"\x01" * 8, 2, 3, b"data")], ["/store/x"]))
     assert used.covered == {"/store/x": None}
     file = disk.tree["/store/journal/00000001.journal"]
     assert file is not None
@@ -185,7 +186,8 @@ def test_end_of_a_journal_may_be_missing() -> None:
         disk.make_directory(path)
     disk.close(disk.open("/store/s/00000001.log", create=True))
     used = Journal(disk, "/store/journal")
-    used.add([Write(b"12345678", 1, 0, b"first"), Write(b"12345678", 1, 5, b"second")], [])
+    writes = [Write(b"12345678", 1, 0, b"first"), Write(b"12345678", 1, 5, b"second")]
+    perform(disk, used.begin_write(writes, []))
     file = disk.tree[used.path]
     assert file is not None
     file.data[used.size - 1] = 0

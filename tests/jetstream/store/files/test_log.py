@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import errno
-
 import pytest
 
 from pubsub.jetstream.store.files import records
@@ -11,6 +9,7 @@ from pubsub.jetstream.store.files.disk import OpenFiles
 from pubsub.jetstream.store.files.log import Segment, StreamLog
 from pubsub.jetstream.store.files.placed import offset_of, segment_of
 from tests.jetstream.store.disk import TestDisk
+from tests.jetstream.store.stores import Files
 
 
 @pytest.fixture
@@ -51,77 +50,66 @@ def test_a_group_gets_its_size_when_it_ends(log: StreamLog) -> None:
     assert (record.kind, record.entry, record.time) == (records.GROUP, 1, size + 3)
 
 
-def test_entries_written_before_a_sync_are_on_disk_after_it(log: StreamLog) -> None:
-    add(log, b"one")
-    log.write()
-    size = log.active.size
-    work = log.begin_sync()
-    assert list(work.paths) == ["/store/00000001.log"]
-    assert work.directories == ["/store"]
-    add(log, b"two")
-    log.write()
-    log.end_sync(succeeded=True)
-    assert offset_of(log.synced) == size
-    assert not log.is_synced
-    assert log.begin_sync().directories == []
-    log.end_sync(succeeded=True)
-    assert log.is_synced
-    assert offset_of(log.synced) == log.active.size
+def commit(files, stream, size=3):
+    """Store a message; return the result, and the bytes behind the entries in the file."""
+    stream.append(1, b"a", b"", bytes(size))
+    result, active = files.settle(stream.commit()), stream.log.active
+    file = files.disk.tree.get(active.path)
+    return result, file and len(file.data) - active.size
 
 
-def test_zeros_are_ahead_of_small_writes_until_these_end(log: StreamLog) -> None:
-    disk = log.files.disk
-    sizes = []
-    for _ in range(20):
-        add(log, b"one")
-        log.write()
-        sizes.append(disk.size(log.files.descriptor(log.active.path)) - log.active.size)
+def test_entries_written_before_a_sync_are_on_disk_after_it() -> None:
+    files = Files()
+    stream, calls = files.create(), []
+    files.disk.on_call = lambda name, path: calls.append((name, path))
+    files.threads.hold()
+    stream.commit()
+    files.clock.advance(0)
+    log, size = stream.log, stream.log.active.size
+    stream.append(1, b"a", b"", b"")
+    stream.commit()
+    files.threads.step()
+    files.clock.advance(0)
+    assert (offset_of(log.synced), log.is_synced) == (size, False)
+    files.threads.release()
+    files.clock.advance(0)
+    assert (offset_of(log.synced), log.is_synced) == (log.active.size, True)
+    assert calls.count(("sync", log.active.path)) == 2
+    assert calls.count(("sync_directory", log.directory)) == 1
+
+
+def test_zeros_are_ahead_of_small_writes_until_these_end() -> None:
+    files = Files()
+    stream = files.create()
+    sizes = [commit(files, stream)[1] for _ in range(20)]
     assert sizes[:15] == [0] * 15
     assert min(sizes[15:]) > 0
-    log.shorten()
-    assert disk.size(log.files.descriptor(log.active.path)) == log.active.size
-    place = add(log, b"two")
-    log.write()
-    assert text_at(log, place) == b"two"
+    files.clock.pump([1] * 3)
+    assert commit(files, stream) == (None, 0)
+    assert stream.load(21).payload == bytes(3)
 
 
-def test_large_writes_have_no_zeros_ahead(log: StreamLog) -> None:
-    for _ in range(20):
-        log.add(records.MESSAGE, 1, 2, b"one", b"", bytes(40_000))
-        log.write()
-    assert log.files.disk.size(log.files.descriptor(log.active.path)) == log.active.size
+def test_large_writes_have_no_zeros_ahead() -> None:
+    files = Files()
+    stream = files.create()
+    assert {commit(files, stream, 40_000) for _ in range(60)} == {(None, 0)}
 
 
-def test_entries_that_cannot_be_written_are_reverted(log: StreamLog) -> None:
-    add(log, b"one")
-    log.write()
-    entry, size = log.entry, log.active.size
-    disk = log.files.disk
-    assert isinstance(disk, TestDisk)
-    disk.free = 5
-    add(log, b"two")
-    with pytest.raises(OSError, match="No space") as raised:
-        log.write()
-    assert raised.value.errno == errno.ENOSPC
-    log.revert()
-    assert not log.cut()
-    file = disk.tree["/store/00000001.log"]
-    assert file is not None
-    assert (log.entry, log.active.size, len(file.data)) == (entry, size, size)
+def test_entries_that_cannot_be_written_are_reverted() -> None:
+    files = Files()
+    stream = files.create()
+    commit(files, stream)
+    before, files.disk.free = (stream.log.entry, stream.log.active.size), 5
+    failure, remains = commit(files, stream)
+    assert (failure.value.full, remains) == (True, 0)
+    assert (stream.log.entry, stream.log.active.size) == before
 
 
-def test_new_segment_that_cannot_be_written_is_removed(log: StreamLog) -> None:
-    disk = log.files.disk
-    assert isinstance(disk, TestDisk)
-    disk.free = 5
-    add(log, b"one")
-    with pytest.raises(OSError, match="No space"):
-        log.write()
-    log.revert()
-    assert log.cut()
-    assert "/store/00000001.log" not in disk.tree
-    log.begin_segment()
-    assert log.active.number == 1
+def test_new_segment_that_cannot_be_written_is_removed() -> None:
+    files = Files()
+    stream, files.disk.free = files.create(), 5
+    failure, remains = commit(files, stream)
+    assert (failure.value.full, remains, stream.log.active.number) == (True, None, 1)
 
 
 def test_joined_segment_ends_where_the_next_one_begins(log: StreamLog) -> None:

@@ -99,7 +99,7 @@ def test_crash_during_a_replacement_leaves_one_stream() -> None:
     """The new stream is on disk, and the removal of the old one is not: the new one is used."""
     files = Files()
     old = files.store.create("A", "S", b"old", CREATED, 1)
-    assert files.settle(old.commit()) is None
+    assert files.settle(old.close()) is None
     files.threads.hold()
     old.destroy()
     removal = len(files.threads.held or ())

@@ -1,4 +1,4 @@
-"""Each turn has one sync in the thread without Python: of a segment, or of the journal."""
+"""Each turn has one sync in a thread: of a segment, or of the journal."""
 
 from __future__ import annotations
 
@@ -13,50 +13,46 @@ import pytest
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock, deferLater
 
-from pubsub.jetstream.store.files import commit, disk
+from pubsub.jetstream.store.files import commit, io
+from pubsub.jetstream.store.files.disk import Disk, SyncFailed
 from pubsub.store_interfaces import IStreamStore, StoreFailed
 from tests.jetstream.store.disk import Crash
 from tests.jetstream.store.stores import EncryptedFiles, Files
 
 
 class Syncs:
-    """Stands for the thread without Python; a sync ends when the test says so.
-
-    :ivar begun: the number of files of each sync.
-    """
+    """Stands for the threads of the disk; a job ends when the test says so."""
 
     def __init__(self) -> None:
         self.clock = Clock()
-        self.begun: list[int] = []
-        self.ended: Callable[[list[int]], object] | None = None
+        self.jobs: list[tuple[list[io.Step], io.Ended]] = []
 
     def in_thread(self, function: Callable[..., Any], *arguments: Any) -> Deferred[Any]:
         return deferLater(self.clock, 0, function, *arguments)
 
-    def sync(self, descriptors: list[int], ended: Callable[[list[int]], object]) -> None:
-        assert self.ended is None
-        self.begun.append(len(descriptors))
-        self.ended = ended
+    def run(self, steps: list[io.Step], ended: io.Ended) -> None:
+        self.jobs.append((steps, ended))
 
     def end(self, error: int = 0) -> None:
-        ended, self.ended = self.ended, None
-        assert ended is not None
-        ended([error] * self.begun[-1])
+        steps, ended = self.jobs.pop(0)
+        unsynced = [each for each in steps if each[0] not in (io.SYNC, io.SYNC_DIRECTORY)]
+        assert io.perform(Disk(), unsynced)[1] is None
+        ended(len(steps) - bool(error), SyncFailed(error, "lost") if error else None)
 
     def end_all(self) -> None:
         self.clock.advance(0)
-        while self.ended is not None:
+        while self.jobs:
             self.end()
             self.clock.advance(0)
 
     def stop(self) -> None:
-        assert self.ended is None
+        assert not self.jobs
 
 
 class DiskSyncs:
-    """Stands for the same thread on the disk of ``files``; a sync takes a millisecond.
+    """Stands for the same threads on the disk of ``files``; a job takes a millisecond.
 
-    :ivar begun: the number of files of each sync.
+    :ivar begun: the number of syncs in each job.
     """
 
     files: Files
@@ -64,16 +60,9 @@ class DiskSyncs:
     def __init__(self) -> None:
         self.begun: list[int] = []
 
-    def sync(self, descriptors: list[int], ended: Callable[[list[int]], object]) -> None:
-        self.begun.append(len(descriptors))
-        self.files.clock.callLater(0.001, ended, [*map(self.sync_one, descriptors)])
-
-    def sync_one(self, descriptor: int) -> int:
-        try:
-            self.files.disk.sync(descriptor)
-        except OSError as error:
-            return error.errno
-        return 0
+    def run(self, steps: list[io.Step], ended: io.Ended) -> None:
+        self.begun.append(sum(each[0] in (io.SYNC, io.SYNC_DIRECTORY) for each in steps))
+        self.files.clock.callLater(0.001, ended, *io.perform(self.files.disk, steps))
 
 
 def publish(stream: IStreamStore, size: int = 1) -> list[Any]:
@@ -87,7 +76,7 @@ def publish(stream: IStreamStore, size: int = 1) -> list[Any]:
 def turn(files: Files, *sizes: int) -> list[bool]:
     """Publish to the first streams at once; return which commits have succeeded."""
     results = [*map(publish, files.streams.values(), sizes)]
-    files.clock.pump([0, 0.001, 0.001])
+    files.clock.pump([0] + [0.001] * 50)
     return [each is None or not each.check(StoreFailed) for (each,) in results]
 
 
@@ -96,7 +85,7 @@ def start(
 ) -> tuple[Files, DiskSyncs]:
     """Streams with two messages each, and a journal."""
     syncs = DiskSyncs()
-    monkeypatch.setattr(commit, "compiled_syncer", lambda clock, disk: syncs)
+    monkeypatch.setattr(commit, "DiskThreads", lambda *_: syncs)
     files = syncs.files = kind()
     for number in range(streams):
         files.create(f"S{number}")
@@ -105,7 +94,7 @@ def start(
     return files, syncs
 
 
-@pytest.mark.parametrize("streams", [1, 2, 32, 64])
+@pytest.mark.parametrize("streams", [1, 2, 32, 300])
 def test_a_turn_has_one_sync(monkeypatch: pytest.MonkeyPatch, streams: int) -> None:
     files, syncs = start(monkeypatch, streams)
     syncs.begun.clear()
@@ -116,10 +105,24 @@ def test_a_turn_has_one_sync(monkeypatch: pytest.MonkeyPatch, streams: int) -> N
     assert [each.messages for each in files.streams.values()] == [5] * streams
 
 
-def test_the_reactor_writes_no_large_journal(monkeypatch: pytest.MonkeyPatch) -> None:
-    files, syncs = start(monkeypatch, 65)
-    assert all(turn(files, *[1] * 65))
-    assert not syncs.begun
+@pytest.mark.parametrize("streams", [2, 60])
+def test_large_writes_wait_for_one_sync_however_many_streams_have_them(monkeypatch, streams):
+    files, syncs = start(monkeypatch, streams)
+    syncs.begun.clear()
+    results = [publish(each, 50_000) for each in files.streams.values()]
+    files.clock.pump([0, 0.001])
+    assert (results, set(syncs.begun)) == ([[None]] * streams, {1})
+    assert len(syncs.begun) < io.THREADS
+    files.crash(1)
+    assert [each.messages for each in files.streams.values()] == [3] * streams
+
+
+def test_new_streams_do_not_delay_the_commits_of_others(monkeypatch):
+    files, _ = start(monkeypatch, 1)
+    created = [publish(files.create(f"N{number}")) for number in range(50)]
+    result = publish(files.streams["S0"])
+    files.clock.pump([0, 0.001])
+    assert (result, created[-1]) == ([None], [])
 
 
 def test_sync_does_not_confirm_later_writes(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -174,7 +177,7 @@ def test_power_failure_at_any_call_loses_no_confirmed_message(
     """A thread that does not sync shows that this test can fail."""
     monkeypatch.setattr(commit, "FULL", 6000)
     if not is_synced:
-        monkeypatch.setattr(DiskSyncs, "sync_one", lambda self, descriptor: 0)
+        monkeypatch.setattr(io, "sync_file", lambda *_: None)
     with nullcontext() if is_synced else pytest.raises(AssertionError, match="is lost"):
         calls = next(
             call for call in count(1) if not _crash_at(start(monkeypatch, 3, kind)[0], call)
@@ -195,19 +198,8 @@ def _crash_at(files: Files, call: int) -> bool:
     is_reached = files.disk.stopped
     files.crash(call)
     for name, size, result, seq in sent:
+        assert name in files.streams, f"{name} is lost"
         message = files.streams[name].load(seq)
         assert message.payload == b"x" * size if message else result != [None], f"{seq} is lost"
     assert not files.store.problems(), "something is lost"
     return is_reached
-
-
-def test_idle_streams_leave_the_descriptors_to_busy_ones(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Without a descriptor, a sync takes the long way through a thread of Python."""
-    files, syncs = start(monkeypatch, 2)
-    monkeypatch.setattr(disk, "MOST_HELD", 1)
-    for stream in [*files.streams.values()] * 2:
-        files.clock.pump([commit.SETTLED] * 3)
-        result = publish(stream)
-        files.clock.pump([0, 0.001])
-        assert result == [None]
-    assert syncs.begun == [1] * 4

@@ -16,7 +16,9 @@ def test_a_missing_first_sector_is_damage_only_after_a_sync(make, is_confirmed):
         stream.append(time, b"a", b"", b"x" * 1000)
         # this entry names the stream again
         stream.update(b"{}")
-        stream.log.write()
+        stream.write()
+        stream.committer.flush()
+        files.clock.advance(0)
         if is_confirmed:
             assert files.settle(stream.commit()) is None
     (segment,) = (file for path, file in files.disk.tree.items() if path.endswith(".log"))

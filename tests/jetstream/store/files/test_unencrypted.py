@@ -13,6 +13,7 @@ import pytest
 from pubsub.jetstream.store.files import frames, records, rollover
 from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.store.files.framed import file_id
+from pubsub.jetstream.store.files.io import perform
 from pubsub.jetstream.store.files.journal import Journal
 from pubsub.jetstream.store.files.keys import plain_framing
 from pubsub.jetstream.store.files.log import Write
@@ -96,9 +97,8 @@ def plain_segment_in_an_older_format(forger: Forger) -> None:
 def journal_with_a_frame(forger: Forger) -> None:
     end = len(forger.paths[-1].read_bytes().rstrip(b"\0"))
     journal = Journal(Disk(), str(forger.store.path / "journal"))
-    journal.add(
-        [Write(forger.log.stream_id, forger.log.active.number, end, forger.next_frame())], []
-    )
+    write = Write(forger.log.stream_id, forger.log.active.number, end, forger.next_frame())
+    assert perform(Disk(), journal.begin_write([write], []))[1] is None
     journal.end()
 
 

@@ -1,0 +1,41 @@
+"""The one budget for the bytes that the streams of a store have not written to their files yet."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from twisted.internet.defer import Deferred
+
+if TYPE_CHECKING:
+    from pubsub.steps import Steps
+
+__all__ = ["Backlog"]
+
+#: Publishers wait above so many bytes: half a second of a small cloud volume.
+BUDGET = 64 * 1024 * 1024
+
+
+class Backlog:
+    """Counts the pending bytes.
+
+    :ivar is_congested: whether messages have to wait.
+    """
+
+    def __init__(self) -> None:
+        self.size = 0
+        self.limit = BUDGET
+        self.is_congested = False
+        self._waiting: list[Deferred[None]] = []
+
+    def drained(self) -> Steps[None]:
+        """Wait until messages are accepted again; a step ends with each :meth:`review`."""
+        while self.is_congested:
+            self._waiting.append(Deferred())
+            yield self._waiting[-1]
+
+    def review(self) -> None:
+        """End the congestion if enough was written, and let the streams look at their queues."""
+        self.is_congested = self.size > self.limit
+        waiting, self._waiting = self._waiting, []
+        for done in waiting:
+            done.callback(None)
