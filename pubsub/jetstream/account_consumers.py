@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
+from pubsub.gojson import go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.consumers.cursor import Cursor
 from pubsub.jetstream.consumers.key_progress import check_marks
@@ -39,6 +40,9 @@ if TYPE_CHECKING:
     from pubsub.store_interfaces import StoreFailed
 
 __all__ = ["AccountConsumers"]
+
+#: A configuration with at most so many list members is encoded at once, which is faster.
+_FEW_MEMBERS = 64
 
 _SECOND = 1_000_000_000
 #: How long an ephemeral consumer is kept after its client has disconnected.
@@ -221,7 +225,11 @@ class AccountConsumers:
         record = ConsumerRecord(created, config, cursor.snapshot, skipped, longest_delay=delay)
         kept: IConsumerStore
         if config.is_stored or stream.replication is not None:
-            encoded = b"".join((yield from go_json_pieces(record.to_json())))
+            lists = config.filter_subjects, config.backoff, config.metadata, config.priority_groups
+            if sum(map(len, lists)) <= _FEW_MEMBERS:
+                encoded = go_json(record.to_json())
+            else:
+                encoded = b"".join((yield from go_json_pieces(record.to_json())))
             kept = stream.store.add_consumer(name, encoded)
             check_stored(kept, IConsumerStore)
             stream.commits.changed()

@@ -55,8 +55,13 @@ class RoutePropagation:
             return
         if not self._may_import(interest.subject):
             return
+        line, last = b"", None
         for route in members.carriers(account):
-            route.send(self._line(route, account, interest, count))
+            # the routes of a cluster usually take the same line
+            dialect = route.account, route.ln, route.lnoc, route.lnocu
+            if dialect != last:
+                line, last = self._line(route, account, interest, count), dialect
+            route.send(line)
 
     def _line(self, route: RouteProtocol, account: str, interest: Interest, count: int) -> bytes:
         if not route.ln:

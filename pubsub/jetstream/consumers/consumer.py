@@ -471,9 +471,13 @@ class Consumer:
 
     def added(self) -> bool:
         """More messages can be delivered now; return False to be called again in another step."""
-        is_counted = self.sender.cursor.advance(self._stream.visible)
+        sender, stream = self.sender, self._stream
+        is_counted = sender.cursor.advance(stream.visible)
+        may_deliver = sender.push is not None or sender.keys is not None or bool(sender.pulls)
+        # a stream with many consumers passes on its removals, and learns that no client waits
+        has_work = may_deliver or stream.notices.backlog or stream.filters.is_used
         # the last answer wakes the consumer anyway
-        if is_counted and not self.sender.unanswered:
+        if is_counted and has_work and not sender.unanswered:
             self.wake()
         return is_counted
 

@@ -265,6 +265,9 @@ class Sender:
         try:
             self._removed.update(self.cursor)
             waits = self.unanswered or self.is_paused or self._stream.expiring is not None
+            if messages and self.cursor.horizon <= messages[-1].seq:
+                # none was replaced in the meantime, so they can be delivered as one batch
+                messages = ()
             for message in () if waits else messages:
                 if self._is_full() or self._delay() or not self._send(message, False, left - 1):
                     break

@@ -331,13 +331,14 @@ class Notices:
         self, positions: dict[_Recipient, int], recipient: _Recipient, end: int = 0
     ) -> list[_Removal]:
         """Return the removals that a recipient has not seen, and count them as seen."""
-        first, end = max(positions.get(recipient, self.end), self._first), end or self.end
+        last = self._first + len(self.backlog)
+        first, end = max(positions.get(recipient, last), self._first), end or last
         if first >= end:
             return []
         positions[recipient] = end
         patterns = self._selection.patterns[recipient]
-        unseen = self.backlog[first - self._first : end - self._first]
         if self._joined[0] != (first, end, patterns):
+            unseen = self.backlog[first - self._first : end - self._first]
             parts = [part for each in unseen if (part := each.part_for(patterns))]
             self._joined = (first, end, patterns), _join(parts) if len(parts) > 1 else parts
         return [*self._joined[1]]
