@@ -37,11 +37,6 @@ _TOLERATED = {
     "open",
     #
     # the rest
-    "consensus/log.py",
-    "consensus/log_files.py",
-    "consensus/compaction.py",
-    "consensus/replay.py",
-    "catalog/snapshot.py",
     "files/reclaim.py",
     "files/pack.py",
     "files/erase.py",

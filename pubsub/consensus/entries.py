@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Final
 from pubsub.consensus.interfaces import IRaftLog, LogFailed, LoggedEntry, LoggedGroup
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from pubsub.consensus.budget import EntryBudget
 
 #: what an entry counts for beside its body, so that bounds on bytes also bound tiny entries
@@ -19,6 +21,8 @@ _MEMORY: Final = 768
 #: Bodies are in memory from their arrival until they are applied, up to this many bytes for all
 #: groups: what the leaders of four streams leave uncommitted. The others are read from the log.
 _CACHED: Final = 32 << 20
+#: The bytes that one fetch reads ahead for applying: a quarter of what one turn applies.
+_FETCHED: Final = 1 << 20
 #: what applying an entry takes of a turn's budget beside its bytes
 ENTRY_COST: Final = 8 << 10
 
@@ -124,20 +128,42 @@ class GroupLog:
     def body(self, index: int) -> bytes:
         """The body of an entry in the log.
 
+        :raises BlockingIOError: it has to be fetched.
         :raises LogFailed: it is damaged or missing.
         """
         body = self._bodies.get(index)
         if body is None:
             entry = self.entries[index - self.base - 1]
             size = body_size(entry)
-            body = self.log.body(self.group, index, entry.term) if size else b""
+            body = self.log.body(self.group, index, entry.term, False) if size else b""
             if body is None or len(body) != size:
                 raise LogFailed(f"entry {index} is missing")
         return body
 
+    def fetch(self, first: int, then: Callable[[int], object]) -> None:
+        """Fetch some bodies from an index on; ``then`` gets the last index."""
+        enough = self._sums[first - self.base - 1] + _FETCHED
+        last = min(self.base + bisect_left(self._sums, enough), self.last)
+        self.log.fetch(self.group, first, last, lambda: then(last))
+
+    def keep(self, first: int, last: int) -> int:
+        """Keep bodies until they are applied; return the first index that has to be fetched, or 0.
+
+        :raises LogFailed: one is damaged or missing.
+        """
+        for index in range(max(first, self.base + 1), min(last, self.last) + 1):
+            if index not in self._bodies:
+                try:
+                    body = self._bodies[index] = self.body(index)
+                except BlockingIOError:
+                    return index
+                self._budget.cached += len(body)
+        return 0
+
     def take(self, first: int, last: int, budget: int) -> tuple[list[bytes], int]:
         """The bodies of a run that is being applied, and the rest of the budget. The run ends
-        early with the budget, and before another term or a change of members.
+        early with the budget, and before another term, a change of members, or a body that has
+        to be fetched.
 
         :raises LogFailed: one is damaged or missing.
         """
@@ -150,7 +176,10 @@ class GroupLog:
                 break
             body = self._bodies.pop(index, None)
             if body is None:
-                body = self.body(index)
+                try:
+                    body = self.body(index)
+                except BlockingIOError:
+                    break
             else:
                 self._budget.cached -= len(body)
             bodies.append(body)

@@ -11,6 +11,7 @@ from __future__ import annotations
 import struct
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from twisted.internet.defer import Deferred, maybeDeferred, succeed
@@ -84,6 +85,8 @@ class RaftGroup:
         self.committed = 0
         self._changes: dict[int, bytes] = {}
         self._declines = self.is_paused = False
+        #: whether applying waits for the disk
+        self._is_fetching = False
         #: The log begins after ``applied``, or the leader's log begins after this one.
         self._is_cut_off = self._is_behind = False
         #: whether the log has durably noted that the machine may get ahead of it
@@ -261,9 +264,29 @@ class RaftGroup:
         start = self.applied.index - self._entries.base
         return [*self._entries.entries][start:] if start >= 0 else []
 
+    def load_unapplied(self) -> Deferred[None]:
+        """Read their bodies into memory, up to a damaged one."""
+        entries = self._entries
+        loaded: Deferred[None] = Deferred()
+
+        def load(_: int = 0) -> None:
+            # ``body`` reports the damage
+            with suppress(LogFailed):
+                first = self.applied.index + 1
+                if not self.is_closed and (cold := entries.keep(first, entries.last)):
+                    entries.fetch(cold, load)
+                    return
+            loaded.callback(None)
+
+        load()
+        return loaded
+
     def body(self, index: int) -> bytes:
-        """Read the body of an entry."""
-        return self._entries.body(index)
+        """The body of an entry that was loaded."""
+        try:
+            return self._entries.body(index)
+        except BlockingIOError:
+            raise LogFailed(f"entry {index} was not read") from None
 
     def keep_log(self, replica: int) -> Position:
         """Keep the entries after ``applied`` for a replica that catches up."""
@@ -350,8 +373,15 @@ class RaftGroup:
             self._entries.weight(self.applied.index, self.committed) <= self._host.limits.backlog
         )
 
+    def term_at(self, index: int) -> int:
+        """The term of an entry; 0 outside the log."""
+        return self._entries.term_at(index)
+
     def bodies(self, first: int, count: int) -> list[bytes] | None:
-        """The bodies for an append; None if they are gone."""
+        """The bodies for an append; None if they are gone.
+
+        :raises BlockingIOError: they have to be fetched.
+        """
         entries = self._entries
         if count and first <= entries.base:
             return None
@@ -455,7 +485,7 @@ class RaftGroup:
     def attend(self, budget: int) -> int:
         """Call the machine with all that is new; return what is left of the turn's budget."""
         entries, machine = self._entries, self._machine
-        while self.applied.index < self.committed and self._is_applying:
+        while self.applied.index < self.committed and self._is_applying and not self._is_fetching:
             if budget <= 0:
                 self._host.attend_soon(self)
                 break
@@ -473,6 +503,10 @@ class RaftGroup:
             except LogFailed as error:
                 self.end(f"the Raft log is damaged: {error}", True)
                 break
+            if not bodies:
+                self._is_fetching = True
+                entries.fetch(entry.index, self._fetched)
+                break
             self.applied = Position(index + len(bodies), entry.term, members)
             machine.apply(self.applied, bodies)
         while self._answered and self._answered[0][0] <= self.applied.index:
@@ -486,6 +520,15 @@ class RaftGroup:
                 if not self.is_closed:
                     step()
         return budget
+
+    def _fetched(self, last: int) -> None:
+        self._is_fetching = False
+        if self._is_applying:
+            try:
+                self._entries.keep(self.applied.index + 1, min(last, self.committed))
+            except LogFailed as error:
+                self.end(f"the Raft log is damaged: {error}", True)
+            self._host.attend_soon(self)
 
     @property
     def _is_applying(self) -> bool:

@@ -11,8 +11,9 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterable, Mapping
+from functools import partial
 from random import Random
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
@@ -74,6 +75,16 @@ _COUNTERS: Final = (
 )
 
 
+class _Append(NamedTuple):
+    """An append without its bodies; ``term`` is that of its last entry."""
+
+    first: int
+    last: int
+    term: int
+    cost: int
+    head: bytes
+
+
 @implementer(IHost)
 class RaftHost:
     """See :class:`~pubsub.consensus.interfaces.IHost`. The first group loads the engine, and raises
@@ -113,6 +124,8 @@ class RaftHost:
         self._handles: dict[int, RaftGroup] = {}
         self._last_handle = 0
         self._peers: dict[int, RaftPeer] = {}
+        #: The appends for each server that wait for the disk. The engine's credit bounds them.
+        self._unread: dict[tuple[RaftGroup, int], deque[_Append]] = {}
         self._counts = Counter(dict.fromkeys(_COUNTERS, 0))
         self._warned = -_MINUTE
         self._is_closed = self._is_turning = self._is_idle = False
@@ -575,12 +588,48 @@ class RaftHost:
             self._written += size + _ENTRY_SIZE
 
     def _send_append(self, group: RaftGroup, to: int, first: int, cost: int, head: bytes) -> None:
-        peer = self.peer(to >> 32)
-        bodies = group.bodies(first, to & 0xFFFFFFFF)
-        if bodies is None:
-            peer.refund(cost)
-        else:
-            peer.send(RecordKind.APPEND, (head, *bodies), cost, group.id)
+        server, count = to >> 32, to & 0xFFFFFFFF
+        waiting = self._unread.get((group, server))
+        if waiting is None:
+            try:
+                bodies = group.bodies(first, count)
+            except BlockingIOError:
+                waiting = self._unread[group, server] = deque()
+                self.call_soon(self._send_unread, group, server)
+            else:
+                if bodies is None:
+                    self.peer(server).refund(cost)
+                else:
+                    self.peer(server).send(RecordKind.APPEND, (head, *bodies), cost, group.id)
+                return
+        waiting.append(
+            _Append(first, first + count - 1, group.term_at(first + count - 1), cost, head)
+        )
+
+    def _send_unread(self, group: RaftGroup, server: int) -> None:
+        """Send the appends that wait for the disk, in order. To Raft, the network delays them."""
+        waiting, peer = self._unread[group, server], self.peer(server)
+        self.schedule()
+        while waiting:
+            first, last, term, cost, head = waiting[0]
+            # Entries are the same as long as the last one has its term.
+            is_same = not group.is_closed and group.term_at(last) == term
+            try:
+                bodies = group.bodies(first, last + 1 - first) if is_same else None
+            except BlockingIOError:
+                for each in waiting:
+                    if each.first == last + 1:
+                        last = each.last
+                self._disk_log.fetch(
+                    group.id, first, last, partial(self._send_unread, group, server)
+                )
+                return
+            waiting.popleft()
+            if bodies is None:
+                peer.refund(cost)
+            else:
+                peer.send(RecordKind.APPEND, (head, *bodies), cost, group.id)
+        del self._unread[group, server]
 
     # The log
 

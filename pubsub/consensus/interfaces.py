@@ -128,11 +128,16 @@ class IRaftLog(Interface):
     def append(group: int, entry: LoggedEntry, body: bytes | memoryview) -> None:
         """Add an entry. It replaces the one with its index, and all later ones."""
 
-    def body(group: int, index: int, term: int) -> bytes | None:
+    def body(group: int, index: int, term: int, wait: bool = True) -> bytes | None:
         """Read the body of an entry; ``None`` if the log does not have that entry.
 
+        :raises BlockingIOError: it is not cached, and the call must not wait.
         :raises LogFailed: it is unreadable or damaged.
         """
+
+    def fetch(group: int, first: int, last: int, then: Callable[[], object]) -> None:
+        """Read the bodies of entries in a thread. They are cached while ``then`` runs, unless the
+        entries have moved or ended meanwhile."""
 
     def release(group: int, index: int, term: int) -> None:
         """Forget the entries up to this one, whose effects are durable elsewhere."""
@@ -280,8 +285,11 @@ class IGroup(Interface):
     def unapplied() -> Sequence[LoggedEntry]:
         """The entries of the log after ``applied``, committed or not."""
 
+    def load_unapplied() -> Deferred[None]:
+        """Read their bodies into memory, up to a damaged one."""
+
     def body(index: int) -> bytes:
-        """Read the body of one of those entries.
+        """The body of one of those entries, after :meth:`load_unapplied`.
 
         :raises LogFailed: it is unreadable or damaged.
         """

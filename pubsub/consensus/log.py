@@ -1,7 +1,8 @@
 """The Raft log of a server: the states and entries of all groups, in a row of recycled files.
 
-Each call adds a *record* to a queue. The work is done in *steps*, one at a time, and each ends with
-a sync: a step writes the queue as far as it fits into the active file, or begins the next file.
+Each call adds a *record* to a queue. The work is done in *steps*, one at a time, each as one job of
+a thread: a step writes and syncs the queue as far as it fits into the active file, begins the next
+file, reads entries to copy, or erases bodies.
 ``log_format`` has the bytes, and ``replay`` relies on these rules:
 
 - A write begins when the one before it is durable. If it fails, the same bytes are written again.
@@ -14,8 +15,6 @@ This is one file because writing, recycling and erasing share that one sequence 
 
 from __future__ import annotations
 
-import contextlib
-import os
 from collections import deque
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -30,6 +29,8 @@ from pubsub.consensus import log_format as form
 from pubsub.consensus.interfaces import IRaftLog, LogFailed, LoggedEntry
 from pubsub.consensus.log_files import LogFile, LogSizes, StoredEntry, StoredGroup, make_file
 from pubsub.consensus.log_format import HEADER_SIZE, ROOM, SECTOR, entry_record, state_record
+from pubsub.consensus.log_interfaces import SYNC, WRITE
+from pubsub.consensus.log_reader import BodyReader
 from pubsub.consensus.replay import LogReplay
 from pubsub.wire.crc32 import crc32
 
@@ -38,7 +39,7 @@ if TYPE_CHECKING:
 
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-    from pubsub.consensus.log_interfaces import LogCipher, LogDisk, LogSyncer
+    from pubsub.consensus.log_interfaces import LogCipher, LogDisk, LogThreads, Step
 
 __all__ = ["LogSizes", "RaftLog"]
 
@@ -54,9 +55,10 @@ _BULK = 32 * 1024
 
 @implementer(IRaftLog)
 class RaftLog:
-    """Opens or creates the log in a directory, which no other process may use.
+    """Opens or creates the log in a directory, which no other process may use. That waits for the
+    disk, and may run in any thread; :meth:`start` follows in that of the reactor.
 
-    :param syncer: syncs files in place of ``in_thread``; the log stops it.
+    :param threads: write and sync the files; the log stops them.
     :ivar lost: why the earlier log has ended at this start, or ``""``.
     :ivar problem: why the log cannot be written at present, or ``""``.
     :ivar syncs: the number of syncs that have ended.
@@ -72,13 +74,14 @@ class RaftLog:
         directory: str,
         clock: IReactorTime,
         in_thread: Callable[..., Deferred[Any]],
+        threads: LogThreads,
         random: Random,
         sizes: LogSizes,
         cipher: LogCipher | None = None,
-        syncer: LogSyncer | None = None,
     ) -> None:
         self._disk, self._clock, self._in_thread = disk, clock, in_thread
-        self._sizes, self._cipher, self._syncer = sizes, cipher, syncer
+        self._sizes, self._cipher, self._threads = sizes, cipher, threads
+        self._reader = BodyReader(in_thread, cipher)
         found = LogReplay(disk, directory, sizes.file, random, cipher)
         self._directory, self._groups = found.directory, found.groups
         self._head, self._head_file = found.head, found.head_file
@@ -95,7 +98,6 @@ class RaftLog:
         self._queued = self._durable = found.records
         #: a write that has yet to succeed, with its entries
         self._unwritten: tuple[bytes, list[tuple[int, StoredEntry]]] | None = None
-        self._unsynced: dict[int, None] = {}
         #: who waits for which record; and for erasing what it ended in a group, or in all
         self._waiting: deque[tuple[int, Deferred[None]]] = deque()
         self._erasing: deque[tuple[int, int | None, Deferred[None]]] = deque()
@@ -106,11 +108,17 @@ class RaftLog:
         self._is_short = self._is_pressed = False
         #: whether the writes to the last file were large
         self._is_bulk = False
+        #: whether the last step was a write; whether entries were copied for the next write
+        self._has_written = self._is_collected = False
         #: why no further sync can succeed
         self._ended = ""
         self._closing: list[Deferred[None]] = []
         if cipher is not None and not self._head.is_sealed:
             self._seal_all()
+
+    def start(self) -> None:
+        """Begin the work that the opening has found."""
+        self._run()
 
     @property
     def size(self) -> int:
@@ -185,32 +193,28 @@ class RaftLog:
             stored.forget(self._queued)
         del state.entries[part]
 
-    def body(self, group: int, index: int, term: int) -> bytes | None:
+    def body(self, group: int, index: int, term: int, wait: bool = True) -> bytes | None:
         """Read the body of an entry; ``None`` if the log does not have that entry.
 
+        :raises BlockingIOError: it is not cached, and the call must not wait.
         :raises LogFailed: it is unreadable or damaged.
         """
         state = self._groups.get(group)
         if state is None or not 0 < index - state.base[0] <= len(state.entries):
             return None
         stored = state.entries[index - state.base[0] - 1]
-        return self._body(stored) if stored.entry.term == term else None
+        return self._reader.read(stored, wait=wait) if stored.entry.term == term else None
 
-    def _body(self, stored: StoredEntry) -> bytes:
-        if stored.body is not None:
-            return bytes(stored.body)
-        if stored.file is None or not self._used:
-            raise LogFailed(f"entry {stored.entry.index} in {self._directory} is not readable")
-        try:
-            data = stored.file.read(stored)
-        except OSError as error:
-            raise LogFailed(f"cannot read {stored.file.path}: {error.strerror}") from error
-        if data and stored.sealed:
-            assert self._cipher is not None
-            data = self._cipher.unseal(stored.sealed, data)
-        if data is None:
-            raise LogFailed(f"an entry in {stored.file.path} is damaged")
-        return data
+    def fetch(self, group: int, first: int, last: int, then: Callable[[], object]) -> None:
+        """Read the bodies of entries in a thread, and keep them while ``then`` runs."""
+        state = self._groups[group]
+        entries = state.entries[first - state.base[0] - 1 : last - state.base[0]]
+        self._reader.fetch(entries, then).addErrback(self._report)
+
+    @property
+    def reading(self) -> int | None:
+        """The number of the read in flight, if there is one."""
+        return self._reader.reads if self._reader.lock.locked else None
 
     # steps
 
@@ -233,8 +237,6 @@ class RaftLog:
     def probe(self) -> None:
         """Write and sync the head, only to measure the disk."""
         if not self._ended:
-            with contextlib.suppress(OSError):
-                self._disk.write(self._head_file, self._head.encode(), 0)
             self._is_head_due = True
             self._run()
 
@@ -245,40 +247,35 @@ class RaftLog:
         self._is_running = True
         try:
             while not self._is_syncing and (self._waiting or self._erasing or self._is_head_due):
-                try:
-                    if not self._step():
-                        break
-                except OSError as error:
-                    self._fail(f"cannot write {self._directory}: {error.strerror or error}")
+                if not self._step():
+                    break
         finally:
             self._is_running = False
         if self._closing and not (self._is_syncing or self._is_making):
-            self._close()
+            self._is_syncing = True
+            self._reader.lock.run(self._close)
 
     def _step(self) -> bool:
-        """Change files, and begin their sync; return false if this has to wait for a new file."""
-        has_write = False
-        if self._waiting or (self._erasing and self._erasing[-1][0] > self._durable):
+        """Begin a step; return false if it has to wait for a new file."""
+        erasing = self._erasing
+        must_write = self._waiting or (erasing and erasing[-1][0] > self._durable)
+        # writing and erasing take turns
+        if erasing and erasing[0][0] <= self._durable and (self._has_written or not must_write):
+            self._erase_some()
+        elif must_write:
             if self._unwritten is None:
-                if len(self._used) > 1:
-                    self._collect()
-                self._unwritten = self._encode()
+                if len(self._used) > 1 and not self._is_collected and (cold := self._collect()):
+                    # Writes wait for this, or they could take the last space from the copies.
+                    self._is_syncing = True
+                    self._reader.fetch(cold, self._collect_fetched).addErrback(self._broken)
+                    return True
+                self._is_collected, self._unwritten = False, self._encode()
             if self._unwritten is None:
                 return self._roll_over()
-            self._write(*self._unwritten)
-            self._unwritten, has_write = None, True
-        try:
-            is_erased = bool(self._erasing) and self._erase_some()
-        except OSError as error:
-            # the write above needs its sync all the same
-            text = f"cannot erase entries in {self._directory}: {error.strerror or error}"
-            self._log.error("The Raft log has failed: {text}", text=text)
-            failed, self._erasing, is_erased = self._erasing, deque(), False
-            for _, _, erased in failed:
-                erased.errback(LogFailed(text))
-        if self._is_head_due:
-            self._unsynced[self._head_file] = None
-        self._sync(self._synced, has_write, is_erased)
+            self._write(self._unwritten[0])
+        else:
+            # a head may be lost: an earlier one is true as well
+            self._write_head(self._head, lambda done, error: None)
         return True
 
     def _encode(self) -> tuple[bytes, list[tuple[int, StoredEntry]]] | None:
@@ -325,69 +322,89 @@ class RaftLog:
             stored.place(group, file, start + stored.at)
         return form.encode_write(self.identity, number, joined, bodies, size), entries
 
-    def _write(self, data: bytes, entries: list[tuple[int, StoredEntry]]) -> None:
-        file = self._used[-1]
-        self._disk.write(file.descriptor, data, file.end)
-        self._unsynced[file.descriptor] = None
-        file.end += len(data)
-        file.size = max(file.size, file.end)
-        self._is_bulk = file.end >= _BULK * (self._head.synced + 2 - file.first)
-        for _, stored in entries:
-            stored.body = None
+    def _write(self, data: bytes) -> None:
+        file, head = self._used[-1], self._head.after_write()
+        steps: list[Step] = [
+            (WRITE, file.descriptor, file.end, data),
+            (SYNC, file.descriptor, 0, None),
+            (WRITE, self._head_file, 0, head.encode()),
+        ]
+        if self._is_head_due:
+            steps.append((SYNC, self._head_file, 0, None))
+        self._has_written = True
+        self._begin(steps, partial(self._written, head))
 
-    def _sync(self, then: Callable[..., None], *arguments: object) -> None:
-        descriptors, self._unsynced = [*self._unsynced], {}
+    def _write_head(self, head: form.LogHead, then: Callable[[int, OSError | None], None]) -> None:
+        file = self._head_file
+        self._begin([(WRITE, file, 0, head.encode()), (SYNC, file, 0, None)], then)
+
+    def _begin(self, steps: list[Step], then: Callable[[int, OSError | None], None]) -> None:
         self._is_syncing, self._is_head_due = True, False
         self._began = self._clock.seconds()
-        ended = partial(self._sync_ended, then, arguments)
-        if self._syncer is not None:
-            self._syncer.sync(descriptors, ended)
-        else:
-            self._in_thread(_sync_all, self._disk, descriptors).addCallbacks(ended, self._broken)
+        self._threads.run(steps, partial(self._job_ended, steps, then))
 
-    def _sync_ended(
-        self, then: Callable[..., None], arguments: tuple[object, ...], errors: list[int]
+    def _job_ended(
+        self,
+        steps: list[Step],
+        then: Callable[[int, OSError | None], None],
+        done: int,
+        error: OSError | None,
     ) -> None:
         self.syncs += 1
         self.sync_seconds += self._clock.seconds() - self._began
         try:
-            if any(errors):
-                # the system may have dropped the data, and would report the next sync as a success
-                self._end(f"cannot sync {self._directory}: {os.strerror(max(errors))}")
+            if error is not None and (steps[done][0] == SYNC or not error.errno):
+                self._sync_failed(error)
             else:
-                then(*arguments)
+                then(done, error)
             self._is_syncing = False
             self._run()
         except BaseException:  # noqa: BLE001 - as for a failure in the thread, the log has to end
             self._broken(Failure())
 
-    def _broken(self, failure: Failure) -> None:
+    def _sync_failed(self, error: OSError) -> None:
+        # the system may have dropped the data, and would report the next sync as a success
+        self._end(f"cannot sync {self._directory}: {error.strerror}")
+
+    def _write_failed(self, error: OSError) -> None:
+        # the job may have had to sync the head, too
+        self._is_head_due = self._timer is None
+        self._fail(f"cannot write {self._directory}: {error.strerror}")
+
+    def _report(self, failure: Failure) -> None:
         if failure.check(Exception):
             self._log.failure("The Raft log has failed", failure)
-        self._end(f"cannot write {self._directory}: {failure.value!r}")
+        self._end(f"cannot use {self._directory}: {failure.value!r}")
+
+    def _broken(self, failure: Failure) -> None:
+        self._report(failure)
+        self._continue()
+
+    def _continue(self, _: object = None) -> None:
         self._is_syncing = False
         self._run()
 
-    def _synced(self, has_write: bool, is_erased: bool) -> None:
-        if has_write:
-            self._durable = self._used[-1].last
-            self._note(self._head.after_write())
-            if self.problem:
-                self.problem = ""
-                self._log.info("{path} can be written again", path=self._directory)
+    def _written(self, head: form.LogHead, done: int, error: OSError | None) -> None:
+        """The write of the head may have failed: an earlier one is true as well."""
+        if error is not None and not done:
+            self._write_failed(error)
+            return
+        assert self._unwritten is not None
+        file, (data, entries), self._unwritten = self._used[-1], self._unwritten, None
+        file.end += len(data)
+        file.size = max(file.size, file.end)
+        self._is_bulk = file.end >= _BULK * (head.synced + 1 - file.first)
+        for _, stored in entries:
+            stored.body = None
+        self._durable, self._head = file.last, head
+        if self._timer is None:
+            self._timer = self._clock.callLater(_HEAD_DELAY, self._sync_head)
+        if self.problem and not self._ended:
+            self.problem = ""
+            self._log.info("{path} can be written again", path=self._directory)
         waiting = self._waiting
         while waiting and waiting[0][0] <= self._durable:
             waiting.popleft()[1].callback(None)
-        if is_erased and self._erasing:
-            self._erasing.popleft()[2].callback(None)
-
-    def _note(self, head: form.LogHead) -> None:
-        """Write a head that may be lost: an earlier one is true as well."""
-        self._head = head
-        with contextlib.suppress(OSError):
-            self._disk.write(self._head_file, head.encode(), 0)
-        if self._timer is None:
-            self._timer = self._clock.callLater(_HEAD_DELAY, self._sync_head)
 
     def _sync_head(self) -> None:
         self._timer, self._is_head_due = None, not self._ended
@@ -425,7 +442,16 @@ class RaftLog:
             active=file.name,
             active_size=file.size,
         )
-        self._disk.write(self._head_file, head.encode(), 0)
+        self._write_head(head, partial(self._activate, file, count, head))
+        return True
+
+    def _activate(
+        self, file: LogFile, count: int, head: form.LogHead, _done: int, error: OSError | None
+    ) -> None:
+        """Recycle so many files, and use the one that the head names now."""
+        if error is not None:
+            self._write_failed(error)
+            return
         self._head = head
         for _ in range(count):
             self._emptied[0].recycle()
@@ -434,14 +460,13 @@ class RaftLog:
         self._used.append(file)
         file.first = head.active_first
         file.previous = file.last = self._durable
-        self._unsynced[self._head_file] = None
-        self._sync(self._rolled_over)
-        return True
+        self._rolled_over()
 
     def _rolled_over(self) -> None:
         """Keep a file ready, and the size of all within its limit."""
         while len(self._free) > 1 and self.size > self._sizes.total and not self._erasing:
-            self._free.pop().remove()
+            removed = self._reader.lock.run(self._in_thread, self._free.pop().remove)
+            removed.addErrback(self._report)
         if not self._free and not self._is_making:
             self._make_file()
         limit = min(self.size, self._sizes.total) if self._is_short else self._sizes.total
@@ -479,45 +504,55 @@ class RaftLog:
             self._fail(f"cannot add a file to {self._directory}: {reason}")
         self._run()
 
-    def _collect(self) -> None:
-        """Empty the oldest files, if that takes few records."""
+    def _collect_fetched(self) -> None:
+        self._collect()
+        self._is_collected = True
+        self._continue()
+
+    def _collect(self) -> list[StoredEntry]:
+        """Empty the oldest files, if that takes few records; return the entries to fetch for it."""
+        cold: list[StoredEntry] = []
         budget = _STEP_ENTRIES
         while len(self._used) > 1:
             file = self._used[0]
             if file.live and not self._is_pressed:
-                return
+                break
             written = sum(each.end for each in self._used)
             if 4 * len(self._groups) * state_record.size > written:
-                return
+                break
             if file.live:
                 # a full file is in the way of emptier ones only if there are such
                 if 4 * file.live > file.end and 2 * sum(f.live for f in self._used) > written:
-                    return
-                budget = self._copy_live(file, budget)
+                    break
+                budget = self._copy_live(file, budget, cold)
                 if file.live:
-                    return
+                    break
             for group, state in self._groups.items():
                 if state.stated <= file.last:
                     self._state(form.STATE, group, state)
             file.needed_until = self._queued
             self._emptied.append(self._used.popleft())
             self._is_pressed &= self._is_short or 4 * (written - file.end) >= 3 * self._sizes.total
+        return cold
 
-    def _copy_live(self, file: LogFile, budget: int) -> int:
+    def _copy_live(self, file: LogFile, budget: int, cold: list[StoredEntry]) -> int:
         """Copy entries of a file; return how many more this step may copy."""
         for group, entries in file.entries.items():
             for stored in entries:
                 if budget <= 0:
                     return 0
                 if not stored.forgotten:
-                    self._copy(group, stored)
+                    try:
+                        self._copy(group, stored, False)
+                    except BlockingIOError:
+                        cold.append(stored)
                     budget -= 1 + stored.size * _STEP_ENTRIES // _STEP_BYTES
         return budget
 
-    def _copy(self, group: int, stored: StoredEntry) -> None:
+    def _copy(self, group: int, stored: StoredEntry, wait: bool) -> None:
         copy = StoredEntry(stored.entry, None)
         try:
-            copy.body = self._body(stored)
+            copy.body = self._reader.read(stored, wait=wait)
         except LogFailed as error:
             self._log.error("The Raft log has lost an entry: {text}", text=str(error))
         self._queue.append((form.COPY, group, copy))
@@ -537,43 +572,66 @@ class RaftLog:
         self._run()
         return erased
 
-    def _erase_some(self) -> bool:
-        """Work on the first erasure; return whether the sync of this step completes it."""
+    def _erase_some(self) -> None:
+        """Overwrite a part of one file for the first erasure, or end that if nothing is left."""
         record, group, _ = self._erasing[0]
-        if record > self._durable:
-            return False
         budget = _STEP_ENTRIES
         for file in (*self._free, *self._emptied, *self._used):
-            if file.stale_end > file.end and file.stale_since <= record:
-                start = max(file.end, file.stale_end - _STEP_BYTES)
-                self._unsynced[file.descriptor] = None
-                self._disk.write(file.descriptor, bytes(file.stale_end - start), start)
-                file.stale_end = start
-                return False
-            for each in [*file.entries] if group is None else {group} & file.entries.keys():
-                kept = []
+            start = file.stale_end
+            if start > file.end and file.stale_since <= record:
+                start = max(file.end, start - _STEP_BYTES)
+            bodies = []
+            kept: dict[int, list[StoredEntry]] = {}
+            for each in file.entries if group is None else {group} & file.entries.keys():
+                kept[each] = []
                 for stored in file.entries[each]:
                     if not 0 < stored.forgotten <= record or budget <= 0:
-                        kept.append(stored)
+                        kept[each].append(stored)
                     elif stored.size:
-                        self._unsynced[file.descriptor] = None
-                        file.erase(stored)
+                        bodies.append(stored)
                         budget -= 1 + stored.size * _STEP_ENTRIES // _STEP_BYTES
-                file.entries[each] = kept
-                if budget <= 0:
-                    return False
-        return True
+            if bodies or start < file.stale_end:
+                self._is_syncing, self._has_written = True, False
+                self._began = self._clock.seconds()
+                done = self._in_thread(file.erase, bodies, start)
+                done.addCallbacks(partial(self._erased, file, kept, start), self._not_erased)
+                done.addCallback(self._continue).addErrback(self._broken)
+                return
+        self._erasing.popleft()[2].callback(None)
+
+    def _erased(
+        self, file: LogFile, kept: dict[int, list[StoredEntry]], start: int, error: OSError | None
+    ) -> None:
+        self.syncs += 1
+        self.sync_seconds += self._clock.seconds() - self._began
+        if error is not None:
+            self._sync_failed(error)
+        else:
+            file.entries.update(kept)
+            file.stale_end = start
+
+    def _not_erased(self, failure: Failure) -> None:
+        failure.trap(OSError)
+        reason = getattr(failure.value, "strerror", None) or failure.value
+        text = f"cannot erase entries in {self._directory}: {reason}"
+        self._log.error("The Raft log has failed: {text}", text=text)
+        failed, self._erasing = self._erasing, deque()
+        for _, _, erased in failed:
+            erased.errback(LogFailed(text))
 
     def _seal_all(self) -> None:
         """Replace the bodies from before the log had a key."""
         for group, state in self._groups.items():
             for stored in state.entries:
                 if stored.size and not stored.sealed:
-                    self._copy(group, stored)
+                    self._copy(group, stored, True)
+
+        def note(_: None) -> None:
+            self._head, self._is_head_due = self._head._replace(is_sealed=True), True
+
         # a failure is logged, and the next start tries again
-        self.erase(None).addCallbacks(
-            lambda _: self._note(self._head._replace(is_sealed=True)), lambda _: None
-        )
+        erased: Deferred[None] = Deferred()
+        self._erasing.append((self._queued, None, erased.addCallbacks(note, lambda _: None)))
 
     # the end
 
@@ -599,8 +657,8 @@ class RaftLog:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        if self._syncer is not None:
-            self._syncer.stop()
+        self._threads.stop()
+        self._reader.is_closed, self._is_syncing = True, False
         for files in (self._emptied, self._used, self._free):
             while files:
                 files.pop().close()
@@ -608,13 +666,3 @@ class RaftLog:
         closing, self._closing = self._closing, []
         for closed in closing:
             closed.callback(None)
-
-
-def _sync_all(disk: LogDisk, descriptors: list[int]) -> list[int]:
-    """Sync files in a thread; return the errno of a failure."""
-    try:
-        for descriptor in descriptors:
-            disk.sync(descriptor)
-    except OSError as error:
-        return [error.errno or -1]
-    return []

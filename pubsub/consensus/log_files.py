@@ -123,20 +123,36 @@ class LogFile:
             self.stale_end, self.stale_since = self.end, self.previous
         self.end, self.count, self.entries = 0, 0, {}
 
-    def read(self, stored: StoredEntry) -> bytes | None:
-        """The bytes of a body; ``None`` if they are damaged."""
+    def read(self, stored: StoredEntry, *, wait: bool = True) -> bytes | None:
+        """The bytes of a body; ``None`` if they are damaged.
+
+        :raises BlockingIOError: they are not cached, and it must not wait.
+        """
         start, end = span(stored.at, stored.size)
         at = stored.at % ROOM
-        found = self._disk.read(self.descriptor, end - start, start)
+        read = self._disk.read if wait else self._disk.read_cached
+        found = read(self.descriptor, end - start, start) if stored.size else b""
+        if found is None:
+            raise BlockingIOError
         data = without_stamps(found)[at : at + stored.size]
         return data if crc32(data) == stored.checksum else None
 
-    def erase(self, stored: StoredEntry) -> None:
-        """Overwrite a body. The other bytes of its sectors stay, so a crash spares them."""
-        start, end = span(stored.at, stored.size)
-        data = bytearray(self._disk.read(self.descriptor, end - start, start))
-        blank(data, stored.at % ROOM, stored.size)
-        self._disk.write(self.descriptor, data, start)
+    def erase(self, entries: list[StoredEntry], stale_start: int) -> OSError | None:
+        """Overwrite bodies, and the stale bytes from an offset on; return the error of the sync.
+        The other bytes of their sectors stay, so a crash spares them. Runs in a thread."""
+        disk = self._disk
+        if stale_start < self.stale_end:
+            disk.write(self.descriptor, bytes(self.stale_end - stale_start), stale_start)
+        for stored in entries:
+            start, end = span(stored.at, stored.size)
+            data = bytearray(disk.read(self.descriptor, end - start, start))
+            blank(data, stored.at % ROOM, stored.size)
+            disk.write(self.descriptor, data, start)
+        try:
+            disk.sync(self.descriptor)
+        except OSError as error:
+            return error
+        return None
 
     def close(self) -> None:
         """Close the file."""

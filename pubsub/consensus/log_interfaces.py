@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+#: A step of a job has its kind, a descriptor, an offset and data, as in the store's ``io``.
+Step: TypeAlias = tuple[int, int | str, int, Any]
+WRITE, SYNC = 0, 2
 
 
 class LogDisk(Protocol):
@@ -29,6 +33,9 @@ class LogDisk(Protocol):
 
     def read(self, descriptor: int, size: int, offset: int) -> bytes:
         """Read ``size`` bytes; fewer only at the end of the file."""
+
+    def read_cached(self, descriptor: int, size: int, offset: int) -> bytes | None:
+        """Like :meth:`read`; ``None`` if that would wait for the device."""
 
     def size(self, descriptor: int) -> int:
         """The size of a file."""
@@ -58,14 +65,15 @@ class LogDisk(Protocol):
         """The free space for files in a directory."""
 
 
-class LogSyncer(Protocol):
-    """A thread that syncs files."""
+class LogThreads(Protocol):
+    """Threads that write and sync files."""
 
-    def sync(self, descriptors: list[int], ended: Callable[[list[int]], object]) -> None:
-        """Sync files; then call ``ended`` with an errno for each, or 0."""
+    @property
+    def run(self) -> Callable[[list[Step], Callable[[int, OSError | None], object]], None]:
+        """Begins steps; reports how many have succeeded, and the error of the next one."""
 
     def stop(self) -> None:
-        """End the thread."""
+        """End the threads."""
 
 
 class LogCipher(Protocol):

@@ -43,13 +43,17 @@ class MemoryRaftLog:
         del bodies.entries[entry.index - bodies.base - 1 :]
         bodies.entries.append((entry.term, bytes(body)))
 
-    def body(self, group: int, index: int, term: int) -> bytes | None:
+    def body(self, group: int, index: int, term: int, wait: bool = True) -> bytes | None:
         """The body of an entry; ``None`` if the log does not have that entry."""
         bodies = self._groups.get(group)
         if bodies is None or not 0 < index - bodies.base <= len(bodies.entries):
             return None
         found, body = bodies.entries[index - bodies.base - 1]
         return body if found == term else None
+
+    def fetch(self, group: int, first: int, last: int, then: Callable[[], object]) -> None:
+        """All bodies are in memory."""
+        then()
 
     def release(self, group: int, index: int, term: int) -> None:
         """Forget the entries up to this one."""

@@ -71,7 +71,7 @@ class DiskWatch:
         self.pace = 0.0
         self.is_slow = False
         self._store, self._accounts = store, accounts
-        self._streams, self._raft = _Wait(), _Wait()
+        self._streams, self._raft, self._reads = _Wait(), _Wait(), _Wait()
         #: the stream that is watched in place of a store that tells nothing, with its account
         self._watched = "", ""
         #: the number and the time of the Raft log's syncs at the last look, and its own pace
@@ -91,6 +91,9 @@ class DiskWatch:
             what = "the Raft log" if self._raft.age >= self._streams.age else "streams"
             text = f"the disk hangs: a sync of {what} has taken {self.age} s so far"
             return [DISK_SLOW.problem(text)]
+        if self._reads.age >= _HANGING:
+            text = f"the disk hangs: a read of the Raft log has taken {self._reads.age} s so far"
+            return [DISK_SLOW.problem(text)]
         return [DISK_SLOW.problem(f"the disk is slow: {self._comparison}")] if self.is_slow else []
 
     def tick(self, meta: MetaGroup | None) -> None:
@@ -108,7 +111,7 @@ class DiskWatch:
             is_of_interest = self.is_slow or max([self.pace, *others]) >= _HARMLESS / 2
             if is_of_interest and others and not meta.log.is_busy:
                 meta.log.probe()
-        if before < _HANGING <= self.age:
+        if before < _HANGING <= self.age or self._reads.age == _HANGING:
             self._log.error("JetStream: {problem}", problem=self.problems()[0].text)
         elif self.age < _HANGING <= before:
             self._log.info("JetStream: the disk has ended its sync after {age} s", age=before)
@@ -135,6 +138,7 @@ class DiskWatch:
 
     def _measure(self, log: RaftLog) -> None:
         self._raft.look(log.syncs if log.is_busy else None)
+        self._reads.look(log.reading)
         (count, seconds), self._totals = self._totals, (log.syncs, log.sync_seconds)
         if log.syncs > count:
             self._log_pace = max((log.sync_seconds - seconds) / (log.syncs - count), 1e-6)

@@ -80,7 +80,7 @@ class Replication:
         self._disk = Disk()
         self._keys: EncryptionKeys | None = None
         self._secret = b""
-        self._has_joined = self._is_leaving = self._is_isolated = False
+        self._has_joined = self._is_leaving = self._is_isolated = self._is_running = False
         files = MetaFiles(self._disk, service.directory, self._framing)
         try:
             found = files.recall()
@@ -96,6 +96,7 @@ class Replication:
         self._peers.connected = self.founding.hurry
         self._peers.disconnected = self.founding.disconnected
         self.founding.start()
+        self._is_running = True
         # from the next turn on, when the streams are recovered
         self._is_isolated = library.missing() is None
         self.founding.hurry()
@@ -169,11 +170,14 @@ class Replication:
             self._is_isolated = not may_serve and bool(self.unreached())
         return self._is_isolated
 
-    def open_host(self, server: int, network: INetwork) -> tuple[IHost, int]:
-        """Load the library, and open the Raft log."""
+    def open_host(self, server: int, network: INetwork) -> Deferred[tuple[IHost, int]]:
+        """Load the library, and open the Raft log: at once at the start, and later in a thread."""
+        return ensureDeferred(self._open_host(server, network))
+
+    async def _open_host(self, server: int, network: INetwork) -> tuple[IHost, int]:
         from pubsub.consensus.host import RaftHost
         from pubsub.consensus.limits import HostLimits
-        from pubsub.jetstream.replicas.raft_log import open_raft_log
+        from pubsub.jetstream.replicas.raft_log import open_raft_log, open_raft_log_in_thread
 
         access, options = self._access, self._state.options
         if (missing := library.missing()) is not None:
@@ -182,9 +186,11 @@ class Replication:
             keys = self._encryption()
         except ConfigError as error:
             raise LogFailed(str(error)) from None
-        log = self.meta.log = open_raft_log(
-            self._service.directory, access.clock, access.defer_to_thread, keys=keys
-        )
+        place = self._service.directory, access.clock, access.defer_to_thread
+        if self._is_running:
+            log = self.meta.log = await open_raft_log_in_thread(*place, keys)
+        else:
+            log = self.meta.log = open_raft_log(*place, keys=keys)
         if not options.server_name:
             self._log.warn(
                 "JetStream: set server_name. Without one, this server cannot take its own place in "
@@ -263,7 +269,7 @@ class Replication:
 
     async def _close(self) -> None:
         await self._retire()
-        self.founding.stop()
+        await self.founding.stop()
         self._upkeep.close()
         if self._operations is not None:
             self._operations.close()

@@ -121,6 +121,7 @@ def _change(replicas: dict[int, _Replica], name: str, group: int, *values: Any) 
 @implementer(IRaftLog)
 class CrashingLog:
     """A log whose syncs take time, and of whose unsynced calls a crash keeps only the first ones.
+    It caches no body.
 
     :ivar is_full: syncs fail while this is set.
     :ivar damaged: the groups and indexes of bodies that cannot be read.
@@ -136,6 +137,7 @@ class CrashingLog:
         self.is_full = False
         self.damaged: set[tuple[int, int]] = set()
         self.syncs = self.reads = 0
+        self.read_delay, self._fetched = 0.002, (0, range(0))
         self.erased: list[int | None] = []
         self._unsynced: list[tuple[Any, ...]] = []
         self._waiting: list[Deferred[None]] = []
@@ -168,12 +170,22 @@ class CrashingLog:
     def append(self, group: int, entry: LoggedEntry, body: bytes | memoryview) -> None:
         self._call("append", group, entry, bytes(body))
 
-    def body(self, group: int, index: int, term: int) -> bytes | None:
+    def body(self, group: int, index: int, term: int, wait: bool = True) -> bytes | None:
+        if not wait and not (self._fetched[0] == group and index in self._fetched[1]):
+            raise BlockingIOError
         self.reads += 1
         if (group, index) in self.damaged:
             raise LogFailed("a wrong checksum")
         entry, body = self.written[group].entries.get(index, (None, None))
         return body if entry is not None and entry.term == term else None
+
+    def fetch(self, group: int, first: int, last: int, then: Callable[[], object]) -> None:
+        def end() -> None:
+            self._fetched = group, range(first, last + 1)
+            then()
+            self._fetched = 0, range(0)
+
+        self._clock.callLater(self.read_delay, end)
 
     def release(self, group: int, index: int, term: int) -> None:
         self._call("release", group, index, term)

@@ -11,6 +11,7 @@ from twisted.internet.task import Clock
 
 from pubsub.consensus.interfaces import LogFailed, LoggedEntry
 from pubsub.consensus.log import LogSizes, RaftLog
+from pubsub.jetstream.store.files.io import DiskThreads
 from tests.jetstream.store.disk import Crash, TestDisk
 
 SIZES = LogSizes(4096, 8 * 4096)
@@ -29,7 +30,9 @@ Model = dict[int, Modelled]
 
 def open_log(disk: TestDisk, sizes: LogSizes = SIZES, clock: Clock | None = None) -> RaftLog:
     """Open a log whose threads end at once."""
-    return RaftLog(disk, "/store", clock or Clock(), execute, Random(disk.calls), sizes)
+    clock = clock or Clock()
+    threads = DiskThreads(disk, clock, execute)
+    return RaftLog(disk, "/store", clock, execute, threads, Random(disk.calls), sizes)
 
 
 def contents(log: RaftLog) -> Model:
@@ -76,7 +79,10 @@ class History:
         """Open the log, and check that it has a prefix of the calls with all confirmed ones."""
         self.clock = Clock()
         self.threads: list[tuple[Deferred[Any], Callable[[], Any]]] = []
-        self.log = RaftLog(self.disk, "/store", self.clock, self._in_thread, self.chance, SIZES)
+        threads = DiskThreads(self.disk, self.clock, self._in_thread)
+        self.log = RaftLog(
+            self.disk, "/store", self.clock, self._in_thread, threads, self.chance, SIZES
+        )
         assert not self.log.lost, "a crash has ended the identity"
         assert self.identity in (0, self.log.identity), "a crash has ended the identity"
         found = contents(self.log)

@@ -87,6 +87,30 @@ def test_a_follower_with_a_slow_disk_holds_few_unsynced_bytes() -> None:
     cluster.until(lambda: len(machines["c"].bodies) == 100)
 
 
+def test_a_leader_applies_nothing_ahead_of_its_disk_so_its_machine_gets_backpressure() -> None:
+    cluster = RaftCluster()
+    cluster.create(7)
+    cluster["a"].log.delay = lambda: 1
+    cluster.commit(7, bytes(1000))
+    assert cluster["a"].host.statistics()["unsynced_bytes"] == 0
+
+
+def test_a_follower_that_waits_for_the_leaders_disk_delays_no_commit() -> None:
+    cluster = RaftCluster()
+    machines = cluster.create(7)
+    cluster.isolate("c")
+    cluster.commit(7, b"missed")
+    cluster.run(2)
+    cluster["a"].log.read_delay = 5
+    cluster.cut.clear()
+    for _ in range(20):
+        cluster.commit(7, b"later")
+        cluster.run(0.1)
+    assert (len(machines["b"].bodies), machines["c"].bodies) == (21, [])
+    cluster["a"].log.read_delay = 0.01
+    cluster.until(lambda: machines["c"].bodies == machines["a"].bodies)
+
+
 def test_a_paused_follower_takes_few_entries() -> None:
     cluster = RaftCluster(limits=HostLimits(backlog=10_000))
     paused = cluster.create(7)["c"]

@@ -99,7 +99,7 @@ def test_log_recovers_from_writes_that_a_full_disk_has_cut_off(seed: int) -> Non
 
 
 def _without_sync(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pubsub.consensus.log._sync_all", lambda disk, descriptors: [])
+    monkeypatch.setattr("pubsub.jetstream.store.files.io.sync_file", lambda *_: None)
 
 
 def _without_stamps(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -107,7 +107,7 @@ def _without_stamps(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def _without_copies(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(RaftLog, "_copy", lambda log, group, stored: stored.forget(1))
+    monkeypatch.setattr(RaftLog, "_copy", lambda log, group, stored, wait: stored.forget(1))
 
 
 @pytest.mark.parametrize("fault", [_without_sync, _without_stamps, _without_copies])

@@ -25,7 +25,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from twisted.internet.defer import ensureDeferred
+from twisted.internet.defer import ensureDeferred, succeed
 from twisted.logger import Logger
 
 from pubsub.consensus.interfaces import ConsensusError
@@ -155,6 +155,7 @@ class Founding:
         self._trouble, self._troubled, self._logged = "", 0.0, ""
         #: when the host may be opened again after a failure, and the group after its end
         self._attaching = self._reopening = 0.0
+        self._opening: Deferred[None] = succeed(None)
         if remembered.snapshot is not None:
             meta.load(remembered.snapshot)
         meta.watch(self._consider_soon)
@@ -165,12 +166,13 @@ class Founding:
             self._open(self._membership)
         self.consider()
 
-    def stop(self) -> None:
-        """Join and found nothing any more."""
+    def stop(self) -> Deferred[None]:
+        """Join and found nothing any more. Fires when the Raft log is not being opened."""
         self._is_closed = True
         for call in (self._considering, *self._hurrying):
             if call is not None and call.active():
                 call.cancel()
+        return self._opening
 
     def close(self) -> None:
         """Tell the other servers that this one stops, and pass no more frames."""
@@ -244,9 +246,7 @@ class Founding:
             self._membership,
             self._was_member,
             self._inability,
-            ""
-            if self._was_member or self._site.unreached() or self._lacking()
-            else self._founder(),
+            self._founder() if self._may_found() else "",
             meta.is_known and bool(catalog.accounts or catalog.tombstones),
             (position.term, position.index) if position is not None else (0, 0),
             meta.leader,
@@ -256,6 +256,11 @@ class Founding:
             outdated=self._upgrade.outdated,
             domain=self._domain,
         )
+
+    def _may_found(self) -> bool:
+        # the founder records the identity of each Raft log
+        is_new = not self._was_member and self.meta.host is not None
+        return is_new and not self._site.unreached() and not self._lacking()
 
     def _lacking(self) -> int:
         """The number of servers that imported replicas still wait for."""
@@ -287,7 +292,8 @@ class Founding:
             self._inability = _REMOVED
         if (self.presence.peers or self._was_member) and self._attach() and not self._is_busy:
             self.is_clustered |= bool(self._able())
-            self._choose(own)
+            if meta.host is not None:
+                self._choose(own)
         if meta.leads:
             self._add_servers([self._hello(), *members])
             able = (hello for hello in self._able() if hello.record.key not in own.removed)
@@ -300,18 +306,25 @@ class Founding:
         self._site.changed()
 
     def _attach(self) -> bool:
-        """Open the host; return whether this server can take part."""
-        if self.meta.host is None and self._clock.seconds() >= self._attaching:
+        """Begin to open the host; return whether this server can take part, as far as it knows."""
+        is_due = self._opening.called and self._clock.seconds() >= self._attaching
+        if self.meta.host is None and is_due:
             # the disk may be full only for a while
             self._attaching = self._clock.seconds() + _AGAIN
-            try:
-                host, self._identity = self._site.open_host(self.meta.server, self.presence)
-            except ConsensusError as error:
-                self._inability = _UNABLE.format(error=error)
-            else:
-                self.meta.host, self.presence.received, self._inability = host, host.received, ""
-                host.level, host.started = self.meta.level, max(self._now(), 0) // 10**6
+            self._opening = ensureDeferred(self._open_host())
         return not self._inability
+
+    async def _open_host(self) -> None:
+        try:
+            host, self._identity = await self._site.open_host(self.meta.server, self.presence)
+        except Exception as error:  # noqa: BLE001  it would show only when it is collected
+            if not isinstance(error, ConsensusError):
+                self._log.failure("JetStream has failed to open its Raft log")
+            self._inability = _UNABLE.format(error=error)
+        else:
+            self.meta.host, self.presence.received, self._inability = host, host.received, ""
+            host.level, host.started = self.meta.level, max(self._now(), 0) // 10**6
+        self._consider_soon()
 
     def _choose(self, own: Hello) -> None:
         able = self._able()

@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING
 from zope.interface import Interface
 
 if TYPE_CHECKING:
+    from twisted.internet.defer import Deferred
+
     from pubsub.consensus.interfaces import IHost, INetwork
     from pubsub.jetstream.catalog.meta import Report
     from pubsub.jetstream.catalog.records import ServerRecord
@@ -27,7 +29,7 @@ class IFoundingServer(Interface):
     def is_isolated() -> bool:
         """Whether it has no streams, and has reached none of the servers that it should."""
 
-    def open_host(server: int, network: INetwork) -> tuple[IHost, int]:
+    def open_host(server: int, network: INetwork) -> Deferred[tuple[IHost, int]]:
         """Open the Raft log; return the host and the log's identity.
 
         :raises ConsensusError: the log or the library is not available.

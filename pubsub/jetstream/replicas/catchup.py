@@ -275,11 +275,16 @@ class Recovery:
         """Tell the other replicas that this server's disk is older than its place in the group."""
         self._source.predates = True
 
-    def final_seq(self) -> int:
+    async def _load_log(self) -> None:
+        if self._replica.group is not None and not self.busy:
+            await self._replica.group.load_unapplied()
+
+    async def final_seq(self) -> int:
         """The last sequence that the store will have after :meth:`apply_log`.
 
         :raises StoreFailed: an entry is damaged.
         """
+        await self._load_log()
         group, store = self._replica.group, self._replica.store
         if store is None:
             return 0
@@ -292,12 +297,13 @@ class Recovery:
             raise StoreFailed(f"the rest of its Raft log cannot be read: {error}") from None
         return last_seq
 
-    def apply_log(self) -> None:
+    async def apply_log(self) -> None:
         """Apply the rest of the log of a group that the catalog has ended: this replica may not
         have learned that those entries were committed. The group is closed in the same turn.
 
         :raises StoreFailed: an entry is damaged.
         """
+        await self._load_log()
         group, store = self._replica.group, self._replica.store
         if group is None or store is None or store.applied is None or self.busy:
             return

@@ -370,7 +370,7 @@ class Home:
         if self.replica is not None and self.replica.leader != self._me:
             # the last acknowledged messages may be only in its Raft log
             with suppress(StoreFailed):
-                self.replica.recovery.apply_log()
+                await self.replica.recovery.apply_log()
         store = await self.take()
         try:
             await self._homes.adoption.give_notice(self, copy._replace(store=store))
@@ -573,7 +573,7 @@ class Home:
             gone=gone if meta.level >= LEVEL_3 else None,
         ):
             return False
-        last_seq, is_removal = replica.recovery.final_seq(), not gone.isdisjoint(holders)
+        last_seq, is_removal = await replica.recovery.final_seq(), not gone.isdisjoint(holders)
         record = record._replace(group=0, present=(self._me,))
         if meta.level >= LEVEL_3 and (is_removal or not may_lose):
             # so the others set their copies aside, with a notice if they have later messages
@@ -651,7 +651,7 @@ class Home:
                 return False
             # an earlier attempt to record the group must not succeed after this
             await self._meta.write(record)
-            replica.recovery.apply_log()
+            await replica.recovery.apply_log()
         if (replica.leads and not is_stranded) or replica.storage == FILE:
             await self._dissolve(replica)
         elif (store := await self.take()) is not None:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import lru_cache
 from random import Random, SystemRandom
 from typing import TYPE_CHECKING, Any
@@ -10,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 from pubsub.consensus.interfaces import LogFailed
 from pubsub.consensus.log import LogSizes, RaftLog
 from pubsub.jetstream.store.files.disk import Disk
+from pubsub.jetstream.store.files.io import DiskThreads
 from pubsub.jetstream.store.files.keys import encrypted_framing, load_secret
-from pubsub.jetstream.store.files.syncing import compiled_syncer
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 
     from pubsub.store_interfaces import EncryptionKeys
 
-__all__ = ["open_raft_log"]
+__all__ = ["open_raft_log", "open_raft_log_in_thread"]
 
 #: So many writes share a key: its random nonces must stay far fewer than 2**32.
 _WRITES_PER_KEY = 4096
@@ -57,17 +58,48 @@ def open_raft_log(
 
     :raises LogFailed: the log has a newer format, needs a key, or the disk fails.
     """
-    disk, cipher = disk or Disk(), None
-    if keys is not None:
-        try:
-            cipher = _FrameCipher(load_secret(disk, directory, keys, create=False), keys.cipher)
-        except (OSError, StoreFailed) as error:
-            raise LogFailed(f"cannot open the Raft log in {directory}: {error}") from error
-    random, sizes = random or SystemRandom(), sizes or LogSizes()
-    syncer = compiled_syncer(clock, disk)
+    disk = disk or Disk()
+    with _threads(disk, clock, in_thread) as threads:
+        cipher = _cipher(disk, directory, keys)
+        random, sizes = random or SystemRandom(), sizes or LogSizes()
+        log = RaftLog(disk, directory, clock, in_thread, threads, random, sizes, cipher)
+    log.start()
+    return log
+
+
+async def open_raft_log_in_thread(
+    directory: str,
+    clock: IReactorTime,
+    in_thread: Callable[..., Deferred[Any]],
+    keys: EncryptionKeys | None,
+) -> RaftLog:
+    """Like :func:`open_raft_log`, for a server that has clients."""
+    disk = Disk()
+    with _threads(disk, clock, in_thread) as threads:
+        cipher = keys and await in_thread(_cipher, disk, directory, keys)
+        log: RaftLog = await in_thread(
+            RaftLog, disk, directory, clock, in_thread, threads, SystemRandom(), LogSizes(), cipher
+        )
+    log.start()
+    return log
+
+
+@contextmanager
+def _threads(
+    disk: Disk, clock: IReactorTime, in_thread: Callable[..., Deferred[Any]]
+) -> Iterator[DiskThreads]:
+    threads = DiskThreads(disk, clock, in_thread)
     try:
-        return RaftLog(disk, directory, clock, in_thread, random, sizes, cipher, syncer)
+        yield threads
     except LogFailed:
-        if syncer is not None:
-            syncer.stop()
+        threads.stop()
         raise
+
+
+def _cipher(disk: Disk, directory: str, keys: EncryptionKeys | None) -> _FrameCipher | None:
+    if keys is None:
+        return None
+    try:
+        return _FrameCipher(load_secret(disk, directory, keys, create=False), keys.cipher)
+    except (OSError, StoreFailed) as error:
+        raise LogFailed(f"cannot open the Raft log in {directory}: {error}") from error
