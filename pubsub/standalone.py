@@ -85,6 +85,7 @@ def run(
         _log.critical("{reason}", reason=error)
         server_log.close()
         return 1
+    server_log.use_thread()
     if worker is None:
         _run_until_stopped(server, reactor, outcome, early)
     else:

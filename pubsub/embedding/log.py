@@ -32,6 +32,7 @@ class EmbeddedLog(ServerLog):
 
     def __init__(self) -> None:
         super().__init__(_UNSET)
+        self.use_thread()
         self._latest: deque[Any] = deque(maxlen=_BUFFERED)
 
     def close(self) -> None:

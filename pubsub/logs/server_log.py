@@ -13,6 +13,7 @@ import sys
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, NamedTuple, TextIO
 
 from twisted.logger import (
@@ -30,6 +31,7 @@ from pubsub.logs.formats import BareFormat, JsonFormat, TextFormat
 from pubsub.logs.interfaces import Destination, Format
 from pubsub.logs.levels import Level, level_of
 from pubsub.logs.syslog import LOCAL, SyslogDestination, parse_remote_syslog
+from pubsub.logs.writer import LogWriter
 
 __all__ = ["LogSettings", "OpenedLog", "ServerLog"]
 
@@ -95,6 +97,7 @@ class ServerLog:
         self._colours = _is_terminal(sys.stderr if stderr is None else stderr)
         self._program = program or os.path.basename(sys.argv[0]) or "pubsub-server"
         self._closed = False
+        self._writer: LogWriter | None = None
         self._use(settings, *self._open(settings))
 
     @property
@@ -112,10 +115,25 @@ class ServerLog:
         if level in self._hidden:
             return
         pid = os.getpid()  # Not cached, since daemonizing changes it.
-        self._destination.write(level, self._format.line(level, event, pid))
+        self._write(level, self._format.line(level, event, pid))
         if "log_failure" in event and Level.DBG not in self._hidden:
             for line in self._format.traceback(Level.DBG, event, pid):
-                self._destination.write(Level.DBG, line)
+                self._write(Level.DBG, line)
+
+    def _write(self, level: Level, line: str) -> None:
+        if self._writer is None:
+            self._destination.write(level, line)
+        else:
+            self._writer.call(partial(self._destination.write, level, line), len(line))
+
+    def use_thread(self) -> None:
+        """Write in a thread from now on. The process must not fork afterwards."""
+        self._writer = self._writer or LogWriter(self._report_dropped)
+
+    def _report_dropped(self, count: int) -> None:
+        text = f"Dropped {count} lines before this one, as writing the log took too long"
+        line = self._format.render(Level.ERR, text, time.time(), os.getpid())
+        self._destination.write(Level.ERR, line)
 
     def begin(self, beginner: LogBeginner = globalLogBeginner) -> None:
         """Write everything that this process logs, from its start on.
@@ -146,8 +164,12 @@ class ServerLog:
         """Write to an opened log from now on."""
         old = self._destination
         self._use(*opened)
-        if old is not opened.destination:
+        if old is opened.destination:
+            return
+        if self._writer is None:
             old.close()
+        else:
+            self._writer.call(old.close)
 
     def discard(self, opened: OpenedLog) -> None:
         """Close the result of :meth:`open` without using it."""
@@ -172,6 +194,8 @@ class ServerLog:
         """Close the file or socket; later lines go to standard error."""
         if not self._closed:
             self._closed = True
+            if self._writer is not None:
+                self._writer.close()
             old = self._destination
             self._destination = self._stderr
             self._format = self._plain(self._settings)

@@ -7,6 +7,7 @@ import json
 from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
+from threading import Lock
 from typing import Any
 
 from twisted.logger import Logger
@@ -46,6 +47,9 @@ class ResponseCache:
         #: the fields of each response as in the file
         self._entries: dict[str, dict[str, Any]] = {}
         self._changed = False
+        #: the contents that the file should have, and those of the last write
+        self._latest = self._saved = b""
+        self._writing = Lock()
         self._hits = self._misses = 0
         if self._enabled:
             self._load()
@@ -125,15 +129,23 @@ class ResponseCache:
             self._entries = {}
             self._log.warn("Unable to load OCSP peer cache: {error}", error=error)
 
-    def save(self) -> None:
-        """Write the file if something has changed."""
-        if not self._changed:
-            return
-        self._changed = False
-        try:
-            write_file(self._path, json.dumps(self._entries).encode("ascii"))
-        except OSError as error:
-            self._log.error("Unable to save OCSP peer cache: {error}", error=error)
+    def save(self, in_thread: Callable[..., object] | None = None) -> None:
+        """Write the file if something has changed; in a thread, unless one is writing already."""
+        if self._changed:
+            self._changed, self._latest = False, json.dumps(self._entries).encode("ascii")
+        if in_thread is None:
+            self._write()
+        elif self._latest is not self._saved and not self._writing.locked():
+            in_thread(self._write)
+
+    def _write(self) -> None:
+        with self._writing:
+            if self._latest is not self._saved:
+                self._saved = self._latest
+                try:
+                    write_file(self._path, self._saved)
+                except OSError as error:
+                    self._log.error("Unable to save OCSP peer cache: {error}", error=error)
 
 
 #: Go's text for a time that is not set

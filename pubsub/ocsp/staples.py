@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
-from twisted.internet.defer import CancelledError, Deferred, ensureDeferred
+from twisted.internet.defer import CancelledError, Deferred, ensureDeferred, execute
 from twisted.logger import Logger
 
 from pubsub.config.durations import format_duration
@@ -98,6 +98,7 @@ class Staple:
     :param wall: returns epoch seconds.
     :param revoked: called when the status is not ``good`` any more, in modes always and must.
     :param skew: returns the seconds that the clock of the responder may be ahead.
+    :param in_thread: reads and writes the file.
     """
 
     _log = Logger()
@@ -111,6 +112,7 @@ class Staple:
         directory: Path | None,
         revoked: Callable[[], object],
         skew: Callable[[], float] = float,
+        in_thread: Callable[..., Deferred[Any]] = execute,
     ) -> None:
         self.subject = subject
         self._client = client
@@ -120,6 +122,7 @@ class Staple:
         self._path = directory / key if directory is not None else None
         self._revoked = revoked
         self._skew = skew
+        self._in_thread = in_thread
         self._current: CertificateStatus | None = None
         self._timer: IDelayedCall | None = None
         self._renewal: Deferred[None] | None = None
@@ -138,7 +141,8 @@ class Staple:
         """
         subject, where = self.subject, self.subject.loaded.cert_file
         try:
-            self._current = self._read_file() or await self._request()
+            stored = self._path and await self._in_thread(self._read_file)
+            self._current = stored or await self._request()
         except OcspError as error:
             text = f"bad OCSP status update for certificate at {where!r}: {error}"
             raise OcspError(text) from None
@@ -192,7 +196,8 @@ class Staple:
             except OcspError as error:
                 problem = f"exhausted ocsp servers: {url}: {error}"
             else:
-                self._write_file(found)
+                if self._path is not None:
+                    await self._in_thread(self._write_file, self._path, found)
                 return found
         raise OcspError(problem)
 
@@ -203,11 +208,9 @@ class Staple:
             # some responders support only GET
             return await self._client.get(url, request, TIMEOUT)
 
-    def _write_file(self, found: CertificateStatus) -> None:
-        if self._path is None:
-            return
+    def _write_file(self, path: Path, found: CertificateStatus) -> None:
         try:
-            write_file(self._path, found.der)
+            write_file(path, found.der)
         except OSError as error:
             # the file only saves a request at the next start
             self._log.error("failed to write ocsp status: {error}", error=error)

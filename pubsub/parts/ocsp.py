@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import CancelledError, Deferred, ensureDeferred, succeed
+from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
@@ -207,6 +208,7 @@ class Ocsp(ServerPart):
                 directory,
                 self._shutdown,
                 lambda: context.options.ocsp.allowed_clockskew,
+                self._in_thread,
             )
             await staple.start()
             self._staples[key] = staple
@@ -273,13 +275,16 @@ class Ocsp(ServerPart):
         urls = self._context.options.ocsp.urls
         return checks.check_server(chain, kind, urls, b"".join(staples))
 
+    def _in_thread(self, function: Callable[..., Any], *arguments: object) -> Deferred[Any]:
+        return deferToThreadPool(self._reactor, self._reactor.getThreadPool(), function, *arguments)
+
     def _save_later(self) -> None:
         interval = self._context.options.ocsp_cache.save_interval
         self._save = self._reactor.callLater(interval, self._save_now)
 
     def _save_now(self) -> None:
         if self._checks is not None:
-            self._checks.cache.save()
+            self._checks.cache.save(self._in_thread)
             self._save_later()
 
     def _stop_checks(self) -> None:
