@@ -16,6 +16,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any
 
 from pubsub.consensus.interfaces import server_key
+from tests.simulation.machine import READS, WRITES
 
 if TYPE_CHECKING:
     from tests.simulation.machine import Machine
@@ -77,6 +78,8 @@ class Faults:
         self.interval = chance.choice((0.3, 1.0, 1.0, 2.5))
         self._eagerness = chance.choice((0.0, 0.05, 0.3))
         self.kinds += [kind for kind in (self.slow_syncs, self.slow_links) if chance.random() < 0.6]
+        waits = self.slow_reads, self.slow_writes, self.frozen_disk, self.dropped_cache
+        self.kinds += [kind for kind in waits if chance.random() < 0.5]
 
     def begin(self) -> None:
         """Let faults happen from now on."""
@@ -91,6 +94,7 @@ class Faults:
         self._cluster.links()
         for machine in self._cluster:
             machine.slow_syncs(0)
+            machine.process.freeze(False)
             machine.disk.last_call = 2**63
             _make_room(machine)
             machine.pause(False)
@@ -282,6 +286,26 @@ class Faults:
         under = choice(("", "/store/pubsub/raft", "/store/pubsub/streams"))
         machine.slow_syncs(choice((0.2, 1.0, math.inf, math.inf)), under)
         self._later(machine.slow_syncs, 0, least=choice((0, 6)))
+
+    def slow_reads(self, machine: Machine) -> None:
+        self.dropped_cache(machine)
+        machine.slow_disk(READS, self._chance.choice((0.001, 0.05, math.inf)))
+        self._later(machine.slow_disk, READS, 0)
+
+    def slow_writes(self, machine: Machine) -> None:
+        choice = self._chance.choice
+        under = choice(("", "/store/pubsub/raft", "/store/pubsub/streams"))
+        machine.slow_disk(WRITES, choice((0.001, 0.2, math.inf)), under)
+        self._later(machine.slow_disk, WRITES, 0)
+
+    def frozen_disk(self, machine: Machine) -> None:
+        machine.process.freeze()
+        self._later(machine.process.freeze, False)
+
+    def dropped_cache(self, machine: Machine) -> None:
+        """Sometimes the machine has no memory for a cache from now on."""
+        machine.disk.drop_cache()
+        machine.disk.has_cache = self._chance.random() < 0.5
 
     def full_disk(self, machine: Machine) -> None:
         # some file systems need space even to overwrite

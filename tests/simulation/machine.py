@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any
@@ -22,7 +22,11 @@ from tests.simulation.scheduler import Reactor
 if TYPE_CHECKING:
     from tests.simulation.network import Network
 
-__all__ = ["Machine", "Process"]
+__all__ = ["READS", "SYNCS", "WRITES", "Machine", "Process"]
+
+READS = "open", "read", "map", "list"
+WRITES = "write", "append", "replace", "allocate", "truncate", "rename", "remove", "make_directory"
+SYNCS = "sync", "sync_directory"
 
 
 class _Disk(TestDisk):
@@ -66,10 +70,11 @@ class Process(Reactor):
             return None
         if not self.is_alive:
             raise Crash(name)
-        if name in ("sync", "sync_directory"):
-            path = self.machine.disk._open[arguments[0]][0] if name == "sync" else arguments[0]
-            if self.machine.sync_seconds(path):
-                self.slow_calls.append(partial(self.machine.sync_seconds, path))
+        if name in self.machine.slow_operations:
+            target = arguments[0]
+            path = target if isinstance(target, str) else self.machine.disk._open[target][0]
+            if self.machine.disk_seconds(path):
+                self.slow_calls.append(partial(self.machine.disk_seconds, path))
         try:
             return getattr(self.machine.disk, name)(*arguments, **named)
         except Crash:
@@ -93,7 +98,8 @@ class Machine:
         self.network = network
         self.disk = _Disk()
         self.skew = 0.0
-        self._slow_syncs = 0.0, ""
+        self._slowness = 0.0, ""
+        self.slow_operations: Sequence[str] = ()
         self.processes: list[Process] = []
         #: what happens at the disk's ``last_call``
         self.halt: Callable[[], None] = self.power_cut
@@ -198,16 +204,22 @@ class Machine:
         self.crash()
         self.disk = _Disk()
 
-    def slow_syncs(self, seconds: float = math.inf, under: str = "") -> None:
-        """Let each sync take so long, also those under way. By default they hang; 0 ends it.
+    def slow_disk(
+        self, operations: Sequence[str], seconds: float = math.inf, under: str = ""
+    ) -> None:
+        """Let these calls take so long, also those under way. By default they hang; 0 ends it.
 
         :param under: only those of paths that begin with this.
         """
-        self._slow_syncs = seconds, under
+        self.slow_operations, self._slowness = operations, (seconds, under)
 
-    def sync_seconds(self, path: str) -> float:
-        """The time that a sync of a file or a directory takes."""
-        seconds, under = self._slow_syncs
+    def slow_syncs(self, seconds: float = math.inf, under: str = "") -> None:
+        """The same for syncs."""
+        self.slow_disk(SYNCS, seconds, under)
+
+    def disk_seconds(self, path: str) -> float:
+        """The time that a slow call takes for a file or a directory."""
+        seconds, under = self._slowness
         return seconds if path.startswith(under) else 0.0
 
     def pause(self, paused: bool = True) -> None:

@@ -94,7 +94,7 @@ class Reactor:
         self._rate, self._offset = 1.0, 0.0
         self.thread_delay = 0.0005
         self.is_alive = True
-        self.is_paused = False
+        self.is_paused = self._is_frozen = False
         #: for each slow call that the running code has made: returns the seconds that it takes
         self.slow_calls: list[Callable[[], float]] = []
         self._is_blocked = False
@@ -128,6 +128,11 @@ class Reactor:
             for each in waiting:
                 self.scheduler.after(0, self._in_thread, *each)
             self._plan(self.scheduler.now)
+
+    def freeze(self, frozen: bool = True) -> None:
+        """Let threads wait before they do anything, as on a frozen file system; or go on."""
+        self._is_frozen = frozen
+        self.pause(self.is_paused)
 
     def jump(self, seconds: float) -> None:
         """Move the clock of this process forward."""
@@ -259,9 +264,10 @@ class Reactor:
             self._log.failure("Unhandled error in the reactor")
 
     def _in_thread(self, done: Any, function: Any, arguments: tuple[Any, ...]) -> None:
-        if self.is_paused:
+        if self.is_paused or self._is_frozen:
             self._paused_threads.append((done, function, arguments))
-        if self.is_paused or not self.is_alive:
+            return
+        if not self.is_alive:
             return
         with self.entered():
             try:
