@@ -26,6 +26,8 @@ _NOT_RUNNING = {
     "files/store.py:recover",
     "files/store.py:_close",
     "jetstream/service.py:open",
+    # pubsub-admin, on the store of a stopped server
+    "files/store.py:acknowledge",
 }
 #: The calls that still have to leave the reactor, by the file that makes them.
 _TOLERATED = {
@@ -36,14 +38,6 @@ _TOLERATED = {
     "read",
     "open",
     #
-    # the rest
-    "files/reclaim.py",
-    "files/pack.py",
-    "files/erase.py",
-    "files/manifest.py",
-    "files/marker.py",
-    "files/directories.py",
-    "files/keys.py",
 }
 _found: dict[str, None] = {}
 

@@ -130,10 +130,15 @@ class LogFile:
         """
         start, end = span(stored.at, stored.size)
         at = stored.at % ROOM
-        read = self._disk.read if wait else self._disk.read_cached
-        found = read(self.descriptor, end - start, start) if stored.size else b""
-        if found is None:
-            raise BlockingIOError
+        if wait:
+            found = self._disk.read(self.descriptor, end - start, start)
+        else:
+            found = b""
+            # Not every system can tell; a thread finds any other error again.
+            with contextlib.suppress(OSError):
+                found = self._disk.read_cached(self.descriptor, end - start, start)
+            if stored.size and len(found) < end - start:
+                raise BlockingIOError
         data = without_stamps(found)[at : at + stored.size]
         return data if crc32(data) == stored.checksum else None
 

@@ -34,8 +34,8 @@ class LogDisk(Protocol):
     def read(self, descriptor: int, size: int, offset: int) -> bytes:
         """Read ``size`` bytes; fewer only at the end of the file."""
 
-    def read_cached(self, descriptor: int, size: int, offset: int) -> bytes | None:
-        """Like :meth:`read`; ``None`` if that would wait for the device."""
+    def read_cached(self, descriptor: int, size: int, offset: int) -> bytes:
+        """Read as many of the bytes as need no waiting for the device."""
 
     def size(self, descriptor: int) -> int:
         """The size of a file."""

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.files.losses import Losses
     from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
 
-__all__ = ["Packer", "archive_file", "copy_back", "pack_file"]
+__all__ = ["Packer", "archive_file", "copy_back", "is_archived", "pack_file"]
 
 #: The number of bytes at the end of a packed segment that identify it: most of its index.
 _TAIL = 4096
@@ -145,6 +145,15 @@ def _read_copy(disk: FramedDisk, name: str, size: int) -> Iterator[tuple[int, by
         if len(part) != wanted:
             raise OSError(None, f"the archive returns {len(part)} of {wanted} bytes of {name}")
         yield offset, part
+
+
+def is_archived(disk: FramedDisk, path: str) -> bool:
+    """Whether a segment is in the archive. Runs in a thread."""
+    source = disk.open(path)
+    try:
+        return bool(disk.archived_name(source))
+    finally:
+        disk.close(source)
 
 
 def copy_back(disk: FramedDisk, path: str) -> list[bytes]:
@@ -323,7 +332,9 @@ class Packer:
     def make_local(self, segment: Segment) -> Generator[Any, Any, None]:
         """Bring a segment of the present job back from the archive, where nothing is modified."""
         path = self._log.owned_path(segment)
-        if self._disk.archived_name(self._log.files.descriptor(path)):
+        if self._disk.archive is None:
+            return
+        if (yield self._upkeep.change(is_archived, self._disk, path)):
             parts = yield self._upkeep.read(copy_back, self._disk, path)
             copy = yield self._upkeep.change(_write_checked, self._disk, path, parts, segment.size)
             self._archived.discard(segment.key)
@@ -334,6 +345,9 @@ class Packer:
         """Replace a segment by another version of it, unless the path of that is ``""``."""
         if copy:
             path = self._log.owned_path(segment)
-            self._log.files.forget(path)
-            self._disk.rename(copy, path)
+            try:
+                # Readers may have either file meanwhile: both have the same contents.
+                yield self._upkeep.change(self._disk.rename, copy, path)
+            finally:
+                self._log.files.forget(path)
             yield self._upkeep.change(self._disk.sync_directory, self._log.directory)

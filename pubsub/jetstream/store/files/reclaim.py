@@ -23,9 +23,9 @@ from twisted.logger import Logger
 
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.erase import Erased
-from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.hints import hint_path
 from pubsub.jetstream.store.files.log import Segment, SegmentDamaged, remove_segments
+from pubsub.jetstream.store.files.pack import is_archived
 from pubsub.jetstream.store.files.placed import place_at
 from pubsub.jetstream.store.files.rollover import MOST_SEQUENCES
 from pubsub.jetstream.store.files.upkeep import Job
@@ -191,6 +191,14 @@ def _write_joined(disk: Disk, path: str, data: bytearray) -> None:
         with contextlib.suppress(OSError):
             disk.remove(path)
         raise
+
+
+def _rename_joined(disk: Disk, path: str, new: str) -> None:
+    """Put a joined segment in its place. Runs in a thread."""
+    disk.rename(path, new)
+    with contextlib.suppress(OSError):
+        # it describes the former file
+        disk.remove(hint_path(new))
 
 
 def _remove_replaced(disk: Disk, directory: str, paths: Sequence[str]) -> None:
@@ -359,7 +367,8 @@ class Reclaimer:
         try:
             joined = yield upkeep.read(join_segments, disk, run, header, log.salt, *selection)
         except SegmentDamaged as error:
-            self._found_damaged(run[paths.index(error.path)], error)
+            is_copy = yield upkeep.change(is_archived, disk, error.path)
+            self._found_damaged(run[paths.index(error.path)], error, is_copy=is_copy)
             return
         path, size = f"{log.directory}/{first.number:08x}.new", len(joined.data)
         yield upkeep.change(_write_joined, disk, path, joined.data)
@@ -368,39 +377,36 @@ class Reclaimer:
         segment.removals = joined.removals
         yield from self._move(joined.moved, segment.key)
         segment.fixed = size - index.live[segment.key]
-        self._replace(run, segment)
-        with contextlib.suppress(OSError):
-            # it describes the former file
-            disk.remove(hint_path(segment.path))
+        yield self._replace(run, segment)
         yield self._remove_dropped()
 
-    def _found_damaged(self, segment: Segment, error: SegmentDamaged) -> None:
+    def _found_damaged(self, segment: Segment, error: SegmentDamaged, *, is_copy: bool) -> None:
         """Leave a segment out of later joins, and report it.
 
         :raises OSError: it is in the archive, whose next answer may be right.
         """
-        files = self._log.files
-        assert isinstance(files.disk, FramedDisk)
-        if files.disk.archived_name(files.descriptor(segment.path)):
+        if is_copy:
             self._bad_reads[segment.key] += 1
             if self._bad_reads[segment.key] < _READS:
                 raise OSError(None, f"the archive has returned wrong bytes of {segment.path}")
         self._damaged.add(segment.key)
         self._losses.segment_damaged(error.path, error.offset, segment.last_seq)
 
-    def _replace(self, run: list[Segment], segment: Segment) -> None:
-        """Give a joined segment the name of the first one that it replaces."""
+    @inlineCallbacks
+    def _replace(self, run: list[Segment], segment: Segment) -> Generator[Any, Any, None]:
+        """Give a joined segment the name of the first one that it replaces. Readers use its
+        earlier name until that is done, see ``FramedDisk.open``."""
         log = self._log
         first, *others = self._drop(run)
-        log.files.forget(segment.path)
         try:
-            log.files.disk.rename(segment.path, first)
+            yield self._upkeep.change(_rename_joined, log.files.disk, segment.path, first)
         except OSError as error:
             # The next start discards the joined segment, and needs all others as they are.
             text = f"cannot rename {segment.path}, restart to reclaim space again: {error.strerror}"
             self._logger.error("{text}", text=text)
             self._group.troubles[log] = StoreProblem(text)
             raise CancelledError from error
+        log.files.forget(segment.path)
         segment.path = first
         self._dropped += others
 

@@ -249,13 +249,24 @@ class FileStore:
                 path=self._directories.streams,
             )
 
-    def _open_stream(self, directory: str, contents: Contents) -> FileStream:
+    def _grows(self, contents: Contents) -> bool:
+        """Whether the last segment can take further entries. This may wait for the disk."""
+        last = contents.segments[max(contents.segments)]
+        is_fit = not contents.new_segment
+        return is_fit and (not self._framed.active or self._framed.grows(last.path))
+
+    def _open_stream(
+        self, directory: str, contents: Contents, grows: bool | None = None
+    ) -> FileStream:
+        """:param grows: given after the start, when this must not wait for the disk."""
         log = StreamLog(self._files, directory, id_of(directory))
         log.resume(contents.segments, contents.entry)
         log.all_synced(contents.synced, contents.marked)
-        with contextlib.suppress(OSError):
-            if self._disk.needs_journal and self._framed.is_plain(log.active.path):
-                log.read_inherited()
+        if grows is None:
+            grows = self._grows(contents)
+            with contextlib.suppress(OSError):
+                if self._disk.needs_journal and self._framed.is_plain(log.active.path):
+                    log.read_inherited()
         log.least_number = contents.new_segment
         if not contents.consumers.in_checkpoint:
             log.checkpoint = log.active.number
@@ -263,9 +274,7 @@ class FileStore:
         contents.has_unknown_end &= not contents.position.standing.group
         stream = FileStream(log, self._group, contents, self, self._kept)
         self._open.add(stream)
-        if contents.new_segment or (
-            self._framed.active and not self._framed.grows(log.active.path)
-        ):
+        if not grows:
             stream.renew()
         if contents.has_unknown_end:
             self._log.warn(
@@ -429,7 +438,7 @@ class FileStore:
         evidence = Evidence(self._open.known(old), old.log.directory not in self._group.failed)
         findings = FileFindings()
         try:
-            contents = yield self._in_thread(self._read_again, directory, evidence, findings)
+            found = yield self._in_thread(self._read_again, directory, evidence, findings)
         except (OSError, StoreFailed) as error:
             # as at a start: the stream keeps its name and its files until it is replaced
             self._reports.keep_closed(directory, error)
@@ -439,7 +448,7 @@ class FileStore:
             old.free()
             for finding in findings.take():
                 finding.log()
-        stream = self._open_again(directory, contents)
+        stream = self._open_again(directory, *found)
         stream.replace(old)
         return stream
 
@@ -447,7 +456,7 @@ class FileStore:
         known, findings = self._manifest.streams.get(id_of(directory)), FileFindings()
         evidence = Evidence(known if known and known.end else None, False)
         try:
-            contents = yield self._in_thread(self._read_again, directory, evidence, findings)
+            found = yield self._in_thread(self._read_again, directory, evidence, findings)
         except (OSError, StoreFailed) as error:
             if not (isinstance(error, OSError) and is_full(error)):
                 self._reports.short_of_space.discard(directory)
@@ -455,18 +464,20 @@ class FileStore:
             return None
         for finding in findings.take():
             finding.log()
-        return self._open_again(directory, contents)
+        return self._open_again(directory, *found)
 
-    def _open_again(self, directory: str, contents: Contents) -> FileStream:
+    def _open_again(self, directory: str, contents: Contents, grows: bool) -> FileStream:
         if self._moving is None:
             raise StoreFailed(f"the store in {self._directory} is closed")
         contents.losses.text = contents.losses.text.replace(DIRECTORY, directory)
         self._reports.problems.pop(directory, None)
         self._reports.short_of_space.discard(directory)
-        return self._open_stream(directory, contents)
+        return self._open_stream(directory, contents, grows)
 
-    def _read_again(self, directory: str, evidence: Evidence, findings: FileFindings) -> Contents:
-        """Read the log of a stream that was closed. Runs in a thread."""
+    def _read_again(
+        self, directory: str, evidence: Evidence, findings: FileFindings
+    ) -> tuple[Contents, bool]:
+        """Read the log of a stream that was closed, and call :meth:`_grows`. Runs in a thread."""
         files, stream_id = OpenFiles(self._framed), id_of(directory)
         try:
             if self._framed.active:
@@ -481,7 +492,7 @@ class FileStore:
                 self._disk.sync_directory(directory)
         finally:
             files.close()
-        return contents
+        return contents, self._grows(contents)
 
     def _swap(
         self, old: FileStream | None, new: FileStream, keep: bool
