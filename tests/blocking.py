@@ -6,12 +6,18 @@ Most tests run "threads" in the only thread, so the stack tells them from the re
 
 from __future__ import annotations
 
+import os
 import sys
+from collections.abc import Callable
 from functools import cache
+from pathlib import Path
 from types import CodeType, FrameType
+from typing import Any
 
-__all__ = ["BLOCKING", "check", "take"]
+__all__ = ["BLOCKING", "REPORT", "check", "guard_process", "take"]
 
+#: the environment variable that names the file to which other processes append their calls
+REPORT = "PUBSUB_BLOCKING_REPORT"
 #: the methods of ``Disk`` that can wait for the device, or for a frozen file system
 BLOCKING = frozenset(
     {"open", "read", "map", "write", "allocate", "truncate", "sync", "sync_directory", "sync_all"}
@@ -26,6 +32,8 @@ _NOT_RUNNING = {
     "files/store.py:recover",
     "files/store.py:_close",
     "jetstream/service.py:open",
+    # on a file system that cannot tell a cache miss, this reads recent data directly
+    "files/framed.py:read_cached",
     # pubsub-admin, on the store of a stopped server
     "files/store.py:acknowledge",
 }
@@ -70,8 +78,36 @@ def check(operation: str) -> None:
         _found[f"{operation} in {' < '.join(places[:6])}"] = None
 
 
+def guard_process() -> None:
+    """Check the real disk of the server in this process once it is ready, if a test started it."""
+    from pubsub.jetstream.store.files.disk import Disk
+    from pubsub.server import PubSubServer
+
+    def guarded(name: str, method: Callable[..., Any]) -> Callable[..., Any]:
+        def call(*arguments: Any, **named: Any) -> Any:
+            known = len(_found)
+            check(name)
+            if len(_found) > known:
+                with open(os.environ[REPORT], "a") as report:
+                    report.write(f"{[*_found][-1]}\n")
+            return method(*arguments, **named)
+
+        return call
+
+    async def open_server(*arguments: Any, original: Any = PubSubServer._open) -> None:
+        await original(*arguments)
+        for name in BLOCKING:
+            setattr(Disk, name, guarded(name, getattr(Disk, name)))
+
+    if REPORT in os.environ:
+        PubSubServer._open = open_server
+
+
 def take() -> str:
     """Describe the calls that were noted, and forget them; ``""`` if there were none."""
     calls = "\n".join(_found)
     _found.clear()
+    if os.path.exists(report := os.environ.get(REPORT, "")):
+        calls += Path(report).read_text()
+        os.remove(report)
     return calls and f"the reactor's thread has waited for the disk:\n{calls}"

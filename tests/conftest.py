@@ -137,6 +137,14 @@ def logged_failures() -> Iterator[LoggedFailures]:
         pytest.fail("logged during this test:\n" + "\n".join(map(_describe, left)), pytrace=False)
 
 
+@pytest.fixture(scope="session", autouse=True)
+def blocking_report(tmp_path_factory: pytest.TempPathFactory) -> None:
+    """Let servers in other processes report to :func:`unblocked_reactor`."""
+    from tests import blocking
+
+    os.environ[blocking.REPORT] = str(tmp_path_factory.mktemp("blocking") / "calls")
+
+
 @pytest.fixture(autouse=True)
 def unblocked_reactor() -> Iterator[None]:
     """Fail a test in which a running server has waited for a disk in the reactor's thread."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from random import Random
 from typing import Any, NamedTuple
 
@@ -126,8 +127,21 @@ class History:
                 self.log.erase(chance.randint(1, 4)).addErrback(self._failed)
             elif kind < 0.67:
                 self.clock.advance(1)
+            elif kind < 0.69:
+                self.disk.drop_cache()
+                self._fetch(chance.randint(1, 4))
             elif self.threads:
                 self.end_thread()
+
+    def _fetch(self, group: int) -> None:
+        def compare() -> None:
+            now = self.models[-1].get(group)
+            for entry, body in now.entries if now and not self.disk.stopped else ():
+                with suppress(BlockingIOError):
+                    assert self.log.body(group, entry.index, entry.term, False) == body
+
+        if it := self.models[-1].get(group):
+            self.log.fetch(group, it.base[0] + 1, it.base[0] + len(it.entries), compare)
 
     def sync(self) -> None:
         model = self.models[-1]

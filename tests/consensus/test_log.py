@@ -157,8 +157,10 @@ def test_states_that_fill_many_files_are_not_written_again_with_each_sync() -> N
     assert len(open_log(disk).recovered) == 1000
 
 
-def test_on_a_full_disk_its_files_keep_working() -> None:
+@pytest.mark.parametrize("has_cache", [True, False])
+def test_on_a_full_disk_its_files_keep_working(has_cache: bool) -> None:
     disk = SmallDisk(2**20)
+    disk.has_cache = has_cache
     log = open_log(disk, LogSizes(8192, 2**19))
     disk.fill()
     log.add(1, 7, 0, 0)

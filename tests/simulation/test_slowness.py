@@ -8,13 +8,15 @@ from random import Random
 from typing import Any
 
 import pytest
+from twisted.internet.defer import execute
 
 from pubsub.consensus import host
 from pubsub.consensus.limits import HostLimits
+from tests import blocking
 from tests.consensus.kit import needs_engine
 from tests.monitor.clustered.pages import error, metrics
 from tests.simulation.cluster import Cluster
-from tests.simulation.machine import Machine
+from tests.simulation.machine import READS, WRITES, Machine
 from tests.simulation.trials import Trial
 
 pytestmark = needs_engine
@@ -107,6 +109,48 @@ def test_a_server_with_a_bad_disk_leads_nothing_until_it_has_recovered(
         assert _problems(bad) == ""
         assert _logged(cluster, "hands over its") == _logged(cluster, "may lead") == [bad.name]
         _lead(cluster, bad)
+
+
+@pytest.mark.parametrize("is_in_reactor", [False, True])
+def test_core_messages_pass_while_all_writes_hang(is_in_reactor: bool) -> None:
+    with Cluster(3) as cluster:
+        client = cluster.client("n1")
+        client.stream("S")
+        got = cluster.client("n2").listen("core")
+        for machine in cluster:
+            machine.slow_disk(WRITES)
+            if is_in_reactor:
+                machine.meta.log._threads._in_thread = execute
+        answers = client.begin("S.a")
+        cluster.advance(1)
+        client.begin("core")
+        cluster.advance(1)
+        assert (len(got), answers) == (not is_in_reactor, [])
+        for machine in cluster:
+            machine.slow_disk(WRITES, 0)
+        cluster.until(lambda: answers)
+        assert ("consensus/log.py" in blocking.take()) == is_in_reactor
+
+
+def test_a_follower_gets_uncached_entries_and_a_read_that_hangs_is_reported() -> None:
+    with Cluster(3) as cluster:
+        cluster.client().stream("S")
+        leader = cluster.leader_of("S")
+        away, client = cluster.others(leader)[0], cluster.client(leader)
+        away.crash()
+        cluster.settle()
+        client.publish("S.a")
+        leader.disk.has_cache = False
+        leader.slow_disk(READS, under=_RAFT)
+        away.start()
+        cluster.advance(8)
+        assert client.publish("S.a")["seq"] == 2
+        assert "a read of the Raft log has taken" in _problems(leader)
+        leader.slow_disk(READS, 0)
+        cluster.advance(2)
+        assert _problems(leader) == ""
+        replicas = client.request("STREAM.INFO.S")["cluster"]["replicas"]
+        assert [each["current"] for each in replicas] == [True, True]
 
 
 @pytest.mark.parametrize("seconds", [_slow(0.3), 6.0])
