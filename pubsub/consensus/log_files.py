@@ -112,6 +112,7 @@ class LogFile:
         self.name = name
         self.path = f"{directory}/{name:08x}.raft"
         self.descriptor = disk.open(self.path, create)
+        disk.keep_access_time(self.descriptor)
         self.stale_end = self.size = disk.size(self.descriptor) // SECTOR * SECTOR
         self.first = self.end = self.live = self.previous = self.last = 0
         self.needed_until = self.stale_since = self.count = 0

@@ -37,6 +37,9 @@ class LogDisk(Protocol):
     def read_cached(self, descriptor: int, size: int, offset: int) -> bytes:
         """Read as many of the bytes as need no waiting for the device."""
 
+    def keep_access_time(self, descriptor: int) -> None:
+        """Let reads not record their time, which is a write."""
+
     def size(self, descriptor: int) -> int:
         """The size of a file."""
 

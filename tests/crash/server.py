@@ -41,6 +41,7 @@ from pubsub.jetstream.store.files import (
     stream,
 )
 from pubsub.jetstream.store.files.disk import Disk
+from tests import blocking
 
 
 class _Unsynced:
@@ -330,6 +331,8 @@ FAULTS: dict[str, Callable[[], None]] = {
 def main() -> int:
     from pubsub.__main__ import main as serve
 
+    if sys.argv[1] == "-":
+        blocking.guard_process()
     FAULTS[sys.argv.pop(1)]()
     # mirrors and sources continue soon after a crash
     reader._SILENCE, reader._PAUSE, reader._ANSWER, reader._MORE = 2.0, 0.2, 5.0, 1.0

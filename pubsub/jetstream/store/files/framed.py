@@ -179,7 +179,16 @@ class FramedDisk(Disk):
         return self._by_path[path].kind == frames.GROWING
 
     def open(self, path: str, create: bool = False) -> int:
-        """Open a file for reading and writing."""
+        """Open a file for reading and writing. A joined segment is also found by its temporary
+        name after a thread has renamed it, since its readers learn of that later."""
+        try:
+            return self._open_exactly(path, create)
+        except FileNotFoundError:
+            if create or not path.endswith(".new"):
+                raise
+        return self._open_exactly(f"{path.removesuffix('.new')}.log", False)
+
+    def _open_exactly(self, path: str, create: bool) -> int:
         if not self.active:
             return self.inner.open(path, create)
         with self._names(path):

@@ -158,10 +158,11 @@ class StreamLog:
     def synced_segments(self) -> list[Segment]:
         """Copies of the segments, limited to the part that is on disk."""
         last, end = segment_of(self.synced), offset_of(self.synced)
-        found = []
+        found: list[Segment] = []
         for each in self.in_order():
             size = end if each.key == last else each.size
-            if each.number <= last and size and not each.path.endswith(".new"):
+            # a joined segment counts once those that it replaces are dropped
+            if each.number <= last and size and not (found and found[-1].number == each.number):
                 found.append(Segment(each.number, each.path, size))
         return found
 
