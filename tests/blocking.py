@@ -34,6 +34,9 @@ _NOT_RUNNING = {
     "jetstream/service.py:open",
     # on a file system that cannot tell a cache miss, this reads recent data directly
     "files/framed.py:read_cached",
+    # a reload that turns JetStream on
+    "parts/jetstream.py:prepare",
+    "parts/jetstream.py:_turn_on",
     # pubsub-admin, on the store of a stopped server
     "files/store.py:acknowledge",
 }

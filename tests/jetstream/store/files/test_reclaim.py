@@ -9,7 +9,7 @@ import pytest
 from pubsub.jetstream.store.files import reclaim, rollover
 from pubsub.jetstream.store.files import stream as stream_module
 from tests.jetstream.store.files.crashes import contents
-from tests.jetstream.store.stores import Files, use_small_blocks
+from tests.jetstream.store.stores import EncryptedFiles, Files, use_small_blocks
 
 
 @pytest.fixture(autouse=True)
@@ -90,6 +90,28 @@ def test_bucket_takes_little_more_than_its_keys(seed: int) -> None:
     expected = contents(stream)
     files.reopen()
     assert contents(files.streams["S"]) == expected
+
+
+@pytest.mark.parametrize("kind", [Files, EncryptedFiles])
+def test_readers_find_their_files_between_a_rename_and_its_result(kind: type[Files]) -> None:
+    files = kind()
+    stream = files.create()
+    for number in range(100):
+        stream.append(number, b"a", b"", bytes([number]) * 100)
+        assert files.settle(stream.commit()) is None
+    for seq in range(2, 95):
+        stream.remove(seq)
+    expected, renamed = contents(stream), 0
+    files.threads.hold()
+    stream.commit()
+    for _ in range(40):
+        files.clock.advance(0)
+        files.threads.step()
+        for segment in stream.log.closed():
+            renamed += segment.path not in files.disk.tree
+            stream.log.files.forget(segment.path)
+        assert contents(stream) == expected
+    assert renamed
 
 
 @pytest.mark.parametrize(("most", "is_copied"), [(50, False), (5000, True)])
