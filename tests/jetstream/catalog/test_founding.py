@@ -263,7 +263,7 @@ def test_a_member_that_cannot_open_its_log_tries_again() -> None:
     with Cluster(3) as cluster:
         cluster.client().stream()
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(raft_log, "open_raft_log", refuse)
+            patch.setattr(raft_log, "RaftLog", refuse)
             cluster["n2"].restart()
             cluster.advance(3)
         assert "No space left on device" in health(cluster["n2"])
