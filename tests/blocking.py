@@ -42,9 +42,6 @@ _NOT_RUNNING = {
 }
 #: The calls that still have to leave the reactor, by the file that makes them.
 _TOLERATED = {
-    # writes of streams
-    "files/store.py:free_bytes",
-    #
     # reads
     "read",
     "open",

@@ -491,11 +491,17 @@ class Recovery:
         group, is_rebuilt = self._replica.group, bool(self._fault)
         if is_rebuilt and self._clock.seconds() < self._rebuilt + _REST:
             raise Interrupted("it has just been rebuilt")
+        free: float = inf
+        if is_rebuilt and self._needed:
+            free = yield from awaited(self._stores.measure_free())
         store = self._beside if is_rebuilt else self._replica.store
         last_seq = 0 if store is None else store.last_seq
         donor = yield from choose_donor(self._peers, last_seq, group.log_range)
         if store is None:
-            store = self._create(pieces.State.decode(donor.answer.body), donor.answer, is_rebuilt)
+            state = pieces.State.decode(donor.answer.body)
+            if free < (needed := min(self._needed, state.size)):
+                raise Interrupted(f"its copy needs at least {needed} free bytes")
+            store = self._create(state, donor.answer, is_rebuilt)
         if self._transfer is None or self._transfer.store is not store:
             self._transfer = Transfer(
                 self._peers, store, self._account, self._progress, self._may_lose
@@ -515,8 +521,6 @@ class Recovery:
     def _create(
         self, state: pieces.State, answer: pieces.Piece, is_beside: bool
     ) -> IReplicatedStream:
-        if is_beside and self._stores.free_bytes() < (needed := min(self._needed, state.size)):
-            raise Interrupted(f"its copy needs at least {needed} free bytes")
         create = self._stores.create_beside if is_beside else self._stores.create
         made = create(self._account, self._name, state.config, self._created, state.first_seq)
         store = cast("IReplicatedStream", made)

@@ -187,6 +187,9 @@ class IReplicatingStore(IStore):
     """A store whose streams provide :class:`IReplicatedStream`. The Deferreds may fail with
     ``StoreFailed``."""
 
+    def measure_free() -> Deferred[int]:
+        """``free_bytes``, without waiting for the disk in this thread."""
+
     def create_beside(
         account: str, name: str, config: bytes, created: int, first_seq: int
     ) -> IReplicatedStream:

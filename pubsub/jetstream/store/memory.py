@@ -385,6 +385,10 @@ class MemoryStore:
         """Return the stream, unless it has changes that are not committed."""
         return stream.follow()
 
+    def measure_free(self) -> Deferred[int]:
+        """See :meth:`free_bytes`."""
+        return succeed(self.free_bytes())
+
     def free_bytes(self) -> int:
         """Unlimited: the server's limits apply instead."""
         return 2**63 - 1

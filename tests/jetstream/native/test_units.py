@@ -56,7 +56,7 @@ COVERS = {
     "atomic_batches": "jetstream/native/test_batches.py",
     "intake": "jetstream/native/test_agreement.py",
     "copying": "jetstream/native/test_copying.py",
-    "syncer": "jetstream/native/test_syncer.py",
+    "syncer": "jetstream/store/files/test_io.py",
 }
 ORDER = list(COVERS)
 

@@ -21,7 +21,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 from zlib import crc32
 
-from twisted.internet.defer import inlineCallbacks
+from twisted.internet.defer import execute, inlineCallbacks
 
 from pubsub.jetstream.store.fetched_archive import FetchedArchive
 from pubsub.jetstream.store.files import frames
@@ -310,15 +310,15 @@ class Packer:
         name, parts = archive_file(self._disk, path, self._log.salt)
         self._uploaded = name
         if self.deleted:
-            self.remove_upload()
+            self.remove_upload(execute)
             return "", []
         return name, parts
 
-    def remove_upload(self) -> None:
+    def remove_upload(self, run: Callable[..., object]) -> None:
         """Remove the copy whose job has ended before it could write a file that refers to it."""
         name, self._uploaded = self._uploaded, ""
         if name:
-            _remove_copy(self._disk, name)
+            run(_remove_copy, self._disk, name)
 
     def _write_reference(self, path: str, name: str, parts: list[bytes]) -> str:
         """Write the file that refers to a copy; return its path. Runs in a thread."""

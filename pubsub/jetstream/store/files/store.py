@@ -543,6 +543,10 @@ class FileStore:
             reserve.fill()
         return reserve.is_short
 
+    def measure_free(self) -> Deferred[int]:
+        """Call :meth:`free_bytes` in a thread."""
+        return cast("Deferred[int]", self._in_thread(self.free_bytes))
+
     def free_bytes(self) -> int:
         """The free space in the file system."""
         return self._disk.free_bytes(self._directory)

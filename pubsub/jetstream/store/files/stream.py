@@ -806,7 +806,7 @@ class FileStream(ReadableStream):
 
     def _destroy(self, _: object) -> Deferred[None]:
         self.free()
-        self._packer.remove_upload()
+        self._packer.remove_upload(self._group.in_thread)
         if self._eraser.segments():
             # The files go anyway, but a journal would stay. One that cannot be removed is logged.
             forgotten = self._group.forget_journal(erase=True)

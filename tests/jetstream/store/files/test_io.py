@@ -2,14 +2,38 @@
 
 import errno
 import os
+import select
+from typing import Any
 
 import pytest
+from twisted.internet.interfaces import IReactorFDSet
 from twisted.internet.task import Clock
+from zope.interface import implementer
 
 from pubsub.jetstream.store.files import io
 from pubsub.jetstream.store.files.disk import Disk, SyncFailed
-from tests.jetstream.native.test_syncer import Readers
 from tests.jetstream.store.stores import Threads
+
+
+@implementer(IReactorFDSet)
+class Readers(Clock):
+    """A reactor that reads descriptors only when a test calls :meth:`read`."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.readers: list[Any] = []
+
+    def addReader(self, reader: Any) -> None:
+        self.readers.append(reader)
+
+    def removeReader(self, reader: Any) -> None:
+        self.readers.remove(reader)
+
+    def read(self) -> None:
+        """Wait until a descriptor is readable."""
+        found, _, _ = select.select(self.readers, [], [])
+        for reader in found:
+            reader.doRead()
 
 
 @pytest.fixture(params=[Readers, Clock])
@@ -70,6 +94,15 @@ def test_job_ends_at_its_first_error(run, tmp_path, kind, name, error, number):
     ((done, found),) = run([(io.CREATE, path, 0, None), failing, (io.WRITE, path, 0, b"x")])
     assert (done, type(found), found.errno) == (1, error, number)
     assert not (tmp_path / "a").read_bytes()
+
+
+def test_other_disks_need_python():
+    class Special(Disk):
+        pass
+
+    clock = Readers()
+    io.DiskThreads(Special(), clock, Threads(clock))
+    assert not clock.readers
 
 
 def test_more_jobs_than_threads(run, tmp_path):

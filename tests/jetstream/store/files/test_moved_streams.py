@@ -34,6 +34,8 @@ def build(group: Group, member: Member) -> Any:
         piece, seq = group.stream.read_messages(seq, 1000)
         new.apply_piece(piece, group.last.index)
         member.work()
+        # the piece is empty while its first message is fetched
+        group.leader.work()
     assert member.settle(new.set_position(GROUP, group.last)) is None
     return new
 
