@@ -21,7 +21,7 @@ from pubsub.jetstream.interfaces import (
     IStreamReader,
 )
 from pubsub.jetstream.store.files.store import FileBackend, FileStore
-from pubsub.jetstream.streams import intake
+from pubsub.jetstream.streams import ids
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.router_interfaces import IOutlet
 from pubsub.values.jetstream import JetStreamLimits
@@ -209,7 +209,7 @@ def test_messages_wait_until_the_ids_of_older_ones_are_read(
     world.close()
 
     monkeypatch.setattr(steps, "TURN", 0.0)
-    monkeypatch.setattr(intake, "_FEW", 30)
+    monkeypatch.setattr(ids, "_SHORT", 1)
     world = start()
     answers = [
         world.begin("S.a", b"", [f"Nats-Msg-Id: {name}"] if name else [])

@@ -19,7 +19,7 @@ from pubsub.store_interfaces import StoreFailed
 from pubsub.wire.headers import get_of_each
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.store.files.hints import Page
+    from pubsub.jetstream.store.files.hints import HintPage
     from pubsub.jetstream.store.files.stream import FileStream
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IStreamStore, StoredMessage
@@ -56,7 +56,7 @@ class HeaderReader:
 
     def __init__(self, name: bytes, *, strict: bool = True) -> None:
         self._name, self._strict = name, strict
-        self._pages: dict[Page, bytes] = {}
+        self._pages: dict[HintPage, bytes] = {}
         #: the sequence and the outcome of the last fetch
         self._failed: tuple[int, StoreFailed | None] = 0, None
 

@@ -9,7 +9,7 @@ from twisted.logger import Logger
 
 from pubsub.jetstream.store.files.damage import Fault, Finding
 from pubsub.jetstream.store.files.header_pages import NAMES, HeaderValues, decode_page
-from pubsub.jetstream.store.files.hints import Page, hint_path, list_pages, read_pages
+from pubsub.jetstream.store.files.hints import HintPage, hint_path, list_pages, read_pages
 from pubsub.jetstream.store.files.placed import segment_of
 from pubsub.jetstream.store.interfaces import NotCached
 from pubsub.steps import Hurried
@@ -27,7 +27,7 @@ _log = Logger()
 
 
 def read_hinted(
-    stream: FileStream, name: bytes, seqs: range, fetched: dict[Page, bytes]
+    stream: FileStream, name: bytes, seqs: range, fetched: dict[HintPage, bytes]
 ) -> tuple[HeaderValues | None, int]:
     """Read a header of the first messages in a range, which begins with an existing one.
 
@@ -65,7 +65,7 @@ def read_hinted(
 
 
 def _fetch(
-    stream: FileStream, segment: Segment, pages: list[Page], fetched: dict[Page, bytes]
+    stream: FileStream, segment: Segment, pages: list[HintPage], fetched: dict[HintPage, bytes]
 ) -> Hurried[Any]:
     files, listed = stream.log.files, segment.pages
 

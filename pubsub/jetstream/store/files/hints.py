@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "Hint",
-    "Page",
+    "HintPage",
     "Slice",
     "hint_path",
     "list_pages",
@@ -104,7 +104,7 @@ class Hint(NamedTuple):
     is_old: bool = False
 
 
-class Page(NamedTuple):
+class HintPage(NamedTuple):
     """Where a hint has the values of a header for the messages between two sequences."""
 
     name: int
@@ -298,12 +298,12 @@ def read_hint(disk: Disk, path: str, findings: FileFindings | None = None) -> Hi
     return Hint(last_number, first_entry, end_entry, last_seq, *contents, parts.pages, parts.is_old)
 
 
-def list_pages(listed: bytes) -> list[Page]:
+def list_pages(listed: bytes) -> list[HintPage]:
     """Decode a list of pages, which is in the order of the file, and of each name's sequences."""
-    return [*map(Page._make, _page.iter_unpack(listed))]
+    return [*map(HintPage._make, _page.iter_unpack(listed))]
 
 
-def read_pages(disk: Disk, path: str, pages: Sequence[Page]) -> list[bytes] | None:
+def read_pages(disk: Disk, path: str, pages: Sequence[HintPage]) -> list[bytes] | None:
     """Read pages of a segment's hint; ``None`` if one cannot be read. Runs in a thread."""
     if not pages:
         return []
