@@ -157,6 +157,16 @@ class Files:
         assert results, "it has not fired"
         return results[0]
 
+    def stop_before_sync(self) -> None:
+        """Let the threads write, and end each of them at its first sync."""
+
+        def stop(name: str, path: str) -> None:
+            if name == "sync":
+                raise Crash(name, path)
+
+        self.disk.on_call = stop
+        self.clock.advance(0)
+
     def reopen(self) -> None:
         """Close the store properly, and open it again."""
         for stream in self.streams.values():

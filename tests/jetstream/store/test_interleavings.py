@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from contextlib import nullcontext
 
 import pytest
 
+from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
 from tests.crash.server import erase_unowned, forget_copies
 from tests.jetstream.store.interleavings import STORES, Interleaving, use_small_segments
 from tests.jetstream.store.stores import Files
@@ -37,6 +39,21 @@ def test_erasing_in_a_segment_that_was_replaced_is_noticed(monkeypatch: pytest.M
         return False
 
     assert any(map(loses_messages, range(20)))
+
+
+@pytest.mark.parametrize("jobs_know", [True, False])
+def test_late_failures_of_writes_lose_nothing(monkeypatch: pytest.MonkeyPatch, jobs_know) -> None:
+    """In the control, the work on segments builds on changes that were reverted."""
+    if not jobs_know:
+        never = property(lambda _: 0, lambda *_: None)
+        monkeypatch.setattr(SegmentUpkeep, "reverts", never, raising=False)
+    totals: Counter[str] = Counter()
+    with nullcontext() if jobs_know else pytest.raises(AssertionError):
+        for seed in range(rounds(4, 100) if jobs_know else 100):
+            history = Interleaving(STORES[seed % 2 * 2], seed, totals)
+            history.log_faults = 0.15
+            history.run(2000)
+    assert totals["reverts"] > 10
 
 
 def test_copy_of_an_erased_message_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:

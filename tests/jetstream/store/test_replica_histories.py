@@ -253,14 +253,13 @@ class History(Group):
         member.work()
         with member.home.full_disk():
             member.home.disk.free = self.chance.choice((0, 50))
-            member.home.threads.hold()
             for step in (self.change_messages, self.begin_commit, self.commit_entry):
                 step()
             self.apply(member)
+            member.work()
             self.seen["stalled"] += bool(member.stream.write_error)
             if member is not self.leader:
                 self.check(member.stream)
-        member.home.threads.release()
         member.home.clock.advance(1)
         assert not member.stream.write_error
 

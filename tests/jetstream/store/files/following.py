@@ -22,6 +22,7 @@ from pubsub.jetstream.consumers.record import ConsumerRecord
 from pubsub.jetstream.store.files import checkpoint, reclaim, records, rollover
 from pubsub.jetstream.store.files import stream as stream_module
 from pubsub.jetstream.store.files.log import StreamLog
+from pubsub.jetstream.store.files.pending import PendingWrites
 from pubsub.jetstream.store.files.placed import place_at
 from pubsub.jetstream.store.files.replay import Contents
 from pubsub.jetstream.store.files.store import FileStore
@@ -171,6 +172,7 @@ class Scene:
     def __init__(self, make_follower: Callable[[int], Follower]) -> None:
         self._make_follower = make_follower
         self.followers: dict[bytes, Follower] = {}
+        self._pending: dict[bytes, PendingWrites] = {}
         self.answers: list[Received] = []
         self.deliveries: list[Received] = []
         self.seen: Counter[str] = Counter()
@@ -239,13 +241,15 @@ class Scene:
 
     def _observe_failures(self, patch: pytest.MonkeyPatch) -> None:
         revert, reload = FileStream.revert, FileStream.reload
-        recover = FileStore.recover
+        recover, discard = FileStore.recover, PendingWrites.discard
+
+        def discard_and_forget(held: PendingWrites) -> None:
+            discard(held)
+            self.followers[held._log.stream_id] = self._follower_of(held._log).before(held.end)
 
         def revert_and_compare(store: FileStream) -> StoreFailed:
             failure = revert(store)
             follower = self._follower_of(store.log)
-            if not store.is_broken:
-                follower = self.followers[store.log.stream_id] = follower.before(store.log.held.end)
             if follower.writes and not store.is_broken:
                 # consumers keep their progress, and write it with the next commit
                 self._compare("revert", store, follower, progress=False)
@@ -262,9 +266,14 @@ class Scene:
         def recover_and_compare(files: FileStore) -> list[tuple[str, FileStream]]:
             found = recover(files)
             for _, store in found:
+                follower = self._follower_of(store.log)
+                end = max(store.log.held.end, self._written.get(store.log.stream_id, 2**64))
+                if follower.ends[-1][0] > end:
+                    self.followers[store.log.stream_id] = follower.before(end)
                 self._compare("restart", store, self._follower_of(store.log))
             return found
 
+        patch.setattr(PendingWrites, "discard", discard_and_forget)
         patch.setattr(FileStream, "revert", revert_and_compare)
         patch.setattr(FileStream, "reload", reload_and_compare)
         patch.setattr(FileStore, "recover", recover_and_compare)
@@ -272,6 +281,7 @@ class Scene:
     def _follower_of(self, log: StreamLog) -> Follower:
         if log.stream_id not in self.followers:
             self.followers[log.stream_id] = self._make_follower(log.salt)
+        self._pending[log.stream_id] = log.held
         return self.followers[log.stream_id]
 
     def _compare(self, event: str, store: FileStream, follower: Follower, **options: bool) -> None:
@@ -460,6 +470,8 @@ class Scene:
             self.wait()
         if not kill:
             self.world.close()
+        # a kill loses the pending writes that no thread has done yet
+        self._written = {key: each.end for key, each in self._pending.items() if kill}
         self.disk.kill()
         self._start(self.world.clock.seconds())
         self.wait()

@@ -10,7 +10,7 @@ import pytest
 from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 
-from pubsub.jetstream.store.files import commit, log, reclaim, records, rollover, startup
+from pubsub.jetstream.store.files import commit, log, pending, reclaim, records, rollover, startup
 from pubsub.jetstream.store.files import stream as stream_module
 from pubsub.jetstream.store.files.journal import Replayed
 from pubsub.store_interfaces import StoreFailed
@@ -99,7 +99,7 @@ def test_crash_at_any_call(seed: int) -> None:
 @pytest.mark.parametrize("seed", range(rounds(4, 12)))
 def test_crash_at_any_call_with_zeros_ahead(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Each write is followed by zeros for later ones."""
-    monkeypatch.setattr(log, "_OFTEN", 1)
+    monkeypatch.setattr(pending, "_OFTEN", 1)
     check_all_crashes(seed)
 
 
@@ -129,7 +129,7 @@ def _journal(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let most commits use the journal, and start a new journal often."""
     monkeypatch.setattr(commit, "MANY", 1)
     monkeypatch.setattr(commit, "FULL", 2000)
-    monkeypatch.setattr(log, "_MUCH", 1000)
+    monkeypatch.setattr(commit, "SMALL", 1000)
 
 
 @pytest.mark.usefixtures("_journal")
@@ -163,12 +163,11 @@ def _messages_after_crashes() -> set[int]:
         stream = files.create()
         stream.append(1, b"a", b"", b"before")
         assert files.settle(stream.commit()) is None
-        files.threads.hold()
         with stream.together():
             for _ in range(5):
                 stream.append(2, b"a", b"", bytes(600))
         stream.commit()
-        files.clock.advance(0)
+        files.stop_before_sync()
         files.disk.crash(Random(seed))
         open_again(files)
         found.add(files.streams["S"].messages)
@@ -284,9 +283,8 @@ def test_killed_server_leaves_what_it_wrote() -> None:
     files = Files()
     stream = files.create()
     stream.append(1, b"a", b"", b"")
-    files.threads.hold()
     stream.commit()
-    files.clock.advance(0)
+    files.stop_before_sync()
     files.disk.kill()
     open_again(files)
     assert files.streams["S"].messages == 1
@@ -507,9 +505,10 @@ def test_full_disk_while_the_commit_before_is_synced() -> None:
             lambda _, number=number: fates.append(number),
             lambda failure, number=number: fates.append(-number),
         )
-        if number == 0:
+        if number in (1, 3):
+            assert fates == []
             files.clock.advance(0)
-    assert fates == []
+            files.threads.step()
     files.threads.release()
     for _ in range(4):
         files.clock.advance(0)
@@ -527,9 +526,7 @@ def test_commits_of_an_interval_share_one_sync() -> None:
     files.disk.on_call = lambda name, path: syncs.append(path) if name == "sync" else None
     for _ in range(3):
         stream.append(1, b"a", b"", b"")
-        results: list[object] = []
-        stream.commit().addBoth(results.append)
-        assert results == [None]
+        assert files.settle(stream.commit()) is None
         files.clock.advance(0.5)
     assert syncs == []
     files.clock.advance(0.5)
@@ -547,9 +544,9 @@ def test_changes_between_a_failed_commit_and_its_end_are_refused_too() -> None:
     stream.append(1, b"a", b"", b"")
     files.disk.free = 10
     first = stream.commit()
-    files.disk.free = 2**40
     stream.append(1, b"b", b"", b"")
     assert files.settle(first).check(StoreFailed)
+    files.disk.free = 2**40
     stream.append(1, b"c", b"", b"")
     assert files.settle(stream.commit()).check(StoreFailed)
     assert not stream.messages

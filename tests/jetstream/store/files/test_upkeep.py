@@ -100,6 +100,8 @@ def test_crash_at_any_step_keeps_no_erased_message(make: type[Files]) -> None:
             stream.commit()
             steps(files, distance)
             erase(stream)
+            while stream.log.held.end < stream.changes_end:
+                steps(files, 1)
             steps(files, later)
             files.disk.kill()
             files.restart()
@@ -116,6 +118,7 @@ def test_update_does_not_hide_the_erased_first_message_from_the_next_start() -> 
     stream.remove(ERASED, erase=True)
     stream.update(b"{ }")
     stream.commit()
+    files.stop_before_sync()
     files.disk.kill()
     files.restart()
     let_work(files)
