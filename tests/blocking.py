@@ -40,13 +40,6 @@ _NOT_RUNNING = {
     # pubsub-admin, on the store of a stopped server
     "files/store.py:acknowledge",
 }
-#: The calls that still have to leave the reactor, by the file that makes them.
-_TOLERATED = {
-    # reads
-    "read",
-    "open",
-    #
-}
 _found: dict[str, None] = {}
 
 
@@ -74,7 +67,7 @@ def check(operation: str) -> None:
         if place and not place.startswith(("files/disk.py", "files/framed")):
             places.append(place)
         frame = frame.f_back
-    if places and _TOLERATED.isdisjoint((operation, places[0], places[0].partition(":")[0])):
+    if places:
         _found[f"{operation} in {' < '.join(places[:6])}"] = None
 
 

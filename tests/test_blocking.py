@@ -11,7 +11,6 @@ from tests.jetstream.world import World, file_store
 
 
 def test_a_sync_in_the_reactor_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(blocking, "_TOLERATED", set())
     world = World(files=file_store)
     world.stream()
     assert "sync in" not in blocking.take()

@@ -48,6 +48,7 @@ from pubsub.jetstream.consumers.weak import weakly
 from pubsub.jetstream.fields import render_moment, render_progress
 from pubsub.jetstream.interfaces import IStreamReader
 from pubsub.jetstream.store.server_records import KeptRecord
+from pubsub.jetstream.streams.fetching import retrying
 from pubsub.values.levels import LEVEL_2
 
 if TYPE_CHECKING:
@@ -447,7 +448,7 @@ class Consumer:
         """
         start = seq or self._progress.floor[1] + 1
         if seq:
-            check_reset(self.config, seq, self._stream.seq_at)
+            yield from retrying(check_reset, self.config, seq, self._stream.seq_at)
         self.sender.wait_for_answer()
         record = self.record
         yield from self.sender.move(Cursor.begin(self.config, self._stream, start))

@@ -16,7 +16,7 @@ This is one file because one loop weighs all that can delay the next message.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger
@@ -33,7 +33,13 @@ from pubsub.jetstream.consumers.read_ahead import ReadAhead
 from pubsub.jetstream.consumers.weak import weakly
 from pubsub.jetstream.status import status
 from pubsub.jetstream.streams.commits import CONFIRMED
-from pubsub.jetstream.streams.fetching import fetch, is_unavailable
+from pubsub.jetstream.streams.fetching import (
+    NotCached,
+    is_unavailable,
+    load_now,
+    prefetch,
+    time_now,
+)
 from pubsub.jetstream.streams.headers import add_headers
 from pubsub.router.internal import BacklogPace
 from pubsub.router.subjects import escape_line_breaks
@@ -67,6 +73,8 @@ _LONGEST = 2048
 _LARGEST = 1024 * 1024
 #: Seconds until the next attempt if a message cannot be read.
 _AGAIN = 1.0
+#: The most messages to fetch after a cache miss; the store also limits their bytes.
+_PREFETCHED = 1024
 
 
 class Sender:
@@ -110,8 +118,8 @@ class Sender:
             self.push = PushSubject(config, outlet, self._seconds, progress.last, answers)
         self._compiled = compiled_delivery(config, stream)
         self._backlog = BacklogPace(stream.outlet)
-        self._pace = OriginalPace(config, stream, self._seconds)
         self._distant = DistantMessages(stream, name, wake)
+        self._pace = OriginalPace(config, stream, self._seconds, self._distant)
         self._ahead = ReadAhead(stream, weakly(self._deliver_read))
         self.last_delivered = self.unanswered = 0
         self.is_busy = self._closed = False
@@ -383,7 +391,12 @@ class Sender:
         failure, delivery waits for the next attempt."""
         store = self._stream.store
         try:
-            message = store.load(seq)
+            message = load_now(store, seq)
+        except NotCached as miss:
+            self._distant.wait(seq, miss)
+            if miss.is_new:
+                prefetch(store, self._following(seq))
+            return None
         except StoreFailed as error:
             if is_unavailable(store, seq):
                 self._distant.try_later(seq, error)
@@ -397,6 +410,16 @@ class Sender:
                 self.cursor.take(seq)
             self._progress.drop([seq])
         return message
+
+    def _following(self, seq: int) -> Iterator[int]:
+        """The messages that are probably delivered after one."""
+        if seq in self._progress.pending:
+            yield from self._progress.first_again(_AT_ONCE)[0]
+            return
+        left, end = _PREFETCHED, self._seconds() + TURN / 4
+        while left and (found := self.cursor.upcoming(min(left, _AT_ONCE), seq + 1)):
+            yield from found
+            seq, left = found[-1], left - len(found) if self._seconds() < end else 0
 
     def _send(self, message: StoredMessage, again: bool, left: int | None = None) -> bool:
         """Deliver a message; return whether delivery can go on.
@@ -589,11 +612,16 @@ class OriginalPace:
     """
 
     def __init__(
-        self, config: ConsumerConfig, stream: StreamContext, seconds: Callable[[], float]
+        self,
+        config: ConsumerConfig,
+        stream: StreamContext,
+        seconds: Callable[[], float],
+        distant: DistantMessages,
     ) -> None:
         self.until = stream.store.last_seq if config.replay_policy == ORIGINAL else 0
         self._stream = stream
         self._seconds = seconds
+        self._distant = distant
         #: the last message: when it was stored, and when it was delivered
         self._last: tuple[int, float] | None = None
 
@@ -617,14 +645,17 @@ class OriginalPace:
             return 0.0
         stored, delivered = self._last
         born, now = self._stream.timeline.born, self._stream.now()
-        gap = (
-            born(seq, self._stream.store.time_of(seq), now) - born(seq - 1, stored, now)
-        ) / _SECOND
+        try:
+            time = time_now(self._stream.store, seq)
+        except NotCached as miss:
+            self._distant.wait(seq, miss)
+            return _AGAIN
+        gap = (born(seq, time, now) - born(seq - 1, stored, now)) / _SECOND
         return delivered + gap - self._seconds()
 
 
 class DistantMessages:
-    """Delays deliveries of messages that are in a distant archive, or cannot be read at present.
+    """Delays deliveries of messages that are not cached, or cannot be read at present.
 
     :param consumer: its name.
     :param wake: delivers messages; called when one was fetched.
@@ -639,23 +670,25 @@ class DistantMessages:
         #: the sequences that are being fetched
         self._fetching: set[int] = set()
         self._timer: IDelayedCall | None = None
+        self._closed = False
 
     def must_wait(self, seq: int) -> bool:
-        """Whether a message has to be fetched first. Then ``wake`` is called later."""
-        if self._timer is not None:
-            return True
-        ready = fetch(self._stream.store, seq)
-        if ready is None:
-            return False
+        """Whether a message is on its way, or has to wait. Then ``wake`` is called later."""
+        return self._timer is not None or seq in self._fetching
+
+    def wait(self, seq: int, miss: NotCached) -> None:
+        """Call ``wake`` when a message has been fetched."""
         if seq not in self._fetching:
             self._fetching.add(seq)
-            ready.addCallback(self._fetched, seq)
-        return True
+            miss.ready.addCallback(self._fetched, seq)
 
     def _fetched(self, failure: StoreFailed | None, seq: int) -> None:
         self._fetching.discard(seq)
+        if self._closed:
+            return
         if failure is None:
-            self._wake()
+            # thousands of consumers may wait for one message
+            self._stream.account.slices.call(self._wake)
         else:
             self.try_later(seq, failure)
 
@@ -678,6 +711,7 @@ class DistantMessages:
 
     def close(self) -> None:
         """Stop the timer."""
+        self._closed = True
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

@@ -13,7 +13,7 @@ from pubsub.jetstream.fields import render_moment
 from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.consumers.servers import HOUR, SECOND, exists, fetch, sequences, standing
 from tests.jetstream.consumers.test_removed import Slow
-from tests.jetstream.world import START, World
+from tests.jetstream.world import START, World, loader
 
 
 @pytest.fixture
@@ -118,7 +118,8 @@ def test_message_that_cannot_be_read_at_present_is_not_skipped(
         raise StoreFailed("cannot read: Input/output error")
 
     with monkeypatch.context() as patch:
-        patch.setattr(type(world.jetstream.accounts["A"].streams["S"].stream.store), "load", fail)
+        kind = type(world.jetstream.accounts["A"].streams["S"].stream.store)
+        patch.setattr(kind, loader(kind), fail)
         got = world.pull()
         world.advance(2)
     assert got == []

@@ -8,7 +8,7 @@ from typing import Any, cast
 from twisted.internet.task import Clock
 
 from pubsub.jetstream.consumers.config import INSTANT, ORIGINAL, ConsumerConfig
-from pubsub.jetstream.consumers.delivery import OriginalPace
+from pubsub.jetstream.consumers.delivery import DistantMessages, OriginalPace
 from pubsub.jetstream.streams.timeline import Timeline
 
 _SECOND = 10**9
@@ -20,7 +20,10 @@ def pace(clock: Clock, policy: str = ORIGINAL) -> OriginalPace:
     store = SimpleNamespace(last_seq=3, time_of=times.__getitem__)
     store.consumers = dict
     stream = SimpleNamespace(store=store, timeline=Timeline(cast(Any, store)), now=int)
-    return OriginalPace(ConsumerConfig(replay_policy=policy), cast(Any, stream), clock.seconds)
+    distant = DistantMessages(cast(Any, stream), "C", tuple)
+    return OriginalPace(
+        ConsumerConfig(replay_policy=policy), cast(Any, stream), clock.seconds, distant
+    )
 
 
 def test_next_message_waits_as_long_as_it_was_stored_later() -> None:

@@ -250,7 +250,10 @@ class TestDisk(Disk):
         return descriptor
 
     def close(self, descriptor: int) -> None:
-        del self._open[descriptor]
+        path, file = self._open.pop(descriptor)
+        if self.tree.get(path) is not file and file not in self.tree.values():
+            # this frees the blocks of a deleted file
+            self._guard("remove")
         self._locked.discard(descriptor)
 
     def write(self, descriptor: int, data: bytes | bytearray, offset: int) -> None:
