@@ -26,8 +26,8 @@ BLOCKING = frozenset(
 )
 #: the names of the functions that stand for a thread in tests
 _THREADS = ("in_thread", "_in_thread", "defer_to_thread")
-#: These run before the server accepts clients, or after it has closed their connections.
-_NOT_RUNNING = {
+#: The manual lists these. The first ones run before the server has clients, or after that.
+_EXEMPT = {
     "files/store.py:__init__",
     "files/store.py:recover",
     "files/store.py:_close",
@@ -48,7 +48,7 @@ def _place(filename: str, function: str, module: str) -> str | None:
     """Name a function of the server; ``""`` for others; ``None`` if all below it may block."""
     place = f"{'/'.join(filename.split('/')[-2:])}:{function}"
     if module.startswith("pubsub."):
-        return None if place in _NOT_RUNNING else place
+        return None if place in _EXEMPT else place
     is_thread = function in _THREADS or place == "store/stores.py:run" or module == "threading"
     return None if is_thread else ""
 

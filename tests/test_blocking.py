@@ -13,7 +13,7 @@ from tests.jetstream.world import World, file_store
 def test_a_sync_in_the_reactor_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     world = World(files=file_store)
     world.stream()
-    assert "sync in" not in blocking.take()
+    assert not blocking.take()
     monkeypatch.setattr(Threads, "__call__", lambda self, *call: maybeDeferred(*call))
     assert world.publish("S.a")["seq"] == 1
     assert "sync in" in blocking.take()
