@@ -40,6 +40,8 @@ _EXEMPT = {
     # pubsub-admin, on the store of a stopped server
     "files/store.py:acknowledge",
 }
+#: A test that calls these itself looks at the messages; the server does not wait for that.
+_LOOKING = ("files/reading.py", "store/indexed.py")
 _found: dict[str, None] = {}
 
 
@@ -57,16 +59,19 @@ def check(operation: str) -> None:
     """Note a call of a disk, if the server makes it in the reactor's thread."""
     if operation not in BLOCKING:
         return
-    places = []
+    places: list[str] = []
     frame: FrameType | None = sys._getframe(1)
-    while frame is not None and not frame.f_code.co_name.startswith("test_"):
+    while frame is not None:
         code: CodeType = frame.f_code
-        place = _place(code.co_filename, code.co_name, frame.f_globals.get("__name__", ""))
+        module = frame.f_globals.get("__name__", "")
+        place = _place(code.co_filename, code.co_name, module)
         if place is None:
+            return
+        if places and places[-1].startswith(_LOOKING) and module.startswith(("tests.", "test_")):
             return
         if place and not place.startswith(("files/disk.py", "files/framed")):
             places.append(place)
-        frame = frame.f_back
+        frame = None if code.co_name.startswith("test_") else frame.f_back
     if places:
         _found[f"{operation} in {' < '.join(places[:6])}"] = None
 

@@ -39,6 +39,19 @@ from tests.patience import PATIENCE
 __all__ = ["log"]
 
 
+class ClockWithThreads(Clock):
+    """Its threads end at once."""
+
+    def getThreadPool(self) -> ClockWithThreads:
+        return self
+
+    def callInThreadWithCallback(self, done: Any, function: Any, *arguments: Any) -> None:
+        done(True, function(*arguments))
+
+    def callFromThread(self, function: Any, *arguments: Any) -> None:
+        function(*arguments)
+
+
 @pytest.fixture(autouse=True)
 def own_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Servers store responses in the working directory."""
@@ -170,7 +183,9 @@ def test_end_cancels_a_request(ca, issue, answers) -> None:
 
 def test_responses_are_files_in_store_dir(ca, issue, tmp_path: Path) -> None:
     store = JetStreamOptions(store_dir=str(tmp_path / "store"))
-    server = PubSubServer(options_of(ca, issue("server"), "always", jetstream=store), Clock())
+    server = PubSubServer(
+        options_of(ca, issue("server"), "always", jetstream=store), ClockWithThreads()
+    )
     open_part(server)
     server.ocsp.close()
     assert len(list((tmp_path / "store" / "ocsp").iterdir())) == 1
@@ -181,7 +196,7 @@ def checking(ca: Authority, issued: Issued) -> TlsOptions:
 
 
 def test_checks_are_created_for_listeners_that_need_them(ca, issue, tmp_path: Path) -> None:
-    issued, clock = issue("server"), Clock()
+    issued, clock = issue("server"), ClockWithThreads()
     cache = OcspCacheOptions(local_store=str(tmp_path / "rc"))
     options = Options(tls=checking(ca, issued), ocsp_cache=cache)
     server = PubSubServer(options, clock)

@@ -65,6 +65,7 @@ class Hooks:
         process = running()
         # the collector may be closing a generator of an earlier history
         if process is not None and process.is_alive and sys.exc_info()[0] is not GeneratorExit:
+            slow_calls = [*process.slow_calls]
             try:
                 observer(*arguments)
             except Violation as violation:
@@ -72,3 +73,5 @@ class Hooks:
                 self.findings.append(violation)
             except Exception as error:  # noqa: BLE001  it is raised outside of the server
                 self.findings.append(error)
+            # what the observer has read takes no time
+            process.slow_calls = slow_calls

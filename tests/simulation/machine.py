@@ -70,7 +70,7 @@ class Process(Reactor):
             return None
         if not self.is_alive:
             raise Crash(name)
-        if name in self.machine.slow_operations:
+        if name in self.machine.slow_operations and self.scheduler.running is self:
             target = arguments[0]
             path = target if isinstance(target, str) else self.machine.disk._open[target][0]
             if self.machine.disk_seconds(path):

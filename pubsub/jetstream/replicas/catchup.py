@@ -13,6 +13,8 @@ the removals that free its disk     has all that it has.
 
 The replica votes meanwhile, but neither leads nor applies entries. An attempt that fails is
 repeated for ever, from where it has ended; nothing is ever reset.
+
+This is one file because all three cases share one attempt, and may turn into each other.
 """
 
 from __future__ import annotations

@@ -14,6 +14,8 @@
 Account and stream names are quoted to be valid file names; the log contains the original names. The
 ID is random: a stream that is deleted and created again gets another directory. ``damage`` lists
 what happens if any of these files is not as it should be.
+
+This is one file because opening, moving and closing streams share the manifest and the reports.
 """
 
 from __future__ import annotations
