@@ -124,10 +124,11 @@ def test_a_read_that_has_waited_returns_the_present_messages(
     assert not world.disk.open_files
 
 
-def test_a_plain_load_waits_for_the_disk_and_the_guard_notices_that() -> None:
+def test_a_plain_load_waits_for_the_disk_but_the_server_must_not() -> None:
     world = Cold()
     world.chill()
     assert world.messages.load(3).seq == 3
+    assert not blocking.take()
     assert complete(retrying(load_now, world.messages, 7)).seq == 7  # type: ignore[union-attr]
     assert "read in" in blocking.take()
 
