@@ -42,11 +42,6 @@ _EXEMPT = {
 }
 #: A test that calls these itself looks at the messages; the server does not wait for that.
 _LOOKING = ("files/reading.py", "store/indexed.py")
-#: A plugin or a test may call these methods of a store, and wait.
-_PLAIN_READS = tuple(
-    [f"files/reading.py:{name}" for name in ("load", "time_of")]
-    + [f"store/indexed.py:{name}" for name in ("next_message", "last_message", "seq_at")]
-)
 _found: dict[str, None] = {}
 
 
@@ -70,14 +65,14 @@ def check(operation: str) -> None:
         code: CodeType = frame.f_code
         module = frame.f_globals.get("__name__", "")
         place = _place(code.co_filename, code.co_name, module)
-        if place is None or (not place and places and places[-1] in _PLAIN_READS):
+        if place is None:
             return
         if places and places[-1].startswith(_LOOKING) and module.startswith(("tests.", "test_")):
             return
         if place and not place.startswith(("files/disk.py", "files/framed")):
             places.append(place)
         frame = None if code.co_name.startswith("test_") else frame.f_back
-    if places and places[-1] not in _PLAIN_READS:
+    if places:
         _found[f"{operation} in {' < '.join(places[:6])}"] = None
 
 
