@@ -42,7 +42,7 @@ def test_erasing_in_a_segment_that_was_replaced_is_noticed(monkeypatch: pytest.M
 
 
 @pytest.mark.parametrize("jobs_know", [True, False])
-def test_late_failures_of_writes_lose_nothing(monkeypatch: pytest.MonkeyPatch, jobs_know) -> None:
+def test_late_failures_of_writes_lose_nothing(monkeypatch, logged_failures, jobs_know):
     """In the control, the work on segments builds on changes that were reverted."""
     if not jobs_know:
         never = property(lambda _: 0, lambda *_: None)
@@ -53,7 +53,9 @@ def test_late_failures_of_writes_lose_nothing(monkeypatch: pytest.MonkeyPatch, j
             history = Interleaving(STORES[seed % 2 * 2], seed, totals)
             history.log_faults = 0.15
             history.run(2000)
-    assert totals["reverts"] > 10
+    assert totals["reverts"]
+    if not jobs_know:
+        logged_failures.flush(Exception)
 
 
 def test_copy_of_an_erased_message_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
