@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from pubsub.jetstream.store.files.log import StreamLog
 
-__all__ = ["is_rollover_due", "is_wasteful"]
+__all__ = ["is_churning", "is_rollover_due", "is_wasteful"]
 
 #: A segment is closed when it is as large as the stream, but within these bounds: so a small stream
 #: wastes little space, and a large one has few files. A segment with a large checkpoint becomes
@@ -25,6 +25,11 @@ _RUN = 32
 #: A segment stays open until its checkpoint is complete, but only up to this size: offsets have 32
 #: bits.
 HUGE_SEGMENT = 1 << 31
+#: A segment with more removed bytes than the first number stays open up to the second, for so many
+#: seconds. Otherwise a small, busy bucket is compacted dozens of times a second.
+_CHURNED, _CHURNING_SEGMENT, _CHURNING_SECONDS = 128 * 1024, 4 * 1024 * 1024, 1.0
+#: That needs free space for about all that a server can write in this time.
+_ROOMY = 512 * 1024 * 1024
 
 
 def is_rollover_due(log: StreamLog, size: int, last_seq: int) -> bool:
@@ -42,6 +47,17 @@ def is_rollover_due(log: StreamLog, size: int, last_seq: int) -> bool:
     most = MOST_SEQUENCES + segment.state // _RUN
     is_full = segment.size > largest or last_seq - segment.base > most
     return is_full and log.checkpoint == segment.number
+
+
+def is_churning(log: StreamLog, size: int, age: float, free: int) -> bool:
+    """Whether to postpone a rollover, because messages are removed as fast as they arrive.
+
+    :param size: the bytes of the stream's messages.
+    :param age: the seconds since the last rollover.
+    :param free: the free bytes of the disk.
+    """
+    is_small = size + _CHURNED < log.active.size <= _CHURNING_SEGMENT
+    return is_small and 0 <= age < _CHURNING_SECONDS and free >= _ROOMY
 
 
 def is_wasteful(log: StreamLog, live: int, least: int) -> bool:

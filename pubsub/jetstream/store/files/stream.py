@@ -34,7 +34,7 @@ from pubsub.jetstream.store.files.reading import ReadableStream
 from pubsub.jetstream.store.files.reclaim import Reclaimer
 from pubsub.jetstream.store.files.recovery import read_log
 from pubsub.jetstream.store.files.replay import Contents
-from pubsub.jetstream.store.files.rollover import is_rollover_due, is_wasteful
+from pubsub.jetstream.store.files.rollover import is_churning, is_rollover_due, is_wasteful
 from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
 from pubsub.jetstream.store.interfaces import IReplicatedStream
 from pubsub.jetstream.store.proposals import Proposals
@@ -117,6 +117,7 @@ class FileStream(ReadableStream):
     ) -> None:
         self.log = log
         self._group = group
+        self._rolled_over = float("-inf")
         self._reserve = group.reserve
         self._home = home
         self.backlog = log.held.backlog = group.backlog
@@ -329,13 +330,19 @@ class FileStream(ReadableStream):
                 self._reclaimer.removed()
                 self.renew()
             elif is_rollover_due(self.log, self._index.size, self._index.last_seq):
-                if self._index.freed:
-                    self._reclaimer.removed()
-                self.renew()
+                self._roll_over()
         if self._upkeep.waits:
             self._upkeep.written()
         if due:
             self._upkeep.wake()
+
+    def _roll_over(self) -> None:
+        now, free = self._group.clock.seconds(), self._reserve.available
+        if not is_churning(self.log, self._index.size, now - self._rolled_over, free):
+            self._rolled_over = now
+            if self._index.freed:
+                self._reclaimer.removed()
+            self.renew()
 
     def settle(self) -> None:
         """Prepare for a long time without other entries: reclaim the space that was not worth it

@@ -61,6 +61,31 @@ def test_segments_are_closed_by_size_and_by_count(monkeypatch: pytest.MonkeyPatc
     assert len(files.streams["S"].log.segments) == 10
 
 
+@pytest.mark.parametrize(
+    ("pause", "free", "largest"),
+    [(0.0, 1 << 40, 4 << 20), (0.4, 1 << 40, 256 << 10), (0.0, 100 << 20, 256 << 10)],
+    ids=["busy", "slow", "little space"],
+)
+def test_a_busy_key_gets_larger_segments_until_it_rests(
+    pause: float, free: int, largest: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    files = Files()
+    files.disk.free = free
+    monkeypatch.setattr(type(files.disk), "can_reserve", True)
+    files.reopen()
+    stream, sizes = files.create(), []
+    for seq in range(1, 100):
+        stream.append(seq, b"key", b"", bytes(60_000))
+        stream.remove_before(seq)
+        assert files.settle(stream.commit()) is None
+        files.clock.advance(pause)
+        sizes.append(stream.log.active.size)
+    assert largest - 70_000 < max(sizes) <= largest
+    for _ in range(10):
+        files.clock.advance(1)
+    assert sum(each.size for each in stream.log.segments.values()) < 200_000
+
+
 def test_segment_with_many_consumers_is_not_closed_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each new segment begins with the state of all consumers."""
     monkeypatch.setattr(rollover, "SMALLEST_SEGMENT", 4000)
