@@ -291,7 +291,7 @@ class Expiry:
             # readers must not get expired messages while the disk is slow
             left = max(now + _LATE - stream.now(), 0) / _SECOND
             timer = self._timer = stream.clock.callLater(left, self._overdue)
-            miss.ready.addCallback(lambda _: self._timer is timer and self._expire(now))
+            miss.ready.addCallback(lambda _: self._expire(now) if self._timer is timer else None)
             return
         if has_more:
             # storing a marker has set the timer
