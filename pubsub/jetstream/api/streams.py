@@ -235,8 +235,9 @@ def _info(request: ApiRequest) -> Answer:
     body = request.read(_InfoRequest)
     hosted = request.stream()
     many = len(hosted.stream.config.sources) > _MANY_SOURCES
+    store = hosted.stream.context.store
     try:
-        time_now(hosted.stream.store, hosted.stream.store.first_seq)
+        time_now(store, store.first_seq)
     except NotCached:
         return _detailed_info(request, body, hosted)
     if many or body.deleted_details or body.subjects_filter:

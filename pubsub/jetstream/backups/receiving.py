@@ -22,6 +22,7 @@ from pubsub.jetstream.backups.formats import BackupReader
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
 from pubsub.jetstream.fields import InvalidField
 from pubsub.jetstream.names import random_name
+from pubsub.jetstream.streams.fetching import first_time_fetched
 from pubsub.steps import awaited
 from pubsub.store_interfaces import StoredMessage, StoreFailed
 from pubsub.wire.s2 import InvalidS2
@@ -192,6 +193,9 @@ class Restore:
             raise InvalidArchive("the backup is not complete")
         # later chunks could end the restore in the middle of this
         self._account.client.unsubscribe(self._sid)
+        if self._filler.store is not None:
+            # for the response
+            yield from first_time_fetched(self._filler.store)
         if self._account.homes is None:
             yield from self._account.admission.admit_restored(self._config)
             self._is_admitted = True

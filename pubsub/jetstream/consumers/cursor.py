@@ -130,8 +130,8 @@ class Cursor:
         if not stream.commits.idle:
             self._gaps.add(start)
         self.selected: SubjectFilter | None = make_filter(config.filters)
-        self.needs_subjects = self.selected is not None
-        self.seq = start
+        self.needs_subjects: bool = self.selected is not None
+        self.seq: int = start
         self.left = self.snapshot = 0
         self.horizon = 0
         self.is_searching = False

@@ -42,7 +42,8 @@ class Capabilities(NamedTuple):
 
 def capabilities(store: object) -> Capabilities:
     """Return the capabilities of a store. An open stream has them as ``capabilities``."""
-    return _of(store.__class__, providedBy(store))
+    kind: type = type(store)
+    return _of(kind, providedBy(store))
 
 
 @lru_cache

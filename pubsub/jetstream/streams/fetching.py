@@ -79,7 +79,8 @@ def load_now(store: IStreamStore, seq: int) -> StoredMessage | None:
 def time_now(store: IStreamStore, seq: int) -> int:
     """The store's ``time_of``."""
     able = capabilities(store)
-    time = cast("FileStream", store).time_now(seq) if able.prefetches else 0
+    files: FileStream = store  # type: ignore[assignment]
+    time = files.time_now(seq) if able.prefetches else 0
     return time if able.has_plain_files else store.time_of(seq)
 
 

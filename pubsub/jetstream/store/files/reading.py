@@ -145,8 +145,10 @@ class ReadableStream(ReplicatedStream):
     def _fetched(
         self, error: OSError | StoreFailed | None, seq: int, place: int
     ) -> StoreFailed | None:
-        if isinstance(error, StoreFailed) or not (error or self.losses.unreadable):
+        if isinstance(error, StoreFailed):
             return error
+        if error is None and not self.losses.unreadable:
+            return None
         if self._closed or seq not in self._index or self._index.place_of(seq) != place:
             return None
         if error is not None:
@@ -202,6 +204,9 @@ class ReadableStream(ReplicatedStream):
 
         :raises NotCached: it is being fetched. That fetch does not fail.
         """
+        if seq == self._index.first_seq and self._index.messages and (time := self._times.get(seq)):
+            self.known_first_time = time
+            return time
         found = self._index.find(seq)
         if found is None:
             return 0
