@@ -92,10 +92,10 @@ def count_calls(cluster: Cluster, operation: Callable[[], None]) -> Counter[str]
 
 #: The most calls with one replica and with three: a tenth above the counts. A gain lowers them.
 _MOST = {
-    "publish_with_id": {1: 154, 3: 530},
+    "publish_with_id": {1: 150, 3: 512},
     "pull_and_ack": {1: 125, 3: 132},
-    "pull_and_confirmed_ack": {1: 230, 3: 641},
-    "get": {1: 38, 3: 218},
+    "pull_and_confirmed_ack": {1: 230, 3: 624},
+    "get": {1: 38, 3: 208},
 }
 
 
