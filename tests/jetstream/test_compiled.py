@@ -8,6 +8,7 @@ import pytest
 
 from pubsub.jetstream.compiled import compiled_intake
 from pubsub.jetstream.extensions import COMPILED
+from pubsub.jetstream.store.capabilities import capabilities
 from pubsub.jetstream.store.memory import MemoryStream
 from tests.jetstream.world import World
 
@@ -39,4 +40,5 @@ def test_other_stores_have_none(world: World, store: Any) -> None:
     world.stream()
     stream = world.jetstream.accounts["A"].find("S").stream
     stream.context.store = store
+    stream.context.capabilities = capabilities(store)
     assert compiled_intake(stream._intake, stream.context, b"") is None

@@ -495,6 +495,8 @@ class DirectGet:
                         yield each
                     else:
                         answers.append(each)
+                        if len(answers) % _TOGETHER == 0:
+                            yield None
             except _Outdated:
                 continue
             yield from answers
