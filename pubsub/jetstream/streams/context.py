@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
     from pubsub.jetstream.interfaces import IReplication, IStreamAccount, IStreamReader
-    from pubsub.jetstream.store.files.backlog import Backlog
+    from pubsub.jetstream.store.files.backlog import WriteBacklog
     from pubsub.jetstream.store.files.stream import FileStream
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.router_interfaces import IOutlet
@@ -66,7 +66,7 @@ class StreamContext(StreamView):
         #: ``None`` unless this server leads a group of replicas
         self.replication: IReplication | None = None
         #: makes publishers wait while the disk is behind
-        self.backlog: Backlog | None = (
+        self.backlog: WriteBacklog | None = (
             cast("FileStream", store).backlog if capabilities(store).prefetches else None
         )
         self.readers: dict[str, IStreamReader] = {}

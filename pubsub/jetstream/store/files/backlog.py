@@ -9,13 +9,13 @@ from twisted.internet.defer import Deferred
 if TYPE_CHECKING:
     from pubsub.steps import Steps
 
-__all__ = ["Backlog"]
+__all__ = ["WriteBacklog"]
 
 #: Publishers wait above so many bytes: half a second of a small cloud volume.
 BUDGET = 64 * 1024 * 1024
 
 
-class Backlog:
+class WriteBacklog:
     """Counts the pending bytes.
 
     :ivar is_congested: whether messages have to wait.

@@ -28,7 +28,7 @@ from twisted.python.failure import Failure
 from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.health import DISK_FULL
 from pubsub.histogram import Histogram
-from pubsub.jetstream.store.files.backlog import Backlog
+from pubsub.jetstream.store.files.backlog import WriteBacklog
 from pubsub.jetstream.store.files.disk import SyncFailed, store_failed, sync_paths
 from pubsub.jetstream.store.files.io import THREADS, DiskThreads
 from pubsub.jetstream.store.files.jobs import CommitJob, LogWork
@@ -95,7 +95,7 @@ class GroupCommit:
         self._interval = interval
         self._journal = journal
         self.threads = DiskThreads(disk, clock, in_thread)
-        self.backlog = Backlog()
+        self.backlog = WriteBacklog()
         self._retiring = DeferredLock()
         self._forgetting: list[tuple[Deferred[None], bool]] = []
         #: the streams that may need a sync, and those that may need writing

@@ -16,7 +16,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
 from pubsub.jetstream.store.files import io
-from pubsub.jetstream.store.files.backlog import Backlog
+from pubsub.jetstream.store.files.backlog import WriteBacklog
 from pubsub.jetstream.store.files.placed import offset_of, segment_of
 
 if TYPE_CHECKING:
@@ -86,7 +86,7 @@ class PendingWrites:
 
     def __init__(self, log: StreamLog) -> None:
         self._log = log
-        self.backlog = Backlog()
+        self.backlog = WriteBacklog()
         self.writes: list[_Pending] = []
         self.end = self.target = self.size = 0
         self.uncommitted: HeldWrites | None = None

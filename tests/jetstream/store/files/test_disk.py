@@ -63,6 +63,7 @@ def test_few_files_stay_open(tmp_path: Path) -> None:
     disk = Disk()
     files = OpenFiles(disk, most=3)
     paths = [make(disk, tmp_path / str(number), b"%d" % number) for number in range(9)]
+    files.descriptor(paths[0])
     held = files.hold(paths[0])
     for _ in range(2):
         for number, path in enumerate(paths):
@@ -103,9 +104,9 @@ def test_cached_files_are_closed_if_too_many_are_open(tmp_path: Path) -> None:
     for _ in range(2):
         for number, path in enumerate(paths):
             assert files.read(path, 9, 0, 1) == b"%d" % number
-    assert [files.hold(path) is None for path in paths[:2]] == [False, False]
+    assert [files.hold(path) is None for path in paths] == [True, False, False]
     with pytest.raises(OSError, match="Too many open files"):
-        files.descriptor(paths[2])
+        files.descriptor(paths[0])
     files.close()
 
 
