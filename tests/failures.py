@@ -2,7 +2,7 @@
 
 With ``--rerun-timeouts=FILE``, a test that timed out waiting for another process runs once more
 after all others, alone. If it passes then, it is appended to the file as flaky. A wrong result is
-never rerun.
+never rerun. ``--list-failures=FILE`` appends the tests that remain failed to a file.
 """
 
 from __future__ import annotations
@@ -20,6 +20,8 @@ import pytest
 MOST_RERUNS = 5
 #: lines at the end of a failure's report that are shown at once
 _LINES = 30
+#: characters of an error in the list of failures
+_WIDTH = 160
 #: the timeouts among the errors of ``pubsub.testing``
 _SERVER_TIMEOUT = re.compile(r"[^:\n]* (after|within|did not end) [\d.]+ s\b")
 #: These look for lost messages, so a response that never arrives is a wrong result.
@@ -52,6 +54,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         metavar="FILE",
         help="rerun tests that timed out waiting for a process; list the flaky ones in FILE",
     )
+    parser.addoption(
+        "--list-failures", type=Path, metavar="FILE", help="append each failed test to FILE"
+    )
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -70,17 +75,28 @@ def pytest_runtest_makereport(
     return report
 
 
+def _line(report: pytest.TestReport | pytest.CollectReport) -> str:
+    """The name of a failed test, and the beginning of its error."""
+    crash = getattr(report.longrepr, "reprcrash", None)
+    error = crash.message if crash else report.longreprtext.rpartition("\n")[2]
+    return f"FAILED {report.nodeid} - {' '.join(error.split())[:_WIDTH]}\n"
+
+
 class _Failures:
     """The part that runs in the main process."""
 
     def __init__(self, config: pytest.Config) -> None:
         self._config = config
-        self._failed: list[pytest.TestReport] = []
+        self._failed: list[pytest.TestReport | pytest.CollectReport] = []
 
     def _show(self, text: str) -> None:
         terminal = self._config.get_terminal_writer()
         terminal.line(f"\n{text}")
         terminal.flush()
+
+    def pytest_collectreport(self, report: pytest.CollectReport) -> None:
+        if report.failed:
+            self._failed.append(report)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if report.failed:
@@ -93,19 +109,27 @@ class _Failures:
     def pytest_sessionfinish(self, session: pytest.Session) -> Generator[None, None, None]:
         """Rerun after pytest's summary, when the workers have ended."""
         yield
+        flaky = self._rerun(session)
+        if path := self._config.option.list_failures:
+            with path.open("a", encoding="utf-8") as file:
+                file.writelines(_line(each) for each in self._failed if each.nodeid not in flaky)
+
+    def _rerun(self, session: pytest.Session) -> list[str]:
+        """Return the flaky tests."""
         is_complete = not (session.shouldfail or session.shouldstop)
         has_failed = session.exitstatus == pytest.ExitCode.TESTS_FAILED
         if not (self._config.option.rerun_timeouts and is_complete and has_failed):
-            return
+            return []
         wrong = {each.nodeid for each in self._failed if not getattr(each, "is_timeout", False)}
         late = sorted({each.nodeid for each in self._failed} - wrong)
         if len(late) > MOST_RERUNS:
             self._show(f"{len(late)} tests timed out, which is too many to rerun")
-            return
+            return []
         flaky = [test for test in late if self._passes_alone(test)]
         # the session also counts errors of collection
         if session.testsfailed == sum(each.nodeid in flaky for each in self._failed):
             session.exitstatus = pytest.ExitCode.OK
+        return flaky
 
     def _passes_alone(self, test: str) -> bool:
         self._show(f"RERUN {test}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 
 import pytest
@@ -50,11 +51,21 @@ def test_a_run_passes_only_if_each_failure_was_one_timeout(
 ) -> None:
     like_ours(pytester, _SUITE)
     listed = pytester.makefile(".txt", flaky="")
+    options = [*options, "--list-failures=failed.txt"]
     result = pytester.runpytest_subprocess("--tier=rest", "--rerun-timeouts=flaky.txt", *options)
     assert result.ret == status
     assert {it.name[5:]: len(it.read_text()) for it in pytester.path.glob("test_*")} == runs
     assert listed.read_text() == "tests/test_suite.py::test_flaky\n" * ("flaky" in runs)
     result.stdout.fnmatch_lines(["FAILED * (call)", "*= FAILURES =*", "RERUN *"])
+    failed = (pytester.path / "failed.txt").read_text()
+    assert {*re.findall(r"(?m)^FAILED \S+::test_(\w+) - \w", failed)} == runs.keys() - {"flaky"}
+
+
+def test_a_file_that_cannot_be_collected_is_listed(pytester: pytest.Pytester) -> None:
+    like_ours(pytester, "1 / 0")
+    assert pytester.runpytest_subprocess("-n1", "--list-failures=failed.txt").ret
+    failed = (pytester.path / "failed.txt").read_text()
+    assert re.fullmatch(r"FAILED tests/test_suite.py - .*ZeroDivisionError.*\n", failed)
 
 
 @pytest.mark.parametrize(
