@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import subprocess
 import sys
 from collections import Counter
@@ -19,8 +18,8 @@ from tests.linearizability.checker import needs_go
 from tests.simulation.cluster import Cluster
 from tests.simulation.controls import CONTROLS, forget_votes
 from tests.simulation.hooks import Hooks
-from tests.simulation.model import Violation
 from tests.simulation.quorums import PRE_VOTE, VOTE, VOTE_RESPONSE, Quorums, messages
+from tests.simulation.search import is_exposed
 from tests.simulation.simulation import Simulation
 from tests.simulation.surroundings import running
 
@@ -62,17 +61,7 @@ def _seeds(workload: str = "") -> list[int]:
     ],
 )
 def test_random_faults_expose_a_control(control: str, workload: str, finding: str) -> None:
-    def search() -> None:
-        for seed in _seeds(workload):
-            try:
-                Simulation(seed).live(CONTROLS[control])
-            except Violation as violation:
-                # in some histories, another invariant breaks first
-                if re.search(finding, str(violation)):
-                    raise
-
-    with pytest.raises(Violation, match=finding):
-        search()
+    assert is_exposed(CONTROLS[control], finding, Simulation, _seeds(workload))
 
 
 @needs_go

@@ -15,9 +15,9 @@ from pathlib import Path
 import pytest
 
 from tests.consensus.kit import needs_engine
-from tests.simulation.model import Violation
 from tests.simulation.mqtt.controls import MQTT_CONTROLS
 from tests.simulation.mqtt.simulation import MqttSimulation
+from tests.simulation.search import is_exposed
 
 pytestmark = needs_engine
 
@@ -82,11 +82,10 @@ def _slow(control: str, finding: str) -> object:
     ],
 )
 def test_random_faults_expose_a_control(control: str, finding: str) -> None:
-    def search() -> None:
-        small = (each for each in map(MqttSimulation, count(1)) if len(each.cluster.machines) == 3)
-        for simulation in islice(small, 20):
-            simulation.seconds = 3
-            simulation.live(MQTT_CONTROLS[control])
+    def short(seed: int) -> MqttSimulation:
+        simulation = MqttSimulation(seed)
+        simulation.seconds = 3
+        return simulation
 
-    with pytest.raises(Violation, match=f"invariant {finding}"):
-        search()
+    small = (seed for seed in count(1) if len(short(seed).cluster.machines) == 3)
+    assert is_exposed(MQTT_CONTROLS[control], f"invariant {finding}", short, islice(small, 40))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 
 import pytest
 
@@ -11,11 +12,12 @@ from pubsub.mqtt.store import retained
 from pubsub.mqtt.store.intake import SessionIntake
 from tests.consensus.kit import needs_engine
 from tests.simulation.machine import Machine
-from tests.simulation.model import Violation, require
+from tests.simulation.model import require
 from tests.simulation.mqtt.controls import MQTT_CONTROLS
 from tests.simulation.mqtt.model import STREAMED
 from tests.simulation.mqtt.simulation import MqttSimulation
 from tests.simulation.mqtt.visitor import Visitor
+from tests.simulation.search import is_exposed
 
 pytestmark = needs_engine
 
@@ -25,8 +27,8 @@ class Situation(MqttSimulation):
 
     _SERVERS = (3,)
 
-    def __init__(self, script: Callable[[Situation], None]) -> None:
-        super().__init__(1, details=True)
+    def __init__(self, script: Callable[[Situation], None], seed: int = 1) -> None:
+        super().__init__(seed, details=True)
         self._script = script
         self._has_small_segments = False
         self.cluster.network.latency = self.thread_delay = 0.0002
@@ -347,5 +349,5 @@ def test_a_publisher_waits_for_the_successor_of_a_silent_leader() -> None:
 def test_a_control_is_found(
     script: Callable[[Situation], None], control: str, finding: str
 ) -> None:
-    with pytest.raises(Violation, match=f"invariant {finding}"):
-        Situation(script).live(MQTT_CONTROLS[control])
+    situation = partial(Situation, script)
+    assert is_exposed(MQTT_CONTROLS[control], f"invariant {finding}", situation, range(1, 9))

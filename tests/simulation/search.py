@@ -1,0 +1,44 @@
+"""Searches histories for the violation that a control should cause."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable
+from typing import Any
+
+import pytest
+
+from tests.simulation.model import Violation
+from tests.simulation.simulation import Simulation
+
+__all__ = ["is_exposed"]
+
+
+def is_exposed(
+    control: Callable[[Any], None],
+    finding: str,
+    create: Callable[[int], Simulation],
+    seeds: Iterable[int],
+) -> bool:
+    """Whether one of the seeds gives a violation that matches ``finding``.
+
+    Scheduling decides which consequence of a control shows first, so others are passed over.
+
+    :raises Violation: such a seed also breaks an invariant with intact servers.
+    """
+
+    def only_its_faults(simulation: Simulation) -> None:
+        with pytest.MonkeyPatch.context() as undone:
+            undone.setattr(simulation.watch.hooks, "_patch", undone)
+            control(simulation)
+
+    for seed in seeds:
+        try:
+            create(seed).live(control)
+        except Violation as violation:
+            if re.search(finding, str(violation)):
+                return True
+        else:
+            continue
+        create(seed).live(only_its_faults)
+    return False
