@@ -10,9 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from pubsub.auth.jwt.resolvers import url
+from pubsub.auth.jwt.resolvers.choose import create_resolver
 from pubsub.config import parser
-from pubsub.config.options import TlsOptions
+from pubsub.config.blocks.operator.options import ResolverOptions
+from pubsub.config.options import Options, TlsOptions
 from pubsub.config.parser import parse, parse_file
 from pubsub.config.tokens import plain
 from pubsub.errors import ConfigError, CredentialsError, InvalidOption
@@ -81,15 +82,12 @@ def test_certificates_may_have_a_mark_but_not_be_in_utf_16(tmp_path, option) -> 
         ClientTls(options, "localhost")
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_resolver_trusts_all_authorities_of_a_file(tmp_path, encoding, monkeypatch) -> None:
-    from twisted.internet import ssl
-
-    text = "".join(Path(Authority(tmp_path, name).cert_file).read_text() for name in "ab")
-    trusted = []
-    monkeypatch.setattr(ssl, "trustRootFromCertificates", trusted.extend)
-    url._policy(TlsOptions(ca_file=save(tmp_path / "both.pem", text, encoding)))
-    assert len(trusted) == 2
+def test_resolver_refuses_authorities_in_utf_16_at_the_start(tmp_path) -> None:
+    text = Path(Authority(tmp_path).cert_file).read_text()
+    tls = TlsOptions(ca_file=save(tmp_path / "wide.pem", text, "utf-16"))
+    resolver = ResolverOptions("url", url="https://localhost/", tls=tls)
+    with pytest.raises(InvalidOption, match=r"ca_file .* has the encoding UTF-16: save it as"):
+        create_resolver(Options(resolver=resolver), None)
 
 
 def test_no_other_module_reads_a_whole_text_file() -> None:

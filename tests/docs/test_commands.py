@@ -432,7 +432,8 @@ def prometheus(blocks: list[str], start: Start) -> None:
             need(program, "apt-get install prometheus")
         terminal.run("sed -i 's/15s/1s/' prometheus.yml")
         terminal.run(check)
-        terminal.see("18 rules found")
+        rules = (ROOT / "examples/prometheus/alerts.yml").read_text(encoding="utf-8")
+        terminal.see(f"SUCCESS: {rules.count('- alert: ')} rules found")
         terminal.type(watch)
         query = "http://127.0.0.1:9090/api/v1/query?query=gnatsd_varz_connections"
         terminal.run(f"until curl -s '{query}' | grep edge; do sleep 0.2; done")

@@ -113,7 +113,8 @@ def _promtool(*arguments: str, text: str = "", place: Path = EXAMPLE) -> tuple[i
 def test_prometheus_accepts_the_configuration_and_the_rules() -> None:
     code, output = _promtool("check", "config", "prometheus.yml")
     assert code == 0, output
-    assert "20 rules found" in output
+    rules = (EXAMPLE / "alerts.yml").read_text(encoding="utf-8")
+    assert f"SUCCESS: {rules.count('- alert: ')} rules found" in output
 
 
 def test_prometheus_accepts_the_page() -> None:

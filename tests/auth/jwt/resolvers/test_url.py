@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+from pathlib import Path
 
 import pytest
 from OpenSSL import SSL
@@ -249,6 +250,16 @@ async def test_https_uses_the_configured_ca_and_client_certificate(https, author
         ca_file=str(authority.cert_file),
     )  # fmt: skip
     assert await resolver(f"https://localhost:{https}/", tls=tls).fetch("X") == "token"
+
+
+@pytest.mark.parametrize("order", [1, -1])
+@ensureDeferred
+async def test_all_authorities_of_a_file_are_trusted(https, authority, resolver, tmp_path, order):
+    both, path = [authority, Authority(tmp_path, "other")][::order], tmp_path / "both.pem"
+    text = "".join(Path(each.cert_file).read_text() for each in both)
+    path.write_text(text, encoding="utf-8-sig", newline="\r\n")
+    tls = authority.issue("client", client=True).options(ca_file=str(path))
+    assert await resolver(f"https://localhost:{https}/", PATIENCE, tls).fetch("X") == "token"
 
 
 @pytest.mark.parametrize("ca", [True, False])
