@@ -199,13 +199,14 @@ async def fetch_pending(client: Client, name: str = "S") -> set[int]:
     """Return the messages that the consumer has not received yet."""
     pulls = await client.jetstream().pull_subscribe_bind("C", name)
     found: set[int] = set()
+    info, deadline = await pulls.consumer_info(), time.monotonic() + PATIENCE
+    owed = (info.num_pending or 0) + (info.num_ack_pending or 0)
     await asyncio.sleep(ACK_WAIT)
     while True:
-        try:
-            messages = await pulls.fetch(1000, timeout=ACK_WAIT / 2)
-        except NatsTimeout:
+        known = len(found)
+        with suppress(NatsTimeout, asyncio.TimeoutError):
+            messages = await pulls.fetch(max(1000, owed), timeout=ACK_WAIT / 2)
+            found |= {message.metadata.sequence.stream for message in messages}
+        # silence alone may be that of a busy machine
+        if len(found) == known and (known >= owed or time.monotonic() > deadline):
             return found
-        new = {message.metadata.sequence.stream for message in messages} - found
-        if not new:
-            return found
-        found |= new

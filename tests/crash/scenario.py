@@ -58,6 +58,7 @@ class Plan(NamedTuple):
     :ivar archived: whether older segments are moved to an archive.
     :ivar crowd: the number of further requests that are under way at all times. With any, segments
         are so small that the work on them never rests.
+    :ivar goals: names of totals. While one is zero, further and longer rounds follow.
     """
 
     seed: int
@@ -78,6 +79,7 @@ class Plan(NamedTuple):
     compressed: bool = False
     archived: bool = False
     crowd: int = 0
+    goals: Sequence[str] = ()
 
 
 class Scenario:
@@ -141,6 +143,7 @@ class Scenario:
             for _ in range(self.plan.crashes):
                 self._live()
                 progress()
+            self._reach_goals()
             self._start()
             asyncio.run(self._connected(self._finish))
             self._stop()
@@ -183,6 +186,13 @@ class Scenario:
         if not self._killed and (not expected or control.calls_left):
             raise Broken(f"the server ended by itself: {self.server.log[-3000:]}")
         self._crash("crashes at work")
+
+    def _reach_goals(self) -> None:
+        """On a busy machine, each planned crash may come before the clients have got anywhere."""
+        end = time.monotonic() + PATIENCE / 5
+        while not all(map(self.totals.get, self.plan.goals)) and time.monotonic() < end:
+            self.plan = self.plan._replace(regular=True, seconds=self.plan.seconds + 1)
+            self._live()
 
     def _decay(self) -> None:
         """Stop the server regularly, and change one bit of a file."""

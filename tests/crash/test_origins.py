@@ -66,8 +66,8 @@ class _Lab:
 
     async def publish(self, seconds: float) -> None:
         """Publish to both origins until the time is over or a server has ended."""
-        end = time.monotonic() + seconds
         async with _client(self.origin) as client:
+            end = time.monotonic() + seconds
             while time.monotonic() < end:
                 self._number += 1
                 waiting = []
@@ -89,6 +89,10 @@ class _Lab:
 
     async def crash(self, server: ChildServer) -> None:
         """Let a server have a power failure while messages are copied."""
+        goal, end = len(self.confirmed) + 4, time.monotonic() + PATIENCE / 2
+        while len(self.confirmed) < goal:
+            assert time.monotonic() < end, "the origins confirm nothing"
+            await self.publish(0.1)
         publishing = asyncio.create_task(self.publish(1.0))
         await asyncio.sleep(0.7)
         server.kill()
@@ -109,7 +113,11 @@ class _Lab:
             ]
             if twice:
                 raise Broken(f"{len(twice)} of {len(self.confirmed)} messages were copied twice")
-            if await _payloads(here, "M") != await _payloads(there, "O"):
+            # the mirror resumes independently of the sources
+            origin, end = await _payloads(there, "O"), time.monotonic() + PATIENCE / 2
+            while len(await _payloads(here, "M")) < len(origin) and time.monotonic() < end:
+                await asyncio.sleep(0.5)
+            if await _payloads(here, "M") != origin:
                 raise Broken("the mirror differs from its origin")
 
 

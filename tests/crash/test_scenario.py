@@ -27,7 +27,8 @@ pytestmark = [
 ]
 
 
-def run(directory: Path, plan: Plan) -> Totals:
+def run(directory: Path, plan: Plan, *goals: str) -> Totals:
+    plan = plan._replace(goals=goals)
     if plan.router == "native":
         native_backend()
     totals = Totals()
@@ -48,7 +49,8 @@ def run(directory: Path, plan: Plan) -> Totals:
     ids=["plain", "packed"],
 )
 def test_many_requests_at_once_survive_crashes(tmp_path: Path, plan: Plan) -> None:
-    totals = run(tmp_path, plan._replace(crowd=12, crashes=2, seconds=1.5, regular=True))
+    plan = plan._replace(crowd=12, crashes=2, seconds=1.5, regular=True)
+    totals = run(tmp_path, plan, "messages checked", "messages erased")
     assert totals["messages checked"]
     assert totals["messages erased"]
 
@@ -57,7 +59,8 @@ def test_many_requests_at_once_survive_crashes(tmp_path: Path, plan: Plan) -> No
 @pytest.mark.parametrize("backend", ["file", "sqlite"])
 @pytest.mark.parametrize("router", ["native", "python"])
 def test_streams_survive_crashes(tmp_path: Path, router: str, backend: str) -> None:
-    totals = run(tmp_path, Plan(1, router, backend, crashes=3, seconds=1.0))
+    plan = Plan(1, router, backend, crashes=3, seconds=1.0)
+    totals = run(tmp_path, plan, "messages acknowledged", "messages checked")
     assert totals["messages acknowledged"]
     assert totals["messages checked"]
 
@@ -66,7 +69,8 @@ def test_streams_survive_crashes(tmp_path: Path, router: str, backend: str) -> N
 @pytest.mark.skipif(bool(missing()), reason=missing())
 @pytest.mark.parametrize("router", ["native", "python"])
 def test_streams_in_postgresql_survive_crashes(tmp_path: Path, router: str) -> None:
-    totals = run(tmp_path, Plan(1, router, "postgresql", crashes=3, seconds=1.0, faults=0.0))
+    plan = Plan(1, router, "postgresql", crashes=3, seconds=1.0, faults=0.0)
+    totals = run(tmp_path, plan, "messages acknowledged", "messages checked")
     assert totals["messages acknowledged"]
     assert totals["messages checked"]
 
@@ -75,7 +79,7 @@ def test_streams_in_postgresql_survive_crashes(tmp_path: Path, router: str) -> N
 @pytest.mark.parametrize("router", ["native", "python"])
 def test_encrypted_and_compressed_streams_survive_crashes(tmp_path: Path, router: str) -> None:
     plan = Plan(2, router, crashes=3, seconds=1.0, encrypted=True, compressed=True)
-    assert run(tmp_path, plan)["messages checked"]
+    assert run(tmp_path, plan, "messages checked")["messages checked"]
 
 
 #: This fault takes long to notice, so ``python -m tests.crash`` looks for it. With the

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
@@ -197,6 +198,15 @@ def test_a_clean_start_that_has_waited_in_its_socket_spares_a_later_session(
     assert leaf.session("a").payloads(1) == [b"acknowledged"]
 
 
+def _reaches_shard(site: Site, stream: str) -> bool:
+    """Whether "stream not found" comes. While a shard moves, requests are refused or lost."""
+    with closing(site.nats()) as nats, suppress(TimeoutError):
+        nats.socket.settimeout(2)
+        answer = nats.request(f"$JS.API.STREAM.INFO.{stream}")
+        return bool(answer) and answer["error"]["err_code"] == 10059
+    return False
+
+
 def _hub(start: Start, port: int, **more: object) -> Site:
     return start(f"jetstream {{ domain: hub }}, leafnodes {{ listen: 127.0.0.1:{port} }}", **more)
 
@@ -220,6 +230,8 @@ def test_the_servers_of_a_sharded_database_are_one_broker(
     wait_for(
         lambda: sites[1].server.log.count("has the streams now") >= 2, "its half of the shards"
     )
+    # a server refuses requests about a shard that it has given up until it has seen its successor
+    wait_for(lambda: all(_reaches_shard(site, "S") for site in sites), "the stream's shard")
     wait_for(lambda: all(site.has_sessions() for site in sites), "the session store")
     _check_one_broker(sites)
     other, leader = sorted(sites, key=lambda site: "sessions" in site.figures())
