@@ -52,7 +52,16 @@ def forget_retained_messages(simulation: MqttSimulation) -> None:
     def add(add: Any, service: Any, page: Any, wanted: Any, messages: Any) -> None:
         add(service, page, wanted, [each for each in messages if each.seq > service.inherited])
 
+    # The power cuts leave the cluster little time to store one.
+    def retain(create: Any, _: MqttSimulation) -> None:
+        create(simulation)
+        simulation.retained_share = 1.0
+        simulation.devices[0].publish(AREAS[0])
+        simulation.retained_share = 0.0
+        simulation.settle()
+
     hooks = only(simulation, "power_cut_of_all")
+    hooks.around(type(simulation), "_create", retain)
     hooks.before(RetainedService, "start", start)
     hooks.around(RetainedService, "_add", add)
 
