@@ -39,8 +39,10 @@ from pubsub.errors import (
     quoted,
 )
 from pubsub.interfaces import GLOBAL_ACCOUNT, IAccountMember, Identity, Permissions
+from pubsub.router.subjects import has_wildcard
 from pubsub.steps import Steps
 from pubsub.values.connection_type import ConnectionType
+from pubsub.values.jetstream import WITHHELD
 from pubsub.wire.connect import DEFAULT_CONNECT, ConnectOptions
 
 if TYPE_CHECKING:
@@ -225,6 +227,21 @@ class RegisteredClient(Connection):
             link.set_permissions(*predicates)
         else:
             self._deny_filter = DenyFilter(link, predicates, permissions.subscribe_deny)
+
+    def delivery_withheld(self, pattern: bytes, ack: bytes) -> None:
+        """Tell a consumer on another server that the deny list has stopped one of its deliveries.
+
+        :param pattern: the subject of the subscription. One that is wider than an inbox only
+            watches the deliveries of others, as does a client that may not acknowledge them.
+        """
+        may_publish = self._predicates().publish
+        is_inbox = not has_wildcard(pattern.removesuffix(b".*"))
+        if self.link is not None and is_inbox and (may_publish is None or may_publish(ack)):
+            self.context.clock.callLater(0, self._report_withheld, self.link.account, ack)
+
+    def _report_withheld(self, account: str, ack: bytes) -> None:
+        self.context.router.publish(account, ack, b"", b"", WITHHELD)
+        self.context.router.flush()
 
     def _check_subscriptions(self) -> None:
         """Remove the subscriptions that are no longer allowed, and send an error to the client for

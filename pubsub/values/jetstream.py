@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-__all__ = ["API_SUBJECTS", "NO_LIMITS", "NO_TIER", "TIER", "JetStreamLimits"]
+__all__ = ["WITHHELD", "API_SUBJECTS", "NO_LIMITS", "NO_TIER", "TIER", "JetStreamLimits"]
+
+#: Sent to the ack subject of a delivery that a deny list has stopped. It needs no cluster level:
+#: earlier releases and nats-server ignore a payload that they do not know.
+WITHHELD = b"-WITHHELD"
 
 #: The requests that are about a whole account. ``CONSUMER.MSG.NEXT`` and ``DIRECT.GET`` are not
 #: listed: each consumer and stream subscribes to its own, so that a client gets "no responders" at

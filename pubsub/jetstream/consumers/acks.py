@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from pubsub.config.durations import parse_duration
 from pubsub.gojson import InvalidJson, decode_object
+from pubsub.values.jetstream import WITHHELD
 from pubsub.wire.long_json import LONG
 
 __all__ = ["Ack", "AckKind", "Delivery", "read_ack", "read_delivery", "write_delivery"]
@@ -66,6 +67,8 @@ class AckKind(enum.Enum):
     NEXT = enum.auto()
     #: never deliver the message again
     TERM = enum.auto()
+    #: from the server of the subscriber: a deny list has stopped the delivery
+    WITHHELD = enum.auto()
     #: any other payload: it has no effect
     UNKNOWN = enum.auto()
 
@@ -91,6 +94,7 @@ _PLAIN = {
     b"+OK": Ack(AckKind.ACK),
     b"+WPI": Ack(AckKind.PROGRESS),
     b"-NAK": Ack(AckKind.NAK),
+    WITHHELD: Ack(AckKind.WITHHELD),
 }
 
 

@@ -321,6 +321,8 @@ class Consumer:
         elif ack.kind == AckKind.TERM:
             self._done(seq, delivery.consumer_seq)
             self._events.terminated(delivery, ack.text.decode(errors="replace"))
+        elif ack.kind == AckKind.WITHHELD:
+            self.sender.withheld(seq, delivery.times)
         elif ack.kind != AckKind.UNKNOWN:
             self._keep_pending([delivery], ack)
 

@@ -67,6 +67,9 @@ _LONGEST = 2048
 _LARGEST = 1024 * 1024
 #: Seconds until the next attempt if a message cannot be read.
 _AGAIN = 1.0
+#: About so many withheld messages are retried in each ``ack_wait``: the default of
+#: ``max_ack_pending``, which bounds that work for other messages.
+_WITHHELD_RETRIES = 1000
 
 
 class Sender:
@@ -120,6 +123,8 @@ class Sender:
         self._is_held = False
         #: how many redeliveries to prepare for a batch; few if the last one has ended early
         self._repeats = _AT_ONCE
+        #: ``next_seq`` of the progress when a message was last withheld
+        self._withheld_at = 0
         self.keys: KeyOrder | None = None
         self._order_by_keys()
 
@@ -213,6 +218,9 @@ class Sender:
             if self._stream.commits.is_in_doubt and self._seconds() >= self._confirmed_until:
                 self._confirm()
                 return False
+            if again and seq in self._progress.withheld and self._postpone_withheld(seq):
+                left -= 1
+                continue
             done = self._run_again() if again else self._run(seq)
             left -= done or 1
             if done:
@@ -288,7 +296,8 @@ class Sender:
         most, credit = min(run.most, _LONGEST), min(run.credit, _LARGEST)
         acks = self._config.ack_policy != ACK_NONE
         if acks and self._config.max_ack_pending > 0:
-            most = min(most, self._config.max_ack_pending - len(progress.pending))
+            in_flight = len(progress.pending) - len(progress.withheld)
+            most = min(most, self._config.max_ack_pending - in_flight)
         if cursor.horizon and cursor.is_short:
             most = min(most, cursor.left - 1)
         if self.keys is not None:
@@ -316,7 +325,7 @@ class Sender:
         """Deliver a batch of pending messages again with compiled code; return their number."""
         self._is_held = False
         progress, target = self._progress, self.push or self.pulls
-        if self._compiled is None or (run := target.next_run()) is None:
+        if self._compiled is None or progress.withheld or (run := target.next_run()) is None:
             return 0
         seqs, counts = progress.first_again(min(run.most, self._repeats))
         if not seqs:
@@ -357,8 +366,9 @@ class Sender:
 
     def _is_full(self) -> bool:
         """Whether ``max_ack_pending`` messages are waiting for their acknowledgements."""
-        most = self._config.max_ack_pending
-        return self._config.ack_policy != ACK_NONE and 0 < most <= len(self._progress.pending)
+        most, progress = self._config.max_ack_pending, self._progress
+        in_flight = len(progress.pending) - len(progress.withheld)
+        return self._config.ack_policy != ACK_NONE and 0 < most <= in_flight
 
     def _next(self) -> tuple[int, bool]:
         """The next message and whether it is a redelivery; 0 if there is none."""
@@ -430,13 +440,37 @@ class Sender:
         elif not again:
             (self.keys or self.cursor).take(message.seq)
         self._delivered(message, again, count)
-        # A denied message counts as delivered, as it does if the subscriber's server is another
-        # one: later messages go on, and another subscriber may get it after ``ack_wait``.
         if is_sent:
             (self.push or self.pulls).sent(size)
-        elif self._stream.may_log():
-            self._events.denied(message.seq, message.subject)
+        else:
+            self.withheld(message.seq, count)
         return True
+
+    def withheld(self, seq: int, count: int) -> None:
+        """A deny list has stopped the ``count``-th delivery of a message. That stays pending, since
+        another subscriber may get it, but does not count towards ``max_ack_pending``."""
+        progress = self._progress
+        if self._stream.may_log():
+            self._events.denied(seq, self._stream.store.subject_of(seq))
+        if seq in progress.pending and progress.count(seq) == count:
+            progress.withheld[seq], self._withheld_at = None, progress.next_seq
+            if len(progress.withheld) > _WITHHELD_RETRIES:
+                self._retry_later(seq)
+
+    def _postpone_withheld(self, seq: int) -> bool:
+        """Skip a retry that would exceed ``max_ack_pending``, or take the turn of a new message:
+        retries could use up all pull requests from another server. Return whether it did."""
+        # with an order per key, the new messages may all wait for this one
+        has_new = self.keys is None and self.cursor.left > 0
+        is_turn_of_new = has_new and self._withheld_at == self._progress.next_seq
+        if is_skipped := is_turn_of_new or self._is_full():
+            self._retry_later(seq)
+        return is_skipped
+
+    def _retry_later(self, seq: int) -> None:
+        progress = self._progress
+        waits = max(len(progress.withheld) / _WITHHELD_RETRIES, 1)
+        progress.wait(seq, self._seconds() + waits * self._config.wait_after(progress.count(seq)))
 
     def _delivered(self, message: StoredMessage, again: bool, count: int) -> None:
         self.last_delivered = now = self._stream.now()

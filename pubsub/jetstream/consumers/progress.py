@@ -142,6 +142,8 @@ class Progress:
     :ivar longest_delay: no NAK has asked for more nanoseconds, so a stored time that is further
         ahead comes from a wrong clock. ``None`` while pending messages may be from a backup or an
         earlier release.
+    :ivar withheld: the pending messages whose last delivery a deny list has stopped. They are not
+        stored as such: after a restart, their next delivery shows it again.
     :ivar marks: by sequence, the keys whose messages wait from there on.
     :ivar keys: sets the marks and the floor of a consumer that delivers in order per key.
     """
@@ -158,6 +160,7 @@ class Progress:
         #: in the order of the stream, as new messages are delivered in order, except with ``keys``
         self.pending: SequenceDict[_Pending] = SequenceDict()
         self.counts: SequenceDict[int] = SequenceDict()
+        self.withheld: dict[int, None] = {}
         #: whether the store may have lost pending messages
         self.damaged = False
         self._again = _Redeliveries()
@@ -198,7 +201,7 @@ class Progress:
 
     def _clear(self) -> None:
         self.pending, self.counts, self._again = SequenceDict(), SequenceDict(), _Redeliveries()
-        self._deadlines, self.marks, self._shift = [], {}, 0.0
+        self._deadlines, self.marks, self.withheld, self._shift = [], {}, {}, 0.0
 
     def free(self, slices: Slices) -> None:
         """Free the state in steps, before the consumer starts again or is deleted."""
@@ -209,6 +212,7 @@ class Progress:
             slices.empty(items)
         slices.empty(self._deadlines)
         slices.empty(self.marks)
+        slices.empty(self.withheld)
         self._clear()
 
     def recall(
@@ -280,6 +284,7 @@ class Progress:
     def delivered(self, seq: int, now: int, deadline: float) -> None:
         """Record a delivery, whose acknowledgement is due at the deadline."""
         if seq in self.pending:
+            self.withheld.pop(seq, None)
             self.redelivered([seq], now, lambda count: deadline)
             return
         self.consumer_seq += 1
@@ -533,6 +538,8 @@ class Progress:
         """Acknowledge these messages; return those for which :meth:`acknowledge` is true."""
         if COMPILED:
             done: list[int] = acknowledge_all(self, seqs)
+            for seq in done if self.withheld else ():
+                self.withheld.pop(seq, None)
             return done
         return [seq for seq in seqs if self.acknowledge(seq)]
 
@@ -562,6 +569,7 @@ class Progress:
     def stop_redelivery(self, seq: int) -> None:
         """Stop redelivering a message that reached ``max_deliver``; it is not acknowledged."""
         known = self.pending.pop(seq, None)
+        self.withheld.pop(seq, None)
         self._again.discard(seq)
         if known is not None:
             count = self.counts.setdefault(seq, 1)
@@ -643,6 +651,7 @@ class Progress:
 
     def _forget(self, seq: int) -> None:
         self.counts.pop(seq, None)
+        self.withheld.pop(seq, None)
         self._again.discard(seq)
 
     def _move_floor(self, consumer_seq: int, seq: int) -> None:

@@ -32,7 +32,9 @@ from pubsub.router.native.gateway_matching cimport count_groups, gateway_matches
 from pubsub.router.native.hashing cimport hash_bytes
 from pubsub.router.native.headers cimport concerns_editors, edit_headers
 from pubsub.router.native.imports cimport AccountMapping
-from pubsub.router.native.index cimport delivered_to, members, primary_of, queue_of, sid_of
+from pubsub.router.native.index cimport (
+    delivered_to, members, primary_of, queue_of, sid_of, subject_of,
+)
 from pubsub.router.native.interest cimport end_subscription
 from pubsub.router.native.latency_tracking cimport is_tracked, track_answer, track_request
 from pubsub.router.native.matching cimport BRIEF, lookup_within
@@ -265,12 +267,17 @@ cdef int deliver_on_ack_subject(Core* core, Conn* origin, Sub* sub, Message* m) 
     return deliver_to_subscriber(core, origin, sub, &shown)
 
 
-cdef int note_denial(Conn* origin) except -1:
-    """See ``InternalClient.delivery_denied``."""
+cdef int note_denial(Conn* origin, Sub* sub, Message* m) except -1:
+    """See ``InternalClient.delivery_denied`` and ``RegisteredClient.delivery_withheld``."""
     if origin != NULL and origin.capabilities & CALLED_BACK:
         denied = getattr(<object>origin.handler, "delivery_denied", None)
         if denied is not None:
             denied()
+    elif origin != NULL and origin.capabilities & SERVER and sub.conn != NULL:
+        if m.rlen > 8 and memcmp(m.reply, b"$JS.ACK.", 8) == 0:
+            withheld = getattr(<object>sub.conn.handler, "delivery_withheld", None)
+            if withheld is not None:
+                withheld(subject_of(sub), m.reply[:m.rlen])
     return 0
 
 
@@ -288,7 +295,7 @@ cdef int deliver_to_subscriber(Core* core, Conn* origin, Sub* sub, Message* m) e
     if dest.deliver_check != NULL and not may_receive(
         dest, m.subject, m.slen, queue_of(sub), sub.queue_len
     ):
-        return note_denial(origin)
+        return note_denial(origin, sub, m)
     if dest.no_deliveries or sub.conn == NULL:
         return 0
     sub.delivered += 1

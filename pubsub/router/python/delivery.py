@@ -237,12 +237,8 @@ def deliver_to_subscriber(
     if link is publisher and not link.options.echo:
         return False
     if link.deliver_check is not None and not link.deliver_check(message.subject, sub.queue):
-        if (
-            publisher is not None
-            and publisher.capabilities & CALLED_BACK
-            and hasattr(publisher.handler, "delivery_denied")
-        ):
-            publisher.handler.delivery_denied()
+        if publisher is not None:
+            _note_denial(publisher, sub, message)
         return False
     if link.no_deliveries or not sub.active:
         return False
@@ -260,6 +256,20 @@ def deliver_to_subscriber(
     finally:
         if last:
             link.remove(primary)
+
+
+def _note_denial(publisher: Link, sub: Subscription, message: Message) -> None:
+    """See ``InternalClient.delivery_denied`` and ``RegisteredClient.delivery_withheld``."""
+    if publisher.capabilities & CALLED_BACK:
+        if hasattr(publisher.handler, "delivery_denied"):
+            publisher.handler.delivery_denied()
+    elif (
+        publisher.capabilities & SERVER
+        and sub.active
+        and message.reply.startswith(b"$JS.ACK.")
+        and hasattr(sub.link.handler, "delivery_withheld")
+    ):
+        sub.link.handler.delivery_withheld(sub.subject, message.reply)
 
 
 def _send_to_link(
