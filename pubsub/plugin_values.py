@@ -16,7 +16,7 @@ from typing import Any, TypeVar, Union, cast, get_args, get_origin, get_type_hin
 from pubsub.errors import ClientFault, UnfitPlugin
 from pubsub.plugin_objects import wrong_type
 from pubsub.router.subjects import is_valid
-from pubsub.values.accounts import AccountOptions
+from pubsub.values.accounts import AccountOptions, TraceOptions
 from pubsub.values.identity import Identity, Permissions
 
 __all__ = ["checked", "checked_refusal"]
@@ -122,7 +122,18 @@ def _fields(value: Any, kind: Any, label: str) -> Any:
     elif kind is Permissions:
         _check_denials(value.publish_deny, 1, f"{label}.publish_deny")
         _check_denials(value.subscribe_deny, 2, f"{label}.subscribe_deny")
+        _check_lines(label, *value.publish_allow or (), *value.subscribe_allow or ())
+    elif kind is AccountOptions:
+        _check_lines(f"{label}.name", value.name)
+    elif kind is TraceOptions:
+        _check_lines(f"{label}.destination", value.destination)
     return value
+
+
+def _check_lines(label: str, *texts: str) -> None:
+    for text in texts:
+        if "\r" in text or "\n" in text:
+            raise UnfitPlugin(f"{label}: {text!r} cannot have line breaks")
 
 
 def _of_identity(name: str, given: object, default: object) -> object:

@@ -82,6 +82,10 @@ def account_problems(claims: AccountClaims) -> list[str]:
         for key in claims.signing_keys
         if not is_key_id(key, KeyKind.ACCOUNT)
     ]
+    for scope in filter(None, claims.signing_keys.values()):
+        template = scope.template.permissions
+        problems += _line_breaks(*template.publish_allow, *template.publish_deny)
+        problems += _line_breaks(*template.subscribe_allow, *template.subscribe_deny)
     if claims.strict and not claims.signing_keys:
         problems.append("strict signing key usage requires at least one signing key")
     problems += _info(claims)
@@ -130,12 +134,18 @@ def _subject(subject: str) -> Iterator[str]:
         return
     if " " in subject:
         yield f"subject {subject!r} cannot have spaces"
-    if "\r" in subject or "\n" in subject:
-        yield f"subject {subject!r} cannot have line breaks"
+    yield from _line_breaks(subject)
     if subject[0] == "." or subject[-1] == ".":
         yield f"subject {subject!r} cannot start or end with a `.`"
     if ".." in subject:
         yield f"subject {subject!r} cannot contain consecutive `.`"
+
+
+def _line_breaks(*subjects: str) -> Iterator[str]:
+    """The public library has no such check."""
+    for subject in subjects:
+        if "\r" in subject or "\n" in subject:
+            yield f"subject {subject!r} cannot have line breaks"
 
 
 def _permissions(permissions: PermissionClaims) -> Iterator[str]:
@@ -201,6 +211,7 @@ def _import(importer: str, import_: ImportClaims) -> Iterator[str]:
     if not import_.account:
         yield "account to import from is not specified"
     yield from _subject(import_.subject)
+    yield from _line_breaks(import_.to)
     if import_.local_subject:
         yield from _renaming(import_.local_subject, import_.subject)
         if import_.to:
