@@ -216,7 +216,7 @@ def identity(
         account=account.name,
         permissions=permissions_of(limits.permissions),
         expires=min(ends, default=0.0),
-        limits=_maxima(limits, is_scoped),
+        limits=_maxima(limits, () if is_scoped else user.omitted_limits),
         # not the user's token, which the client never received
         issuer_key=user.issuer if user.issuer_account else account.name,
         name_tag=user.name,
@@ -238,9 +238,12 @@ def _limits(user: UserClaims, account: AccountOptions, callout: Callout, now: fl
     return replace(limits, bearer=False)
 
 
-def _maxima(limits: UserLimits, is_scoped: bool) -> dict[str, int]:
-    """Return the limits that are set. Services that create tokens by hand omit the others or set
-    them to zero; in the template of a signing key, zero is a limit."""
-    unset = (-1,) if is_scoped else (-1, 0)
-    values = {"max_payload": limits.payload, "max_subscriptions": limits.subscriptions}
-    return {name: value for name, value in values.items() if value not in unset}
+def _maxima(limits: UserLimits, omitted: tuple[str, ...]) -> dict[str, int]:
+    """Return the limits that are set. Go's JWT library omits a limit of 0, but writes ``data``.
+    A token without that is from a service that writes only the limits that it wants."""
+    unset = omitted if "data" in omitted else ()
+    values = {
+        "max_payload": -1 if "payload" in unset else limits.payload,
+        "max_subscriptions": -1 if "subs" in unset else limits.subscriptions,
+    }
+    return {name: value for name, value in values.items() if value != -1}

@@ -264,6 +264,8 @@ class UserClaims(Claims):
     #: The token, if its signature is not verified yet because only the account has the key.
     #: :func:`pubsub.credentials.jwt.read_user` sets this.
     unverified: str = field(default="", repr=False)
+    #: those of ``subs``, ``data`` and ``payload`` that the token lacks
+    omitted_limits: tuple[str, ...] = field(default=(), repr=False, compare=False)
 
     SIGNERS = (KeyKind.ACCOUNT,)
 
@@ -273,6 +275,7 @@ class UserClaims(Claims):
             "public_key": nats.text("public_key"),
             "issuer_account": (payload if version == 1 else nats).text("issuer_account"),
             "limits": UserLimits.read(nats, version, NO_LIMIT if version == 1 else 0),
+            "omitted_limits": tuple(n for n in ("subs", "data", "payload") if nats.raw(n) is None),
         }
 
     @property

@@ -164,15 +164,25 @@ def test_only_the_configured_issuer_is_accepted() -> None:
         result(Callout("AUTH", key.public_key, allowed_accounts=("Y",)), issuer=key)
 
 
-def test_limits_of_zero_mean_no_limit() -> None:
-    """Hand-written tokens leave them out."""
+@pytest.mark.parametrize(
+    ("written", "limits"),
+    [
+        ({}, {}),
+        ({"payload": 1024}, {"max_payload": 1024}),
+        ({"payload": 0}, {"max_payload": 0}),
+        ({"subs": 0}, {"max_subscriptions": 0}),
+        # as Go's library writes a limit of 0
+        ({"subs": -1, "data": -1}, {"max_payload": 0}),
+    ],
+)
+def test_zero_is_a_limit(written: dict[str, int], limits: dict[str, int]) -> None:
     key, nkey = by("A"), by("U").public_key
-    nats = {"type": "user", "payload": 1024, "subs": 0, "data": -1}
+    nats = {"type": "user", **written}
     claims = decode_user(encode({"sub": nkey, "nats": nats}, key, NOW))
     found = identity(
         claims, AccountOptions("A"), Callout("AUTH", key.public_key), attempt_of(), "eve", NOW
     )
-    assert found == Identity(user="eve", account="A", limits={"max_payload": 1024}, issuer_key="A")
+    assert found == Identity(user="eve", account="A", limits=limits, issuer_key="A")
 
 
 def test_connect_times_limit_the_connection() -> None:

@@ -38,14 +38,10 @@ def is_comparable(kind, row, way):
     )
 
 
-def expectation(kind, row, way, is_own):
-    if kind in (logins.Callout, logins.OperatorCallout):
-        # neither server looks for a revocation of a user that was issued just now
-        if "revocations" in row.account or (is_own and row.user == {"subs": 0}):
-            return True
-        # here, 0 in the answer of a service means that it sets no limit
-        if is_own and row.user == {"payload": 0}:
-            return rows.SIZES[-1]
+def expectation(kind, row, way):
+    # neither server looks for a revocation of a user that was issued just now
+    if kind in (logins.Callout, logins.OperatorCallout) and "revocations" in row.account:
+        return True
     return row.expected(way) if callable(row.expected) else row.expected
 
 
@@ -97,7 +93,7 @@ def test_restrictions_hold_on_every_way_in(kind, command, tmp_path, monkeypatch)
         for number, (row, ways) in table.items():
             credentials = login.restricted(number)
             for way in filter(login.reaches, ways):
-                expected = expectation(kind, row, way, site.is_own)
+                expected = expectation(kind, row, way)
                 if (found := observe(login, number, way, credentials)) != expected:
                     wrong.setdefault(f"{row}: {found!r}, not {expected!r}", []).append(way.name)
         assert not wrong, "\n".join(f"{text} on {' '.join(ways)}" for text, ways in wrong.items())
@@ -108,7 +104,7 @@ SPELLINGS = {
     "pub": "permissions publish publish_allow publish_deny",
     "sub": "subscribe subscribe_allow subscribe_deny",
     "resp": "allow_responses responses max",
-    "subs": "limits max_subscriptions subscriptions",
+    "subs": "limits max_subscriptions subscriptions omitted_limits",
     "payload": "max_payload",
     "conn": "max_connections connections",
     "leaf": "max_leafnodes leafnodes",
