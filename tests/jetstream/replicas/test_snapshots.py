@@ -196,3 +196,21 @@ def test_a_stream_that_is_newer_than_all_its_snapshots_can_be_deleted(replicas: 
         assert any("delete the stream" in health(each) for each in cluster)
         assert cluster.client().request("STREAM.DELETE.S")["success"]
         finish(cluster, [])
+
+
+def test_restarts_with_wrong_clocks_lose_nothing() -> None:
+    """Terms follow the clocks for the sake of snapshots, but must never fall with them."""
+    with Cluster(3) as cluster:
+        cluster.client().stream()
+        terms = []
+        for seq, years in enumerate([(0, 0, 0), (30, 20, 10), (-30, 0, -50), (0, 0, 0)], 1):
+            for machine, wrong in zip(cluster, years, strict=True):
+                machine.power_cut()
+                machine.skew = wrong * 365 * 86400
+            start(cluster)
+            publish(cluster, seq, seq)
+            terms.append(replica_of(cluster.leader_of()).group.term)
+        assert terms == sorted({*terms})
+        assert terms[-1] < 2**53, "JSON readers would round it"
+        assert payloads(converge(cluster)) == published(4)
+        finish(cluster, [])
