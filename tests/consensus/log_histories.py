@@ -12,7 +12,7 @@ from twisted.internet.task import Clock
 
 from pubsub.consensus.interfaces import LogFailed, LoggedEntry
 from pubsub.consensus.log import LogSizes, RaftLog
-from pubsub.jetstream.store.files.io import DiskThreads
+from pubsub.jetstream.store.files.io import DiskThreads, perform
 from tests.jetstream.store.disk import Crash, TestDisk
 
 SIZES = LogSizes(4096, 8 * 4096)
@@ -33,6 +33,7 @@ def open_log(disk: TestDisk, sizes: LogSizes = SIZES, clock: Clock | None = None
     """Open a log whose threads end at once."""
     clock = clock or Clock()
     threads = DiskThreads(disk, clock, execute)
+    threads.run = lambda steps, ended: ended(*perform(disk, steps))
     return RaftLog(disk, "/store", clock, execute, threads, Random(disk.calls), sizes)
 
 

@@ -296,6 +296,7 @@ ACKS: dict[bytes, tuple[list[int], int | None]] = {
     b"-NAK -1s": ([], 5),
     b"-NAK 2s": ([], 7),
     b'-NAK {"Delay": 12000000000}': ([], 17),
+    b"-WITHHELD": ([], 10),
     # nats-server knows only capital letters
     b"+ack": ([], 10),
 }
