@@ -215,6 +215,12 @@ CERTIFICATE_EXPIRED = _row(
     "The TLS certificate of the client port has expired.",
     "Renew the certificate and reload.",
 )
+LOG_BEHIND = _row(
+    "log_behind",
+    (),
+    "The log cannot be written fast enough, and lines are dropped.",
+    "Check the disk or the reader of the log, or turn debug and trace off.",
+)
 
 
 class HealthProblem(StoreProblem):

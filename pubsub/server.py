@@ -312,8 +312,9 @@ class PubSubServer:
         return problems
 
     def client_problems(self) -> Sequence[HealthProblem]:
-        """Return why the running server does not take new clients."""
-        return [*self._clients.problems(), *(self._worker.problems() if self._worker else ())]
+        """Return why the running server does not take new clients, and its own warnings."""
+        of_workers = self._worker.problems() if self._worker else ()
+        return [*self._clients.problems(), *of_workers, *self._server_log.warnings()]
 
     @property
     def lacks_descriptors(self) -> bool:

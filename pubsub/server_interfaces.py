@@ -130,7 +130,7 @@ class IServerState(Interface):
         """
 
     def client_problems() -> Sequence[HealthProblem]:
-        """Why the running server does not take new clients."""
+        """Why the running server does not take new clients, and its own warnings."""
 
     def not_ready() -> str:
         """Return ``""`` if clients can connect, otherwise the name of the unavailable part:

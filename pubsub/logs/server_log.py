@@ -26,6 +26,7 @@ from twisted.logger import (
 from zope.interface import implementer
 
 from pubsub.errors import InvalidOption
+from pubsub.health import LOG_BEHIND, HealthProblem
 from pubsub.logs.files import FileDestination, StreamDestination
 from pubsub.logs.formats import BareFormat, JsonFormat, TextFormat
 from pubsub.logs.interfaces import Destination, Format
@@ -129,6 +130,11 @@ class ServerLog:
     def use_thread(self) -> None:
         """Write in a thread from now on. The process must not fork afterwards."""
         self._writer = self._writer or LogWriter(self._report_dropped)
+
+    def problems(self) -> list[HealthProblem]:
+        """The loss that the log cannot report itself at present."""
+        count = self._writer.dropped if self._writer else 0
+        return [LOG_BEHIND.problem(f"{count} lines of the log were dropped")] if count else []
 
     def _report_dropped(self, count: int) -> None:
         text = f"Dropped {count} lines before this one, as writing the log took too long"

@@ -29,6 +29,7 @@ class LogWriter:
     """Makes calls in their order. Any thread may use it.
 
     :param report: writes a line about the number of dropped ones.
+    :ivar dropped: the number of those that are not reported yet.
     """
 
     def __init__(self, report: Callable[[int], object]) -> None:
@@ -36,14 +37,14 @@ class LogWriter:
         self._changed = Condition()
         #: the calls with their sizes; the first one is in flight
         self._queue: deque[tuple[Callable[[], object], int]] = deque()
-        self._size = self._dropped = 0
+        self._size = self.dropped = 0
         self._is_running = self._is_behind = self._is_closed = False
 
     def call(self, function: Callable[[], object], length: int = 0) -> None:
         """Queue a call. One that writes a line, of this length, may be dropped."""
         with self._changed:
-            if length and (self._dropped or self._size > _MOST):
-                self._dropped += 1
+            if length and (self.dropped or self._size > _MOST):
+                self.dropped += 1
                 return
             if not self._is_running and (self._is_closed or not self._start()):
                 function()
@@ -94,7 +95,7 @@ class LogWriter:
                 changed.notify_all()
 
     def _caught_up(self) -> None:
-        dropped, self._dropped = self._dropped, 0
+        dropped, self.dropped = self.dropped, 0
         if dropped:
             self._queue.append((lambda: self._report(dropped), 0))
         else:

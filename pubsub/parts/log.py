@@ -9,6 +9,7 @@ from pubsub.parts.part import ServerPart
 
 if TYPE_CHECKING:
     from pubsub.config.options import Options
+    from pubsub.health import HealthProblem
     from pubsub.logs.server_log import OpenedLog
     from pubsub.part_interfaces import Reload
 
@@ -25,6 +26,10 @@ class ReloadedLog(ServerPart):
 
     def __init__(self, log: ServerLog | None) -> None:
         self._log = log
+
+    def warnings(self) -> list[HealthProblem]:
+        """Return what the log has lost."""
+        return [] if self._log is None else self._log.problems()
 
     def prepare(self, options: Options) -> OpenedLog | None:
         """Open the new file, if its path has changed.

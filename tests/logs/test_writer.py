@@ -33,8 +33,10 @@ def test_lines_wait_for_a_frozen_disk_and_the_dropped_ones_are_counted(
     for number in range(10):
         logger.info("{number}", number=number)
     assert not stream.getvalue()
+    assert [each.text for each in log.problems()] == ["7 lines of the log were dropped"]
     stream.thawed.set()
     log.close()
+    assert not log.problems()
     logger.info("closed")
     assert shown(stream.getvalue()) == [
         *(f"[INF] {number}" for number in range(3)),
