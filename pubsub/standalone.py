@@ -42,7 +42,7 @@ def run(
     :param place: if the server consists of several processes, the place of this one.
     :raises pubsub.errors.PubSubError: the log cannot be opened, so the caller must print the error.
     """
-    from pubsub.process.limits import raise_descriptor_limit
+    from pubsub.process.limits import grow_descriptor_table, raise_descriptor_limit
     from pubsub.transport.reactor import install_if_possible
 
     worker = None
@@ -63,7 +63,7 @@ def run(
     except (OSError, PubSubError) as error:
         refusal = settings.unusable(error) if isinstance(error, OSError) else error
         raise options.places.located(refusal) from error
-    raise_descriptor_limit()
+    grow_descriptor_table(raise_descriptor_limit())
     server_log.begin()
     if early.ending_signal():
         _log.info("{signal} received during startup: exiting", signal=early.ending_signal())

@@ -2,12 +2,26 @@
 
 from __future__ import annotations
 
+import contextlib
+import os
 import sys
 
-__all__ = ["raise_descriptor_limit"]
+__all__ = ["grow_descriptor_table", "raise_descriptor_limit"]
 
 #: Used if the hard limit is unlimited, since the kernel refuses values above a limit of its own.
 _ENOUGH = 1 << 20
+#: The descriptors to make room for: half a megabyte of the kernel's memory.
+_USUAL = 1 << 16
+
+
+def grow_descriptor_table(limit: int) -> None:
+    """Let Linux enlarge its table now. Once the process has threads, each doubling of the table
+    stops the reactor for tens of milliseconds."""
+    if sys.platform == "linux":
+        import fcntl
+
+        with contextlib.suppress(OSError):
+            os.close(fcntl.fcntl(2, fcntl.F_DUPFD_CLOEXEC, min(limit, _USUAL) - 1))
 
 
 def raise_descriptor_limit() -> int:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import resource
+import subprocess
+import sys
 
 import pytest
 
@@ -62,3 +64,14 @@ def test_limit_is_raised_as_far_as_the_system_allows(monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(resource, "getrlimit", kernel.getrlimit)
     monkeypatch.setattr(resource, "setrlimit", setrlimit)
     assert raise_descriptor_limit() == kernel.limits[0] == 16384
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux waits when the table grows")
+def test_the_table_of_descriptors_grows_without_leaving_one_open() -> None:
+    code = (
+        "import os; from pubsub.process.limits import grow_descriptor_table as grow; grow(1000);"
+        "print(open('/proc/self/status').read(), os.listdir('/proc/self/fd'))"
+    )
+    shown = subprocess.check_output([sys.executable, "-c", code], text=True)
+    assert int(shown.split("FDSize:")[1].split()[0]) >= 1000
+    assert "'999'" not in shown
