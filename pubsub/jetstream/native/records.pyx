@@ -121,3 +121,14 @@ def skip_removed(data, size_t at, uint32_t salt, subjects, uint64_t length):
     with nogil:
         at = skip_between(text, at, size, salt, first, end)
     return at
+
+
+def has_headers(bytearray data not None, size_t at):
+    """Whether there is a message with headers among the whole entries from an offset on."""
+    cdef const char* text = data
+    cdef size_t size = len(data)
+    while at + FIXED <= size:
+        if text[at + 8] == MESSAGE and text[at + 9] & HAS_HEADERS:
+            return True
+        at += max(get(text + at, 4), <uint64_t>FIXED)
+    return False

@@ -220,7 +220,9 @@ class HintWriter:
         arguments = segment.size, hint, segment.subjects, index.pack_subjects, segment.removals
         # removals in the hint must be durable before the hint itself
         yield upkeep.sync()
-        pages = yield upkeep.read(_find_pages, disk, path, segment.pages, log.salt, slices)
+        pages = []
+        if not segment.lacks_headers:
+            pages = yield upkeep.read(_find_pages, disk, path, segment.pages, log.salt, slices)
         segment.pages = None
         written = yield upkeep.change(_write_or_remove, write_hint, disk, path, *arguments, pages)
         segment.hinted, segment.has_old_hint = True, False

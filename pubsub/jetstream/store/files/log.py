@@ -14,11 +14,15 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 from zlib import crc32
 
+from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.hints import hint_path
 from pubsub.jetstream.store.files.pending import PendingWrites, Write
 from pubsub.jetstream.store.files.placed import offset_of, place_at, segment_of
+
+if COMPILED:
+    from pubsub.jetstream.native.records import has_headers
 
 if TYPE_CHECKING:
     from pubsub.jetstream.store.files.disk import Disk, OpenFiles
@@ -51,6 +55,7 @@ class Segment:
     :ivar removals: the offsets of entries that remove messages.
     :ivar hinted: whether the segment has a hint.
     :ivar has_old_hint: whether that hint needs a new appendix.
+    :ivar lacks_headers: whether it is known that none of its messages has headers.
     :ivar pages: where the hint has the headers of the messages, see ``Hint.pages``.
     :ivar subjects: the numbers of the subjects that are new in the segment, if known.
     """
@@ -62,6 +67,7 @@ class Segment:
         "has_old_hint",
         "hinted",
         "key",
+        "lacks_headers",
         "last_number",
         "last_seq",
         "number",
@@ -82,7 +88,7 @@ class Segment:
         self.base = self.last_seq = 0
         self.subjects: range | None = None
         self.removals: list[int] = []
-        self.hinted = self.has_old_hint = False
+        self.hinted = self.has_old_hint = self.lacks_headers = False
         self.pages: bytes | None = None
 
 
@@ -145,6 +151,7 @@ class StreamLog:
         path = f"{self.directory}/{segment_name(number)}"
         self.held.shorten()
         self.active = self.segments[number] = Segment(number, path, 0, self.entry)
+        self.active.lacks_headers = COMPILED
         self._buffer += records.make_header(self.stream_id, number, self.entry)
 
     def in_order(self) -> list[Segment]:
@@ -271,7 +278,10 @@ class StreamLog:
     def take(self) -> bytearray:
         """Empty the buffer, whose entries count as written."""
         data, self._buffer = self._buffer, bytearray()
-        self.active.size += len(data)
+        active = self.active
+        if active.lacks_headers:
+            active.lacks_headers = not has_headers(data, 0 if active.size else records.HEADER_SIZE)
+        active.size += len(data)
         self._written_entry, self._written_mark = self.entry, self._marked
         return data
 

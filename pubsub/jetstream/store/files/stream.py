@@ -192,13 +192,8 @@ class FileStream(ReadableStream):
             consumer = self._consumers.get(name) or self._new_consumer(name, config)
             consumer.restore(config, kept.progress())
             consumer.damaged = kept.damaged
-        self._index.keep()
-        self._written.clear()
-        self._undo.clear()
         self._revertible: list[_Revertible] = []
-        self._kept = self.config, self.last_time
-        #: the last sequence, as long as no message is appended
-        self._no_messages_until = self._index.last_seq
+        self._keep_all()
 
     @property
     def lost(self) -> Sequence[int]:
@@ -442,13 +437,15 @@ class FileStream(ReadableStream):
     def _hand_over(self, *, frees: bool = False) -> None:
         """Note that the last write has all changes so far."""
         index, held = self._index, self.log.held
-        is_final = held.uncommitted is not None or not held.writes
+        if held.uncommitted is not None or not held.writes:
+            self._keep_all()
+            return
         undo = self._undo.copy()
         self._undo.clear()
         for consumer in self._written.values():
             undo.append(partial(consumer.take_back, *consumer.written()))
         self._written.clear()
-        frees = frees or (not is_final and index.can_revert)
+        frees = frees or index.can_revert
         fields = (
             *(held.target, self.log.before_write, index.hand_over(), (self.config, self.last_time)),
             *(undo, self._deleted, index.last_seq > self._no_messages_until, frees),
@@ -456,8 +453,21 @@ class FileStream(ReadableStream):
         # the constructor of a named tuple is Python code
         self._revertible.append(tuple.__new__(_Revertible, fields))
         self._deleted, self._no_messages_until = [], index.last_seq
-        if is_final:
-            self.keep(held.target)
+
+    def _keep_all(self) -> None:
+        """Make all changes permanent, as no write can revert them."""
+        assert not self._revertible
+        self._index.keep()
+        if self._written or self._undo or self._deleted:
+            for consumer in self._written.values():
+                consumer.written()
+            self._written.clear()
+            self._undo.clear()
+            while self._deleted:
+                self._deleted.pop().free()
+        self._kept = self.config, self.last_time
+        #: the last sequence, as long as no message is appended
+        self._no_messages_until = self._index.last_seq
 
     def keep(self, end: int) -> None:
         """Make the changes in the writes up to a place permanent."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.disk import OpenFiles
 from pubsub.jetstream.store.files.log import Segment, StreamLog
@@ -129,3 +130,14 @@ def test_joined_segment_ends_where_the_next_one_begins(log: StreamLog) -> None:
     log.write()
     assert log.begin_segment() is None
     assert log.active.number == 5
+
+
+@pytest.mark.skipif(not COMPILED, reason="not compiled: pip install -e .")
+@pytest.mark.parametrize("headed", [None, 0, 1, 2, 3])
+def test_segment_knows_whether_its_hint_needs_its_headers(log: StreamLog, headed) -> None:
+    for number in range(4):
+        log.add(records.STREAM, headers=b"an account")
+        log.add(records.MESSAGE, 1, 2, b"a", b"NATS/1.0\r\n\r\n" * (number == headed))
+        if number % 2:
+            log.write()
+    assert log.active.lacks_headers == (headed is None)
