@@ -33,6 +33,8 @@ __all__ = ["Forwarding", "Passage"]
 
 #: Seconds that a request waits for its copy. None comes if the account was unknown here.
 _COPY = 0.25
+#: Further seconds while its answer would be lost: under load, the account's route can lag.
+_LATE_COPY = 1.75
 #: Seconds between two looks for the subscription to an answer.
 _GLANCE = 0.002
 #: A copy is remembered until so many others have come, or twice as many.
@@ -79,6 +81,7 @@ class Forwarding:
     :param prefix: returns that of the subject of a server, whose key follows it.
     :param server: the key of this server.
     :param arrived: called with each request that is this server's now, in their order.
+    :param lacks_interest: whether an account that is served here has no subscription to a subject.
     """
 
     _log = Logger()
@@ -90,7 +93,9 @@ class Forwarding:
         prefix: Callable[[int], bytes],
         server: int,
         arrived: Callable[[Passage], object],
+        lacks_interest: Callable[[str, bytes], bool] = lambda account, subject: False,
     ) -> None:
+        self._lacks_interest = lacks_interest
         self._client = client
         self._clock = clock
         self._prefix = prefix
@@ -176,6 +181,9 @@ class Forwarding:
         waiting, now = self._early.get(account, deque()), self._clock.seconds()
         while waiting:
             passage, until = waiting[0]
+            reply = b"" if passage.is_imported else passage.message.reply
+            if now >= until and reply and self._lacks_interest(account, reply):
+                until += _LATE_COPY
             if now < until and not self._is_due(passage):
                 self._plan(account, min(until - now, _GLANCE if passage.is_imported else _COPY))
                 return

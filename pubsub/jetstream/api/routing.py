@@ -113,9 +113,16 @@ class RequestRouter:
         self._timer: IDelayedCall | None = None
         self._is_closed = False
         self._client = client = server.internal_client(server.system_account)
-        self._forwarding = Forwarding(client, self._clock, prefix, self._meta.server, self.route)
+        self._forwarding = Forwarding(
+            client, self._clock, prefix, self._meta.server, self.route, self._lacks_interest
+        )
         self._queue = prefix(self._meta.server)
         self._sids: list[bytes] = []
+
+    def _lacks_interest(self, account: str, subject: bytes) -> bool:
+        return account in self._dispatchers and not self._server.router.has_interest(
+            account, subject
+        )
 
     def take_imported(self, takes: bool) -> None:
         """Join the queue group for the requests in the system account, or leave it."""

@@ -127,6 +127,23 @@ def test_a_request_does_not_overtake_messages(
 
 
 @pytest.mark.parametrize("waits", [True, False])
+def test_an_answer_waits_for_a_subscription_on_a_route_that_lags(cluster, waits, monkeypatch):
+    if not waits:
+        monkeypatch.setattr(forwarding, "_LATE_COPY", 0)
+    cluster.client().stream(num_replicas=1)
+    home = cluster.leader_of()
+    entry = cluster.others(home)[0]
+    connection, answers = cluster.client(entry).connection, []
+    delayed = _delay_account(entry, home)
+    connection.subscribe("fresh", answers.append)
+    connection.publish("$JS.API.STREAM.INFO.S", b"", (), "fresh")
+    cluster.advance(1)
+    delayed.resumeProducing()
+    cluster.advance(0.1)
+    assert len(answers) == waits
+
+
+@pytest.mark.parametrize("waits", [True, False])
 def test_all_servers_reach_what_is_created(cluster: Cluster, waits: bool) -> None:
     cluster.client().stream()
     home = cluster.leader_of()
