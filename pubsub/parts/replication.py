@@ -178,6 +178,7 @@ class Replication:
         from pubsub.consensus.host import RaftHost
         from pubsub.consensus.limits import HostLimits
         from pubsub.jetstream.replicas.raft_log import open_raft_log, open_raft_log_in_thread
+        from pubsub.jetstream.store.threads import disk_pool
 
         access, options = self._access, self._state.options
         if (missing := library.missing()) is not None:
@@ -186,7 +187,7 @@ class Replication:
             keys = self._encryption()
         except ConfigError as error:
             raise LogFailed(str(error)) from None
-        place = self._service.directory, access.clock, access.defer_to_thread
+        place = self._service.directory, access.clock, disk_pool(access.clock)
         if self._is_running:
             log = self.meta.log = await open_raft_log_in_thread(*place, keys)
         else:

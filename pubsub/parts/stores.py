@@ -19,6 +19,7 @@ from pubsub.jetstream.service import JetStream
 from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.store.files.store import FileStore
 from pubsub.jetstream.store.memory import MemoryStore
+from pubsub.jetstream.store.threads import disk_pool
 from pubsub.jetstream.streams.config import FILE, MEMORY
 from pubsub.jetstream.usage import Usage, most_in_memory, most_on_disk
 from pubsub.plugin_objects import check_object
@@ -202,7 +203,7 @@ def create_jetstream(
         access,
         {
             MEMORY: MemoryStore(access.clock),
-            FILE: open_store(options, access.clock, access.defer_to_thread)
+            FILE: open_store(options, access.clock, disk_pool(access.clock))
             if shared is None
             else shared,
         },

@@ -6,12 +6,14 @@ import json
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
+from threading import Event
 from typing import Any
 
 import pytest
 import pytest_twisted
 
 from pubsub.errors import ConfigError
+from pubsub.jetstream.store.files.directories import StreamDirectories
 from tests.jetstream.store.s3 import KEYS, names, s3_server
 from tests.parts.test_jetstream import api_request, server
 from tests.patience import until
@@ -28,6 +30,27 @@ def test_server_does_not_start_without_its_directory(tmp_path: Path) -> Any:
 def test_unknown_store_is_refused_with_the_installed_ones(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"no store 'cloud'; installed: .*files?"):
         server(f'jetstream {{ store_dir: "{tmp_path}", backend: cloud }}')
+
+
+@pytest_twisted.inlineCallbacks
+def test_frozen_disk_leaves_threads_for_logins(tmp_path: Path, monkeypatch: Any) -> Any:
+    one = server(f'jetstream {{ store_dir: "{tmp_path}" }}')
+    yield one.open()
+    thawed, hanging, access = Event(), [], one.security.access
+    monkeypatch.setattr(StreamDirectories, "remove", lambda *_: (hanging.append(1), thawed.wait()))
+    streams = [f"S{number}" for number in range(10)]
+    for name in streams:
+        yield api_request(one, f"STREAM.CREATE.{name}", {"name": name})
+    deletions = [api_request(one, f"STREAM.DELETE.{name}", {}) for name in streams]
+    try:
+        yield until(lambda: len(hanging) == len(streams))
+        checked = access.defer_to_thread(bool)
+        yield until(lambda: checked.called)
+    finally:
+        thawed.set()
+    for each in deletions:
+        assert (yield each)["success"]
+    yield one.close()
 
 
 def files_with(text: bytes, directory: Path) -> list[str]:

@@ -5,21 +5,42 @@ from __future__ import annotations
 import time
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary
 
 from twisted.internet.defer import Deferred
+from twisted.internet.threads import deferToThreadPool
 from twisted.python.failure import Failure
+from twisted.python.threadpool import ThreadPool
 
 from pubsub.threads import OwnedThread
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorFromThreads
 
-__all__ = ["PatientThreads"]
+__all__ = ["PatientThreads", "disk_pool"]
 
 #: Seconds of one turn of the reactor for results: the other clients wait so long.
 _SLICE = 0.0003
+#: The size of :func:`disk_pool`. Each thread may have a whole segment in memory.
+_DISK_THREADS = 10
+
+_disk_pools: WeakKeyDictionary[object, ThreadPool] = WeakKeyDictionary()
+
+
+def disk_pool(reactor: Any) -> Callable[..., Deferred[Any]]:
+    """Return a ``deferToThread`` for work on files. On a frozen file system, that work would fill
+    the reactor's pool, which checks passwords and resolves names. Both end with the reactor."""
+    shared = reactor.getThreadPool()
+    # a simulated reactor has no real threads
+    if isinstance(shared, ThreadPool) and reactor not in _disk_pools:
+        pool = _disk_pools[reactor] = ThreadPool(0, _DISK_THREADS, "pubsub disk")
+        pool.threadFactory = OwnedThread  # type: ignore[assignment]
+        reactor.callWhenRunning(pool.start)
+        reactor.addSystemEventTrigger("during", "shutdown", pool.stop)
+    return partial(deferToThreadPool, reactor, _disk_pools.get(reactor, shared))
 
 
 class PatientThreads:
