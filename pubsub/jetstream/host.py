@@ -478,6 +478,8 @@ class HostedStream:
 
         :param moves: whether another server goes on; otherwise this one is shutting down.
         """
+        # the queued messages cannot wait for the disk any more, and are in memory anyway
+        self.stream.context.backlog = None
         self._sink.process_all()
         self._close()
         for consumer in self.consumers.values():

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from math import inf
 from typing import TYPE_CHECKING, Any
 
 from twisted.python.failure import Failure
@@ -78,6 +79,9 @@ class SessionService(StreamService):
     :param options: returns the present options of this server.
     :ivar state: ``None`` until the stream is read.
     """
+
+    #: the second since which the input waits for the disk
+    _congested_since = inf
 
     def __init__(
         self,
@@ -182,6 +186,8 @@ class SessionService(StreamService):
     def stop(self) -> None:
         """Write the progress, and end the channels."""
         if not self.is_stopped and self.stream.replication is None:
+            # this cannot wait for the disk
+            self.stream.backlog = None
             self._sink.process_all()
             if self.state is not None:
                 self.state.records.flush()
@@ -201,13 +207,9 @@ class SessionService(StreamService):
                 self._open()
             return
         super().tick()
-        for server in [*self._servers.values()]:
-            server.silence += 1
-            if (id(self._router), server.subject) in NEARBY:
-                state.wills.keep_alive(server.name)
-            elif server.silence > SILENCE:
-                self._drop(state, server, is_dead=True)
-        self.run(state.wills.watch(self._options().mqtt.js_api_timeout))
+        # the pings of other servers wait with all input
+        if self._seconds - self._congested_since < 2:
+            self._find_dead_servers(state)
         if self._announced != (seq := self.stream.store.last_seq):
             self._announced = seq
             news = {server: [("committed", 0, seq)] for server in self._servers.values()}
@@ -224,6 +226,15 @@ class SessionService(StreamService):
         if queues.overflowing:
             overflowing, queues.overflowing = queues.overflowing, {}
             self._run_change(for_each(overflowing, queues.report_overflow))
+
+    def _find_dead_servers(self, state: SessionStore) -> None:
+        for server in [*self._servers.values()]:
+            server.silence += 1
+            if (id(self._router), server.subject) in NEARBY:
+                state.wills.keep_alive(server.name)
+            elif server.silence > SILENCE:
+                self._drop(state, server, is_dead=True)
+        self.run(state.wills.watch(self._options().mqtt.js_api_timeout))
 
     # for operators
 
@@ -275,7 +286,7 @@ class SessionService(StreamService):
         if stream.replication is not None and stream.replication.is_congested:
             return self.guarded(stream.replication.drained(), self.epoch)
         if stream.backlog is not None and stream.backlog.is_congested:
-            return self.guarded(stream.backlog.drained(), self.epoch)
+            return self.guarded(self._wait_for_disk(stream.backlog.drained()), self.epoch)
         work, intake, seconds = None, self._intake, stream.clock.seconds
         address, start = self.address, len(names.MESSAGES)
         intake.begin()
@@ -296,6 +307,13 @@ class SessionService(StreamService):
             state.records.flush()
             return None
         return work and self.guarded(self._changing(work), self.epoch)
+
+    def _wait_for_disk(self, drained: Steps[None]) -> Steps[None]:
+        self._congested_since = self._seconds
+        try:
+            yield from drained
+        finally:
+            self._congested_since = inf
 
     def _operate(self, state: SessionStore, payload: bytes) -> None:
         if (data := self._publisher.pieces.join(payload)) is None:

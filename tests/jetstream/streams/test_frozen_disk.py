@@ -1,5 +1,7 @@
 """While no write ends, pending bytes are bounded, and each publisher gets an answer afterwards."""
 
+import errno
+
 import pytest
 
 from pubsub.jetstream.limits import ServerLimits
@@ -56,3 +58,61 @@ def test_with_a_sync_interval_a_commit_waits_for_its_write_but_for_no_sync():
     files.disk.kill()
     files.restart()
     assert files.streams["S"].load(1).payload == b"kept"
+
+
+def test_server_stops_while_publishers_wait_for_the_disk(monkeypatch):
+    monkeypatch.setattr(backlog, "BUDGET", 50_000)
+    clock = SlowClock()
+    threads = Threads(clock)
+    world = World(files=lambda _: FileStore("/store", clock, threads, 0, TestDisk()), clock=clock)
+    world.stream("A", "A", storage="file")
+    threads.hold()
+    sent = [world.send("A", bytes(10_000)) for _ in range(20)]
+    ended = []
+    world.jetstream.close().addBoth(ended.append)
+    threads.release()
+    world.advance(1)
+    assert ended == [None]
+    assert [answer.json["seq"] for (answer,) in sent] == [*range(1, 21)]
+
+
+def failing(operation, number):
+    def fail(name, path):
+        if name == operation and path.endswith(".log"):
+            raise OSError(number, "failed", path)
+
+    return fail
+
+
+def test_failed_write_does_not_cancel_the_sync_that_is_due():
+    files = Files(sync_interval=5.0)
+    stream = files.create()
+    stream.append(1, b"a", b"", b"acknowledged")
+    assert files.settle(stream.commit()) is None
+    files.threads.hold()
+    stream.append(2, b"a", b"", b"rejected")
+    done = stream.commit()
+    files.clock.advance(5)
+    files.disk.on_call = failing("write", errno.EIO)
+    files.threads.release()
+    assert files.settle(done) is not None
+    for seed in range(8):
+        crashed = files.copy()
+        crashed.disk.on_call = lambda name, path: None
+        crashed.crash(seed)
+        assert crashed.streams["S"].load(1).payload == b"acknowledged"
+
+
+def test_stream_recovers_when_its_file_can_be_opened_again():
+    files = Files()
+    stream = files.create()
+    assert files.settle(stream.commit()) is None
+    stream.log.files.forget(stream.log.active.path)
+    files.disk.on_call = failing("open", errno.EMFILE)
+    stream.append(1, b"a", b"", b"rejected")
+    assert files.settle(stream.commit()) is not None
+    files.disk.on_call = lambda name, path: None
+    stream.append(2, b"a", b"", b"stored")
+    assert files.settle(stream.commit()) is None
+    files.crash(1)
+    assert files.streams["S"].load(1).payload == b"stored"

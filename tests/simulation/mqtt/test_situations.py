@@ -179,6 +179,21 @@ def a_server_is_taken_for_dead(it: Situation) -> None:
     assert it.wills.received[visitor.will] == 1
 
 
+def pings_wait_for_the_disk_of_the_leader(it: Situation) -> None:
+    visitor = Visitor(it, it.edge)
+    it.run(0.05)
+    backlog = it.leader.server.jetstream.stores["file"]._group.backlog
+    # the writes of another stream
+    backlog.size += backlog.limit + 1
+    backlog.is_congested = True
+    it.run(13)
+    backlog.size -= backlog.limit + 1
+    it.leader.process.arrive(backlog.review)
+    it.run(3)
+    assert (visitor.connection.is_open, it.wills.received[visitor.will]) == (True, 0)
+    visitor.vanish()
+
+
 def a_deposed_leader_wakes_up(it: Situation) -> None:
     it.leader.pause()
     it.run(8)
@@ -315,6 +330,7 @@ def a_clean_session_connects_twice_to_a_leader_that_cannot_commit(it: Situation)
         short_sessions_outlast_their_leader,
         an_attach_with_a_will_is_repeated,
         a_server_is_taken_for_dead,
+        pings_wait_for_the_disk_of_the_leader,
         a_deposed_leader_wakes_up,
         a_stream_was_created_a_moment_ago,
         leaders_change_between_pages_of_retained_messages,

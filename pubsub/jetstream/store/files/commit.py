@@ -502,6 +502,9 @@ class GroupCommit:
             number, held.commits = self._refused.pop(stream), []
             lost = held.take_unreachable()
             failure = stream.revert()
+            if lost and self._interval:
+                # one of these syncs may have been due for acknowledged messages
+                self.sync_unawaited(stream, held.end)
             stream.commit_queue.fail(failure, number)
             for done in lost:
                 done.errback(failure)

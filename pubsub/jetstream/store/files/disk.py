@@ -52,10 +52,13 @@ _ATTEMPTS = 5_000
 READ_AHEAD = 65_536
 #: The number of files with read-ahead data.
 MOST_AHEAD = 32
-#: The number of files that one job leaves open; others are opened again for the next one.
-MOST_HELD = 64
+#: The number of evicted files that may wait for their close during the start.
+_MOST_SURPLUS = 64
 #: The number of descriptors to keep open. A process may have 1,024 or more, mostly for connections.
 MOST_OPEN = 256
+#: When descriptors run out, the cache is halved, down to this size. It grows by one file after so
+#: many evictions: each shortage stops the commits for up to a second.
+_FEWEST_OPEN, _EVICTIONS = 8, 256
 #: From this number of files on, the whole disk is synced first: that is faster.
 MANY_FILES = 200
 #: ``F_GET_SEALS`` of Linux, which only files in memory support
@@ -381,6 +384,8 @@ class OpenFiles:
         self.disk = disk
         self.cold: ColdReads | None = None
         self._most = most
+        #: the same at present
+        self.room: float = most
         self._in_thread = in_thread
         self._open: OrderedDict[str, int] = OrderedDict()
         self._held: dict[str, int] = {}
@@ -469,7 +474,7 @@ class OpenFiles:
             self._close_waiting()
             descriptor = self.disk.open(path, create)
         self.adopt(path, descriptor)
-        if len(self._surplus) > MOST_HELD:
+        if len(self._surplus) > _MOST_SURPLUS:
             # the start opens all files within one turn
             self._close_waiting()
         return descriptor
@@ -481,12 +486,19 @@ class OpenFiles:
             return
         self.disk.keep_access_time(descriptor)
         self._open[path] = descriptor
-        if len(self._open) > self._most + len(self._held):
+        if len(self._open) > self.room + len(self._held):
+            self.room = min(self.room + 1 / _EVICTIONS, self._most)
             self._close_oldest()
 
     def is_worth_retrying(self, path: str, error: OSError) -> bool:
         """Whether a file that a thread has failed to open is open now, or there is room for it."""
-        return path in self._open or (error.errno in _SCARCE and self._close_oldest())
+        return path in self._open or (error.errno in _SCARCE and self._shrink())
+
+    def _shrink(self) -> bool:
+        """Leave descriptors to the threads, which cannot evict a file; false if all are held."""
+        self.room = min(max(len(self._open) // 2, _FEWEST_OPEN), self.room)
+        surplus = max(len(self._open) - int(self.room), 1)
+        return sum(self._close_oldest() for _ in range(surplus)) > 0
 
     def _close_oldest(self) -> bool:
         """Close the file that has not been used for the longest time; return false if all are being

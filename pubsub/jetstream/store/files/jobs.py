@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from twisted.internet.defer import Deferred, DeferredList, inlineCallbacks
 
 from pubsub.jetstream.store.files import io
-from pubsub.jetstream.store.files.disk import MOST_HELD, SyncFailed, is_full
+from pubsub.jetstream.store.files.disk import SyncFailed, is_full
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -33,6 +33,7 @@ class LogWork:
     """The part of one log in a job.
 
     :ivar is_written: whether the flight has succeeded, or there is none.
+    :ivar has_begun: whether a failed flight may have changed its file.
     :ivar error: why the flight has failed if it is not written, otherwise the sync.
     :ivar remains: why a failed flight is still in its file.
     :ivar durable: the number of the last commit that it has completed, or 0.
@@ -43,6 +44,7 @@ class LogWork:
     flight: Flight | None = None
     sync: SyncWork | None = None
     is_written = True
+    has_begun = False
     error: OSError | None = None
     remains: OSError | None = None
     durable = 0
@@ -108,7 +110,8 @@ class CommitJob:
         path = flight.segment.path
         target = path if flight.must_create else self._target(path)
         if target is path:
-            is_wanted = len(self._held) + len(self._opened) < MOST_HELD
+            # others are opened again for the next job
+            is_wanted = len(self._held) + len(self._opened) < self._files.room / 4
             opened = self._opened.setdefault(path, []) if is_wanted else None
             for each in work.stream.log.held.directories if flight.must_create else ():
                 steps.append((io.MAKE_DIRECTORY, each, 0, None))
@@ -165,7 +168,9 @@ class CommitJob:
             removed: Deferred[list[OSError | None]] = Deferred()
             step = work.stream.log.held.removal_of_remains()
             self._group.threads.run([step], lambda _, error: removed.callback([error]))
-            (work.remains,) = yield removed
+            (error,) = yield removed
+            # a file that cannot be opened at present must not stop its stream until a restart
+            work.remains = error if work.has_begun else None
 
 
 #: The error of a log whose work has not failed, but is incomplete.
@@ -178,6 +183,7 @@ def _note_progress(work: LogWork, done: int, error: OSError) -> None:
     if work.flight is not None and not work.is_written:
         first, opened, written = work.steps
         work.flight.must_create &= done < opened
+        work.has_begun |= done >= opened or isinstance(error, SyncFailed)
         # Recovery ignores zeros, so a failure to remove them is none of the flight.
         work.is_written = done >= written or not work.flight.count
         is_cause |= first <= done and not work.is_written

@@ -110,6 +110,20 @@ def test_cached_files_are_closed_if_too_many_are_open(tmp_path: Path) -> None:
     files.close()
 
 
+def test_cache_leaves_room_after_a_thread_has_found_no_descriptor(tmp_path: Path) -> None:
+    paths = [make(Disk(), tmp_path / str(number), b"") for number in range(50)]
+    disk, shortages = CrowdedDisk(30), 0
+    files = OpenFiles(disk)
+    for path in paths * 12:
+        try:
+            files.adopt(path, disk.open(path))
+        except OSError as error:
+            shortages += files.is_worth_retrying(path, error)
+    assert shortages == 1
+    assert 15 < len(disk.opened) < 30
+    files.close()
+
+
 def test_sync_waits_for_a_free_descriptor(tmp_path: Path) -> None:
     path = make(Disk(), tmp_path / "a", b"a")
     disk = CrowdedDisk(1)
