@@ -434,4 +434,4 @@ class Scheduler:
 
     def reverted(self) -> None:
         """The store has lost changes."""
-        self._stream.work.run(self.recall)
+        self._stream.work.run_once(self.recall)

@@ -321,7 +321,8 @@ class Stream:
         # expired messages exist again; removing them at once would fail again, in each turn
         self.expiry.stop()
         self.recall_ids()
-        self.context.work.run(self.expiry.recall)
+        # one failed write can end hundreds of commits
+        self.context.work.run_once(self.expiry.recall)
         self.context.count()
         self.context.notices.reverted(self.store.subject_of)
         self.on_lost()

@@ -36,6 +36,7 @@ class StreamWork:
         self._slices = slices
         self._waiting: deque[_Request] = deque()
         self._busy = False
+        self._once: tuple[Callable[[], Any], ...] = ()
         #: why no work may go on
         self._end: Exception | None = None
 
@@ -57,6 +58,17 @@ class StreamWork:
         done: Deferred[Any] = Deferred()
         self._add((work, arguments, done.callback, done.errback, False))
         return done
+
+    def run_once(self, work: Callable[[], Any]) -> None:
+        """The same as :meth:`run`, unless this work is queued already."""
+
+        def begin() -> Any:
+            self._once = tuple(each for each in self._once if each != work)
+            return work()
+
+        if work not in self._once:
+            self._once += (work,)
+            self.run(begin)
 
     def run_next(self, work: Callable[[], Any]) -> None:
         """The same as :meth:`run`, but before the work that has not started yet."""

@@ -7,6 +7,7 @@ import pytest
 from pubsub.jetstream.limits import ServerLimits
 from pubsub.jetstream.store.files import backlog
 from pubsub.jetstream.store.files.store import FileStore
+from pubsub.jetstream.streams.expiry import Expiry
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Files, Threads
 from tests.jetstream.world import SlowClock, World
@@ -82,6 +83,25 @@ def failing(operation, number):
             raise OSError(number, "failed", path)
 
     return fail
+
+
+def test_commits_that_fail_together_do_not_each_read_the_ttls(monkeypatch):
+    clock, disk, recalls, recall = SlowClock(), TestDisk(), [], Expiry.recall
+    threads = Threads(clock)
+    world = World(files=lambda _: FileStore("/store", clock, threads, 0, disk), clock=clock)
+    world.stream("A", "A", storage="file", allow_msg_ttl=True)
+    world.publish("A", b"", "Nats-TTL: 5s")
+    monkeypatch.setattr(Expiry, "recall", lambda self: recalls.append(1) or recall(self))
+    threads.hold()
+    sent = [world.send("A", b"") for _ in range(20)]
+    disk.on_call = failing("write", errno.EIO)
+    threads.release()
+    world.advance()
+    assert all("error" in answer.json for (answer,) in sent)
+    assert 1 <= len(recalls) <= 2
+    disk.on_call = lambda name, path: None
+    world.advance(6)
+    assert world.request("STREAM.INFO.A")["state"]["messages"] == 0
 
 
 def test_failed_write_does_not_cancel_the_sync_that_is_due():
