@@ -106,6 +106,7 @@ class FileStream(ReadableStream):
     #: whether the log cannot be written any more
     is_broken = False
     _closed = False
+    _no_messages_until: int
 
     def __init__(
         self,
@@ -467,7 +468,7 @@ class FileStream(ReadableStream):
                 self._deleted.pop().free()
         self._kept = self.config, self.last_time
         #: the last sequence, as long as no message is appended
-        self._no_messages_until: int = self._index.last_seq
+        self._no_messages_until = self._index.last_seq
 
     def keep(self, end: int) -> None:
         """Make the changes in the writes up to a place permanent."""
