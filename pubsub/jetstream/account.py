@@ -38,6 +38,7 @@ from pubsub.jetstream.usage import (
 )
 from pubsub.plugin_objects import check_stored
 from pubsub.router.internal import MessageSink
+from pubsub.steps import complete
 from pubsub.store_interfaces import ICompressingStore, IReservingStore, IStreamStore, StoreFailed
 from pubsub.values.levels import LEVEL
 
@@ -331,6 +332,15 @@ class JetStreamAccount:
             raise ApiError(errors.NOT_ENABLED_FOR_ACCOUNT)
         yield from self.subjects.add(config.name, config.subjects)
         yield from hosted.resume(self.consumers.resume(hosted))
+
+    def start(self, store: IStreamStore) -> Deferred[None]:
+        """Recover and resume an unreplicated stream, see :meth:`HostedStream.start`.
+
+        :raises ApiError: the configuration of the stream or of a consumer cannot be read.
+        """
+        hosted = self.recover(store)
+        complete(self.subjects.add(hosted.stream.name, hosted.stream.config.subjects))
+        return hosted.start(self.consumers.resume(hosted))
 
     def delete_stream(self, name: str) -> Steps[Deferred[None]]:
         """Delete a stream in steps; the Deferred fires when its messages are deleted, too.

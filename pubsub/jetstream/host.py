@@ -5,10 +5,11 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from collections import Counter
 from collections.abc import Callable
+from contextlib import ExitStack
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
@@ -28,7 +29,7 @@ from pubsub.jetstream.streams.direct import DirectGet, get_subjects, queue_group
 from pubsub.jetstream.streams.headers import REQUIRED_API_LEVEL, read_number
 from pubsub.router.internal import Entrance
 from pubsub.router.subjects import is_subset, overlaps
-from pubsub.steps import for_each
+from pubsub.steps import complete, for_each
 from pubsub.values.links import TURN
 from pubsub.wire.headers import get_header
 
@@ -130,7 +131,43 @@ class HostedStream:
         with stream.retention.postponed():
             yield from stream.recall()
             yield from consumers
-        stream.recall_ids()
+        yield from self._finish_start()
+
+    def start(self, consumers: Steps[None]) -> Deferred[None]:
+        """The same as :meth:`resume`, but subscribe at once, and without waiting for the disk.
+
+        :return: fires when the stream has read what it needs, unless it stops before.
+        """
+        stream, config = self.stream, self.stream.config
+        if config.sources or config.allow_msg_schedules:
+            # a new message could replace one whose position or schedule is still unknown
+            stream.hold_publishers()
+        elif not stream.context.ids.are_due:
+            complete(self.resume(consumers))
+            return succeed(None)
+        stream.expiry.hold()
+        complete(stream.recall_ttls())
+        postponed = ExitStack()
+        postponed.enter_context(stream.retention.postponed())
+
+        def read() -> Steps[None]:
+            # this is the first work of the stream, but its consumers have to exist
+            yield
+            with postponed:
+                yield from stream.context.ids.prepare_removals()
+                yield from stream.recall_schedules()
+                yield from self.origins.configure()
+            stream.release_publishers()
+            yield from self._finish_start()
+
+        started: Deferred[None] = stream.context.work.run(read)
+        stream.retention.rollups.resume()
+        complete(consumers)
+        complete(self.subscribe())
+        return started
+
+    def _finish_start(self) -> Steps[None]:
+        stream = self.stream
         stream.retention.recall()
         stream.expiry.catch_up()
         if self.take_over is None:
@@ -478,8 +515,7 @@ class HostedStream:
 
         :param moves: whether another server goes on; otherwise this one is shutting down.
         """
-        # the queued messages cannot wait for the disk any more, and are in memory anyway
-        self.stream.context.backlog = None
+        self.stream.end_waits()
         self._sink.process_all()
         self._close()
         for consumer in self.consumers.values():

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
+from twisted.python.failure import Failure
 
 from pubsub.gojson import InvalidJson
 from pubsub.jetstream.errors import ApiError
@@ -18,12 +19,10 @@ from pubsub.jetstream.fields import InvalidField
 from pubsub.jetstream.streams.config import INCOMPLETE
 from pubsub.jetstream.unserved import UnservedStream, UnservedStreams
 from pubsub.plugin_objects import check_stored
-from pubsub.steps import complete
 from pubsub.store_interfaces import IReportingStore, IStreamStore, StoreFailed, StoreProblem
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
-    from twisted.python.failure import Failure
 
     from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.usage import Usage
@@ -83,6 +82,12 @@ class SingleStreams:
             return UnservedStream(name, stream.config.storage, stream.store)
         return self.unserved[account].get(name) if account in self.unserved else None
 
+    def is_starting(self, account: str, name: str) -> bool:
+        """Whether a stream runs, but its publishers still wait for its start."""
+        known = self._accounts.get(account)
+        hosted = known.streams.get(name) if known is not None else None
+        return hosted is not None and hosted.stream.is_starting
+
     def recover(self, storage: str, store: IStore) -> Sequence[str]:
         """Let the streams of a store wait; return their accounts.
 
@@ -112,7 +117,7 @@ class SingleStreams:
     def serve_all(self, account: str) -> None:
         """Start the waiting streams of an account, if it has JetStream.
 
-        This is not done in steps: the client whose login has fetched the account may publish next.
+        They subscribe at once: the client whose login has fetched the account may publish next.
         """
         for stream in self.unserved.get(account, ()):
             self.serve(account, stream.name)
@@ -129,12 +134,20 @@ class SingleStreams:
             self._take_offline(account, stream, _REPLICA)
             return
         try:
-            complete(account.resume(account.recover(stream.store)))
-        except (ApiError, InvalidField, InvalidJson, StoreFailed) as error:
-            self._take_offline(account, stream, str(error))
-        except Exception as error:  # noqa: BLE001  one stream must not keep the others closed
-            self._log.failure("Stream {name} has failed to start", name=name)
-            self._take_offline(account, stream, repr(error))
+            started = account.start(stream.store)
+        except Exception:  # noqa: BLE001  one stream must not keep the others closed
+            self._not_started(Failure(), account, stream)
+        else:
+            started.addErrback(self._not_started, account, stream)
+
+    def _not_started(
+        self, failure: Failure, account: JetStreamAccount, stream: UnservedStream
+    ) -> None:
+        if isinstance(failure.value, (ApiError, InvalidField, InvalidJson, StoreFailed)):
+            self._take_offline(account, stream, str(failure.value))
+        else:
+            self._log.failure("Stream {name} has failed to start", failure, name=stream.name)
+            self._take_offline(account, stream, repr(failure.value))
 
     def _take_offline(self, account: JetStreamAccount, stream: UnservedStream, reason: str) -> None:
         self._log.error(

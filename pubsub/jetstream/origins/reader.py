@@ -413,6 +413,9 @@ class OriginReader:
                 batch.popleft()
             return None
         self._heard = self._seconds()
+        needs_ids = stream.ids.is_unprepared and (stream.config.sources or stream.ids.are_due)
+        if needs_ids and (reading := stream.ids.prepare_soon()) is not None:
+            return reading
         before = stream.store.last_seq
         # the small batches of many sources are committed together, at the end of the turn
         at_once, work = len(batch) >= _LARGE, None
@@ -447,7 +450,8 @@ class OriginReader:
             if self._state == _State.READING:
                 self._not_copied(self._copier.seq + 1, ApiError(errors.MESSAGE_COUNTER_BROKEN))
             return
-        yield from self.receive(batch, self._seconds()) or ()
+        while batch and self._state == _State.READING:
+            yield from self.receive(batch, self._seconds()) or ()
 
     def _take_run(self, batch: Batch, end: float) -> bool:
         """Copy ordinary messages; return whether the batch is empty now."""

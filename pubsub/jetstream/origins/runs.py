@@ -57,7 +57,7 @@ class CopyRuns:
         """
         if self._config is not self._stream.config:
             self._prepare()
-        if self._compiled is None:
+        if self._compiled is None or self._stream.ids.failure is not None:
             return CopiedRun(consumer_seq, seq)
         # a mirror has the times of its origin
         now = self._stream.now() if self._source is None else self._stream.stamp()

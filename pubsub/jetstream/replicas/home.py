@@ -606,6 +606,10 @@ class Home:
         if self.offline:
             return False
         if not stays and IReplicatedStream.providedBy(copy.store):
+            if self._singles.is_starting(self.account, self.name):
+                # replicas rely on the stored positions in sources, which may still be behind
+                self.wake_later()
+                return False
             await self.found(copy, draw_group())
             return True
         if stays and record.origin is not None:

@@ -14,12 +14,13 @@ from typing import TYPE_CHECKING
 from pubsub.errors import MessageNotStored, go_quote
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError, Problem
+from pubsub.jetstream.store.interfaces import NotCached
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.config import NEW, StreamConfig
 from pubsub.jetstream.streams.counters import Total, add_increment, check_increment
 from pubsub.jetstream.streams.schedules import check_schedule
 from pubsub.jetstream.streams.space import NewMessage
-from pubsub.store_interfaces import StoreFailed
+from pubsub.store_interfaces import StoredMessage, StoreFailed
 
 if TYPE_CHECKING:
     from pubsub.interfaces import IStreamHook
@@ -107,9 +108,7 @@ class Checks:
             if given.get(h.SCHEDULE):
                 headers, given = self._with_rollup(headers, given, subject, now)
             if config.allow_msg_counter:
-                headers, payload, self.total = add_increment(
-                    self._intake.predecessors.load, subject, headers, given
-                )
+                headers, payload, self.total = add_increment(self._counter, subject, headers, given)
             if given.get(h.TTL):
                 self._ttl_valid(given, subject, now)
         return headers, payload, given, self.limits(subject, headers, payload, given)
@@ -153,6 +152,13 @@ class Checks:
             self._rollup(given, subject, now)
         return headers, given
 
+    def _counter(self, subject: bytes) -> StoredMessage | None:
+        try:
+            return self._intake.predecessors.load(subject)
+        except NotCached:
+            # the prepared message was removed while other conditions were examined
+            raise ApiError(errors.STREAM_STORE_FAILED, "counter has changed, retry") from None
+
     # one check for each header
 
     def _stream_name(self, given: _Given, subject: bytes, now: int) -> None:
@@ -190,6 +196,9 @@ class Checks:
         """Whether the last message of a subject is a schedule, or there is none."""
         try:
             last = self._intake.predecessors.load(subject)
+        except NotCached:
+            # a hook has named the subject, and cannot be called again
+            return subject in self._intake.scheduler.subjects
         except StoreFailed:
             return True
         return last is None or h.SCHEDULE in h.read_headers(last.headers)
@@ -257,7 +266,7 @@ class Staging(Checks):
                     check(self, given, subject, now)
             if config.allow_msg_counter:
                 headers, payload, self._totals[subject] = add_increment(
-                    self._intake.predecessors.load,
+                    self._counter,
                     subject,
                     headers,
                     given,

@@ -142,8 +142,7 @@ class Expiry:
         try:
             yield from retrying(self._check_clock)
             yield from self._read_all()
-            if stream.ids.are_due:
-                yield from stream.ids.prepare()
+            yield from stream.ids.prepare_removals()
             # the time stands still, so that this ends however fast other messages expire
             now = stream.now()
             while not (self._closed or stream.commits.failure_since(begun)):

@@ -103,7 +103,7 @@ class Groups:
             return
         config, staging, checked = stream.config, Staging(stream, intake, self._retention), []
         for subject, headers, payload, given in messages:
-            subject = intake.transformed(subject)
+            subject = intake.destination(subject)
             if given.get(h.EXPECTED_LAST_MSG_ID):
                 name = h.EXPECTED_LAST_MSG_ID.decode()
                 raise ApiError(errors.ATOMIC_PUBLISH_UNSUPPORTED_HEADER_BATCH, name)
@@ -152,7 +152,7 @@ class Groups:
         :raises Duplicate: a message with this id is already stored.
         """
         intake, staging = self._intake, Staging(self._stream, self._intake, self._retention)
-        subject = intake.transformed(subject)
+        subject = intake.destination(subject)
         if h.REQUEST_INFO in given:
             headers = h.without_headers(headers, [h.REQUEST_INFO])
         headers, payload, given = staging.check(subject, headers, payload, given, now)

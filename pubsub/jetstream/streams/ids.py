@@ -130,7 +130,9 @@ class MessageIds:
         :raises ApiError: some cannot be read.
         """
         if self._unread:
-            complete(self.prepare())
+            # publishers and sources retry in steps, before they get here
+            if self.failure is None:
+                complete(self.prepare())
             if self.has_unread:
                 raise ApiError(errors.STREAM_STORE_FAILED, str(self.failure))
         if not self._records.exist:
@@ -182,6 +184,11 @@ class MessageIds:
                 self.failure, self._retry_at = error, seconds() + _RETRY
         if self._unread_last and not self._stream.closed:
             yield from self._read_last()
+
+    def prepare_removals(self) -> Steps[None]:
+        """The same if removals need it."""
+        if self.are_due:
+            yield from self.prepare()
 
     def prepare_soon(self) -> Steps[None] | None:
         """The same at once if it is little work; otherwise return the rest of it."""
@@ -252,7 +259,7 @@ class MessageIds:
             complete(self.save_before(seqs[-1] + 1))
         elif seqs[-1] >= self._saved:
             if seqs[0] <= self._unread and self.has_unread:
-                # during the start, or while other ids cannot be read
+                # other ids cannot be read; without this wait, these would be lost
                 start = bisect_left(seqs, complete(self._first_to_read()))
                 self._write(complete(self._load(seqs[start : bisect_right(seqs, self._unread)])))
             found = self.recent.select(seqs)

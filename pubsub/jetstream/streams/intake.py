@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections import deque
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -32,8 +32,11 @@ from pubsub.jetstream.streams.scheduler import Scheduler
 from pubsub.jetstream.streams.space import Space
 from pubsub.jetstream.streams.traces import StreamTraces
 from pubsub.router.transforms import SubjectTransform
+from pubsub.steps import awaited
 
 if TYPE_CHECKING:
+    from twisted.internet.defer import Deferred
+
     from pubsub.interfaces import IMessageTrace
     from pubsub.jetstream.streams.commits import Waiting
     from pubsub.jetstream.streams.context import StreamContext
@@ -83,6 +86,11 @@ class Intake:
         self.predecessors = Predecessors(stream.store)
         #: the message for which all later ones have to wait, if there is one
         self.held: _Held | None = None
+        #: fires when the stream has started; and whether it has stopped before that
+        self.starting: Deferred[None] | None = None
+        self.has_not_started = False
+        #: by published subject: the counters that were prepared for the next message or batch
+        self._chosen: dict[bytes, list[bytes]] = {}
         #: the start of the answer for a stored message; the sequence and a brace follow
         self.ack = b""
         self.traces = StreamTraces()
@@ -183,6 +191,11 @@ class Intake:
                 batch.popleft()
             self.traces.forget()
             return None
+        if self.starting is not None:
+            return awaited(self.starting)
+        if self.has_not_started:
+            self._drop(batch, ApiError(errors.CLUSTER_NOT_AVAIL), "it stops before it has started")
+            return None
         if self.held is not None:
             return self._store_held(self.held)
         if stream.replication is not None and stream.replication.is_congested:
@@ -190,7 +203,10 @@ class Intake:
         if stream.backlog is not None and stream.backlog.is_congested:
             return self._wait(stream.backlog.drained(), "disk stores")
         ids = self._ids
-        needs_ids = ids.is_unprepared and (ids.are_due or _contains(batch, b"Msg-Id"))
+        # a hook may add an id
+        needs_ids = ids.is_unprepared and (
+            ids.are_due or _contains(batch, b"Msg-Id") or stream.account.hook() is not None
+        )
         if needs_ids and (reading := ids.prepare_soon()) is not None:
             return reading
         store, commits = stream.store, stream.commits
@@ -220,24 +236,32 @@ class Intake:
     def _wait(self, drained: Steps[None], bottleneck: str) -> Steps[None]:
         """Wait out a congestion, and refuse the messages for which there is no room meanwhile."""
         stream, error = self._stream, ApiError(errors.STREAM_TOO_MANY_REQUESTS)
-        answer, code = self._refusal(error), status(429, "Too Many Requests")
+        reason = (
+            f"they arrive faster than its {bottleneck} them; "
+            "publishers should wait for acknowledgements"
+        )
         for waiting in drained:
             yield waiting
-            refused = self.collect(stream.account.server_limits.max_buffered_size)
-            if refused and stream.may_log():
-                self._log.warn(
-                    "Stream {account} > {stream} drops messages, as they arrive faster than its "
-                    "{bottleneck} them; publishers should wait for acknowledgements",
-                    bottleneck=bottleneck,
-                    account=stream.account.name,
-                    stream=stream.config.name,
-                )
-            for _, subject, reply, headers, _ in refused:
-                if headers and (trace := self.traces.find(headers)[0]) is not None:
-                    trace.stored(stream.config.name, subject, True, error.text)
-                    trace.finish()
-                if reply and not stream.config.no_ack:
-                    stream.outlet.publish(reply, answer, headers=code)
+            if refused := self.collect(stream.account.server_limits.max_buffered_size):
+                self._drop(refused, error, reason, status(429, "Too Many Requests"))
+
+    def _drop(self, refused: Batch, error: ApiError, reason: str, code: bytes = b"") -> None:
+        """Empty a batch, and answer each of its messages with an error."""
+        stream, answer = self._stream, self._refusal(error)
+        if stream.may_log():
+            self._log.warn(
+                "Stream {account} > {stream} drops messages, as {reason}",
+                reason=reason,
+                account=stream.account.name,
+                stream=stream.config.name,
+            )
+        while refused:
+            _, subject, reply, headers, _ = refused.popleft()
+            if headers and (trace := self.traces.find(headers)[0]) is not None:
+                trace.stored(stream.config.name, subject, True, error.text)
+                trace.finish()
+            if reply and not stream.config.no_ack:
+                stream.outlet.publish(reply, answer, headers=code)
 
     def _confirm(self, answers: Answers) -> None:
         """Send answers when all changes so far are durable."""
@@ -265,13 +289,13 @@ class Intake:
     def _prepare(self, subject: bytes, headers: bytes) -> Steps[None]:
         """Do in steps what would take long when a message is stored, or the batch that it ends."""
         given = h.read_headers(headers)
-        messages = [(subject, given)]
+        messages, has_counters = [(subject, given)], self._stream.config.allow_msg_counter
         if h.BATCH_COMMIT in given and (
             batch := self.atomic_batches.get(given.get(h.BATCH_ID, b""))
         ):
-            messages += [(each.subject, each.given) for each in batch.messages if each.given]
-        if self._stream.config.allow_msg_counter:
-            yield from self.predecessors.prepare([self.transformed(each) for each, _ in messages])
+            messages += [(m.subject, m.given) for m in batch.messages if m.given or has_counters]
+        if has_counters:
+            yield from self._prepare_counters([each for each, _ in messages])
         elif self._stream.config.allow_msg_schedules:
             ended = [each[h.SCHEDULER] for _, each in messages if h.SCHEDULER in each]
             yield from self.predecessors.prepare(ended)
@@ -286,6 +310,14 @@ class Intake:
                 if each.get(h.EXPECTED_LAST_SUBJECT_SEQ)
             }
         )
+
+    def _prepare_counters(self, subjects: Sequence[bytes]) -> Steps[None]:
+        """Transform subjects only once, as the result may be random, and load their totals."""
+        self._chosen = {}
+        counters = [*map(self.transformed, subjects)]
+        for subject, counter in zip(subjects, counters, strict=True):
+            self._chosen.setdefault(subject, []).append(counter)
+        return self.predecessors.prepare(counters)
 
     def store_all(self, batch: Batch, now: int, end: float) -> Answers:
         """Store the first messages of a batch, and remove them from it; return the answers to their
@@ -323,7 +355,7 @@ class Intake:
         if headers and _SLOW.search(headers):
             work = self._prepare(subject, headers)
         elif self._stream.config.allow_msg_counter:
-            work = self.predecessors.prepare((self.transformed(subject),))
+            work = self._prepare_counters((subject,))
         if work is not None:
             for _ in work:
                 self.held = _Held(work, subject, reply, headers, payload)
@@ -373,7 +405,7 @@ class Intake:
             trace.stored(self._stream.config.name, b"", True, _ONLY_TRACED)
             trace.finish()
             return b""
-        shown = self.transformed(subject)
+        shown = chosen[-1] if (chosen := self._chosen.get(subject)) else self.transformed(subject)
         interest, answer, reason = self._retention.has_interest(shown), b"", ""
         try:
             if trace.only:
@@ -401,7 +433,7 @@ class Intake:
 
         :raises ApiError: the message is refused.
         """
-        subject = self.transformed(subject)
+        subject = self.destination(subject)
         headers, payload, given, interest = self.checks.published(subject, headers, payload, now)
         return self.keep(subject, headers, payload, now, given, interest=interest)
 
@@ -470,6 +502,12 @@ class Intake:
         )
         interest = self.checks.limits(subject, headers, payload, given)
         return self.keep(subject, headers, payload, now, given, interest=interest)
+
+    def destination(self, subject: bytes) -> bytes:
+        """The same as :meth:`transformed`, once for each published message."""
+        if self._chosen and (chosen := self._chosen.get(subject)):
+            return chosen.pop()
+        return subject if self.transform is None else self.transformed(subject)
 
     def transformed(self, subject: bytes) -> bytes:
         """The subject under which a message is stored."""

@@ -59,11 +59,11 @@ class Predecessors:
         """The last message of a subject.
 
         :raises StoreFailed: it cannot be read.
+        :raises NotCached: it was not prepared, and is being fetched.
         """
         seq = known.last if (known := self._store.subject_state(subject)) else 0
         if seq not in self._loaded:
-            # a hook or a random transform has chosen the subject
-            return self._store.load(seq) if seq else None
+            return load_now(self._store, seq) if seq else None
         found = self._loaded[seq]
         if isinstance(found, StoreFailed):
             raise found

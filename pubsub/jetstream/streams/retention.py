@@ -71,8 +71,8 @@ class Retention:
         self._trimming = False
         #: filters of earlier consumers, each with the first message that remains to be examined
         self._released: dict[SubjectFilter | None, int] = {}
-        #: whether the stream does not have all its consumers yet
-        self._is_postponed = False
+        #: the number of callers within :meth:`postponed`
+        self._postponed = 0
         self._record: IConsumerStore | None = None
         self.rollups = Rollups(stream)
         #: acknowledged messages that are examined later, since other consumers may need them
@@ -297,17 +297,17 @@ class Retention:
     def postponed(self) -> Iterator[None]:
         """Remove no acknowledged messages while consumers are added, as a later one may need them.
         This has to be a part of the stream's ``work``, which removes them afterwards."""
-        self._is_postponed = True
+        self._postponed += 1
         try:
             yield
         finally:
-            self._is_postponed = False
+            self._postponed -= 1
 
     def acknowledged(self, seq: int) -> None:
         """A consumer acknowledged a message: remove it if no other consumer needs it."""
         if not self.follows_consumers:
             return
-        if self._is_postponed or self._stream.notices.is_long:
+        if self._postponed or self._stream.notices.is_long:
             self._examine_later([seq])
             return
         subject = self._stream.store.subject_of(seq)
@@ -324,9 +324,9 @@ class Retention:
         if not self.follows_consumers or not seqs:
             return
         stream, ordered = self._stream, sorted({*seqs})
-        if len(stream.readers) == 1 and not self._is_postponed:
+        if len(stream.readers) == 1 and not self._postponed:
             self._remove_done(_existing(stream.store, ordered))
-        elif self._is_postponed or stream.notices.is_long:
+        elif self._postponed or stream.notices.is_long:
             self._examine_later(ordered)
         elif rest := self._remove_if_unneeded(ordered):
             self._examine_later(rest)

@@ -41,6 +41,11 @@ class Rollups:
         self._used = True
         self._plan()
 
+    def resume(self) -> None:
+        """Let :meth:`recall` follow the present work of the stream. Gets wait for it."""
+        if OwnRecord.ROLLUP.each(self._stream.store):
+            self._plan()
+
     def _plan(self) -> None:
         if not self._planned:
             self._planned = True

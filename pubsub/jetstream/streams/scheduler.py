@@ -101,6 +101,8 @@ class Scheduler:
         self._number = self._marked = 0
         #: the last message that :meth:`recall` has read; 0 if it is not reading
         self._recalled = 0
+        #: no schedule is due meanwhile, as an unread message may show that it has fired
+        self._is_recalling = False
         self.needs_subjects = False
 
     def configure(self) -> None:
@@ -224,6 +226,14 @@ class Scheduler:
     def recall(self) -> Steps[None]:
         """Read the schedules from the store, in steps."""
         self.stop()
+        self._is_recalling = True
+        try:
+            yield from self._read()
+        finally:
+            self._is_recalling = False
+        self.plan()
+
+    def _read(self) -> Steps[None]:
         stream, store = self._stream, self._stream.store
         self._record = None
         if not stream.config.allow_msg_schedules:
@@ -254,7 +264,6 @@ class Scheduler:
         self._recalled = 0
         if stream.timeline.is_ahead(stream.stamp()):
             self.set_back()
-        self.plan()
 
     # the time
 
@@ -297,7 +306,7 @@ class Scheduler:
 
     def plan(self) -> None:
         """Set the timer for the next message."""
-        if not self._times:
+        if not self._times or self._is_recalling:
             return
         left = (self._times[0][0] - self._stream.now()) / _SECOND
         seconds = min(max(left, _SHORTEST), _LONGEST)

@@ -12,6 +12,7 @@ Each part of a stream has one task. All parts share a
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Any
 
@@ -117,6 +118,28 @@ class Stream:
     def bound_waiting(self, collect: Callable[[int], Batch]) -> None:
         """Set the function that returns the waiting messages above a number of bytes."""
         self._intake.collect = collect
+
+    def hold_publishers(self) -> None:
+        """Let published messages wait for :meth:`release_publishers`."""
+        self._intake.starting = Deferred()
+
+    def release_publishers(self) -> None:
+        """Process the messages that have waited."""
+        starting, self._intake.starting = self._intake.starting, None
+        if starting is not None:
+            starting.callback(None)
+
+    @property
+    def is_starting(self) -> bool:
+        """Whether it still reads its schedules, or its positions in sources."""
+        return self._intake.starting is not None
+
+    def end_waits(self) -> None:
+        """The stream stops: store the waiting messages even above the budget of pending bytes, or
+        refuse them if it has not started."""
+        self.context.backlog = None
+        self._intake.has_not_started |= self.is_starting
+        self.release_publishers()
 
     @property
     def has_atomic_batch(self) -> bool:
@@ -246,6 +269,8 @@ class Stream:
         if before.mirror is not None and config.mirror is None:
             # a mirror has no duplicate window, so it does not know the ids of its messages
             self._intake.recall()
+            with self.retention.postponed():
+                yield from self.context.ids.prepare_removals()
         yield from self.retention.apply_limits()
         if before.retention != config.retention:
             yield from self.retention.remove_unneeded()
@@ -259,23 +284,31 @@ class Stream:
 
     def recall(self) -> Steps[None]:
         """Read what the parts of the stream have to know about existing messages, in steps."""
+        yield from self.context.ids.prepare_removals()
         yield from self.retention.rollups.recall()
         # a leader has the notes of a follower, and publishers do not wait for what these lack
         if self.context.replication is None:
-            # catching up reads the TTLs that are not cached
-            yield from takewhile(lambda waiting: waiting is None, self.expiry.recall())
-        elif self.context.ids.are_due:
-            yield from self.context.ids.prepare()
-        yield from self._intake.scheduler.recall()
+            yield from self.recall_ttls()
+        yield from self.recall_schedules()
+
+    def recall_ttls(self) -> Steps[None]:
+        """Read the TTLs up to the first cache miss; catching up reads the others."""
+        yield from takewhile(lambda waiting: waiting is None, self.expiry.recall())
+
+    def recall_schedules(self) -> Steps[None]:
+        """Read the schedules, in steps."""
+        return self._intake.scheduler.recall()
 
     def recall_ids(self) -> None:
         """Read the ids before the next request, and before acknowledged messages are removed."""
+        postponed = ExitStack()
 
         def read() -> Steps[None]:
-            with self.retention.postponed():
+            with postponed:
                 yield from self.context.ids.prepare_soon() or ()
 
         if self.context.ids.are_due:
+            postponed.enter_context(self.retention.postponed())
             self.context.work.run_next(read)
 
     def _set_back(self) -> None:

@@ -46,6 +46,7 @@ def test_a_start_searches_only_the_latest_messages(
     monkeypatch.setattr(positions, "each_part", noted)
     disk.crash(Random(1))
     world = _start(disk)
+    world.advance()
     assert sum(map(len, ranges)) == searched
     fill(world, 1, "P.b")
     wait(world, 3)

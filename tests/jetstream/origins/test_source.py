@@ -98,6 +98,7 @@ def test_a_source_continues_after_a_restart(tmp_path: Path, backend: None, reten
     world.close()
 
     world = files.start()
+    world.advance()
     world.advance(1)
     world.publish("O.a", b"new")
     last = world.pull(stream="M")

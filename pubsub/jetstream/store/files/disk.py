@@ -79,7 +79,12 @@ def store_failed(action: str, error: OSError) -> StoreFailed:
 def read_nowait(descriptor: int, size: int, offset: int) -> bytes:
     """:meth:`Disk.read_cached` for a real file."""
     if not hasattr(os, "RWF_NOWAIT"):
-        raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+        try:
+            from pubsub.jetstream.store.files.preadv2 import read_with_libc
+        except (ImportError, OSError):
+            # Python has no ctypes, or is linked statically
+            raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS)) from None
+        return read_with_libc(descriptor, size, offset)
     data = bytearray(size)
     try:
         return bytes(memoryview(data)[: os.preadv(descriptor, [data], offset, os.RWF_NOWAIT)])
