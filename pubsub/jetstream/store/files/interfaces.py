@@ -52,6 +52,9 @@ class Maintained(Committed, Protocol):
 class Containing(Protocol):
     """What a stream needs from its store."""
 
+    def stay_open_for(self, work: Deferred[None]) -> Deferred[None]:
+        """Do not close before some work has ended; return its result."""
+
     def remove_log(self, log: StreamLog) -> Deferred[None]:
         """Delete the files of a log."""
 

@@ -126,7 +126,7 @@ class FileStore:
         self._patient: list[PatientThreads] = []
         if archive is not None and IDistantArchive.providedBy(archive):
             archive = FetchedArchive(archive, self._patient_threads(clock))
-        #: fire when streams are not being opened or moved any more; ``None`` once the store closes
+        #: fire when streams are not being opened, moved or deleted; ``None`` once the store closes
         self._moving: set[Deferred[None]] | None = set()
         try:
             self._marker = Marker(disk, directory, self._findings)
@@ -365,6 +365,14 @@ class FileStore:
         """Compress the older messages of a stream from now on, or no further ones."""
         assert isinstance(stream, FileStream)
         stream.compress(enabled)
+
+    def stay_open_for(self, work: Deferred[None]) -> Deferred[None]:
+        """Let :meth:`close` wait for some work; return its result."""
+
+        def wait() -> Generator[Any, Any, None]:
+            yield work
+
+        return work if self._moving is None else self._move(wait)
 
     def remove_log(self, log: StreamLog) -> Deferred[None]:
         """Delete the files of a closed stream."""

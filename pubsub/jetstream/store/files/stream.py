@@ -812,7 +812,7 @@ class FileStream(ReadableStream):
     def destroy(self) -> Deferred[None]:
         """Delete the stream."""
         self._packer.deleted = True
-        return self.close().addBoth(self._destroy)
+        return self._home.stay_open_for(self.close().addBoth(self._destroy))
 
     def free(self) -> None:
         """Give up the memory of a closed stream in steps, and its share of the reserve."""
