@@ -104,6 +104,8 @@ class _Lab:
         """Check that all confirmed messages were copied, and none twice."""
         async with _client(self.origin) as there, _client(self.copy) as here:
             end = time.monotonic() + PATIENCE / 2
+            if b'"error"' in (await here.request("$JS.API.STREAM.INFO.S", timeout=30)).data:
+                raise Broken("the copies are lost with their stream")
             while missing := self.confirmed - set(await _payloads(here, "S")):
                 if time.monotonic() > end:
                     raise Broken(f"{len(missing)} of {len(self.confirmed)} messages are lost")
