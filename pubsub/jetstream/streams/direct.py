@@ -48,6 +48,8 @@ if TYPE_CHECKING:
 
 __all__ = ["DirectGet", "GetRequest", "get_subjects", "queue_group"]
 
+#: The gets, and about their bytes, above which no more answers are loaded until a commit has ended.
+_FEW_BEHIND, _MOST_BEHIND = 32, 32 * 1024 * 1024
 #: The maximum number of subjects in an answer to ``multi_last``.
 _MOST_SUBJECTS = 1024
 #: The default of ``max_bytes``: the maximum pending output of a connection.
@@ -140,6 +142,8 @@ class DirectGet:
         self._name = stream.config.name
         #: the number of requests that are being answered in steps
         self.running = 0
+        #: the number of ended commits at the last get, and the gets that wait for the next one
+        self._ended = self._behind = 0
         self._reader = compiled_pages(stream)
         self._together = _TOGETHER if self._reader is None else _TOGETHER_COMPILED
 
@@ -151,10 +155,23 @@ class DirectGet:
         if not reply:
             return
         level = h.read_headers(headers).get(h.REQUIRED_API_LEVEL) if headers else None
+        commits = self._stream.commits
+        if commits.ended != self._ended or commits.ended == commits.begun:
+            self._ended, self._behind = commits.ended, 0
+        self._behind += 1
         if level and h.read_number(level) > API_LEVEL:
             self._stream.outlet.publish(reply, b"", headers=status(412, "Required Api Level"))
+        elif self._behind > _FEW_BEHIND and self._holds_too_much():
+            self.running += 1
+            later = partial(self._fetched, None, subject, reply, body, b"", 0)
+            commits.after(later, lambda _: later(), confirmed=False)
         elif not self._answer_at_once(subject, reply, body):
             self._begin(subject, reply, body, _ATTEMPTS)
+
+    def _holds_too_much(self) -> bool:
+        """Whether further gets have to wait before they load their messages, as a commit hangs."""
+        store = self._stream.store
+        return bool(self._behind * store.size > _MOST_BEHIND * store.messages)
 
     def _begin(self, subject: bytes, reply: bytes, body: bytes, attempts: int) -> None:
         def counted() -> Steps[None]:
@@ -224,7 +241,7 @@ class DirectGet:
         key: bytes,
         seq: int,
     ) -> None:
-        """Start again after a cache miss. Thousands of requests may have waited for one message."""
+        """Start again after a cache miss or a commit. Thousands of requests may have waited."""
         self.running -= 1
         stream = self._stream
         if failure is not None and not stream.closed:

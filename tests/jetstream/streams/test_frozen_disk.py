@@ -7,6 +7,7 @@ import pytest
 from pubsub.jetstream.limits import ServerLimits
 from pubsub.jetstream.store.files import backlog
 from pubsub.jetstream.store.files.store import FileStore
+from pubsub.jetstream.streams import direct
 from pubsub.jetstream.streams.expiry import Expiry
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Files, Threads
@@ -39,6 +40,26 @@ def test_streams_share_one_budget(monkeypatch, interval, has_budget):
     assert seqs == [*range(1, len(seqs) + 1)]
     assert sum("error" in answer.json for (answer,) in sent) == len(rejected)
     assert not store._group.backlog.size
+
+
+@pytest.mark.parametrize("is_bounded", [True, False])
+def test_gets_behind_a_hanging_commit_do_not_hold_their_messages(monkeypatch, is_bounded):
+    monkeypatch.setattr(direct, "_MOST_BEHIND", 0 if is_bounded else 2**40)
+    clock, loaded, load = SlowClock(), [], direct.DirectGet._load_one
+    monkeypatch.setattr(
+        direct.DirectGet, "_load_one", lambda *each: loaded.append(1) or load(*each)
+    )
+    threads = Threads(clock)
+    world = World(files=lambda _: FileStore("/store", clock, threads, 0.0, TestDisk()), clock=clock)
+    world.stream("S", "a", "b", storage="file", allow_direct=True)
+    world.publish("a", b"value")
+    threads.hold()
+    world.send("b")
+    sent = [world.send("$JS.API.DIRECT.GET.S.a") for _ in range(100)]
+    assert len(loaded) == (direct._FEW_BEHIND if is_bounded else 100)
+    threads.release()
+    world.advance()
+    assert [answer.payload for (answer,) in sent] == [b"value"] * 100
 
 
 def test_with_a_sync_interval_a_commit_waits_for_its_write_but_for_no_sync():
