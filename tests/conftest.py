@@ -132,6 +132,8 @@ def logged_failures() -> Iterator[LoggedFailures]:
             gc.collect(1)
     finally:
         globalLogPublisher.removeObserver(observed)
+        if disks := sys.modules.get("tests.jetstream.store.disk"):
+            disks.free_discarded()
     left = observed.flush()
     if left:
         pytest.fail("logged during this test:\n" + "\n".join(map(_describe, left)), pytrace=False)

@@ -23,6 +23,7 @@ from twisted.internet.defer import DebugInfo
 from twisted.logger import LogEvent, LogLevel, formatEvent, globalLogPublisher
 
 from tests import blocking
+from tests.jetstream.store import disk as disks
 from tests.simulation.client import Client
 from tests.simulation.machine import Machine
 from tests.simulation.network import Network
@@ -123,6 +124,7 @@ class Cluster:
                 if type(each) is DebugInfo and _is_crash(each.failResult):
                     each.failResult = None
         self.patch.undo()
+        disks.DISCARDED.update(machine.disk for machine in self.machines)
         if kind is not None:
             sys.stdout.writelines(f"{line}\n" for line in self.log[-200:])
         elif calls := blocking.take():

@@ -12,6 +12,7 @@ import errno
 import os
 from collections.abc import Callable
 from random import Random
+from weakref import WeakSet
 
 from pubsub.jetstream.store.files.disk import Disk
 from tests import blocking
@@ -395,6 +396,17 @@ class TestDisk(Disk):
         if any(self._open[other][0] == path for other in self._locked):
             raise BlockingIOError(errno.EAGAIN, "Resource temporarily unavailable")
         self._locked.add(descriptor)
+
+
+#: The disks of simulated clusters that have ended.
+DISCARDED: WeakSet[TestDisk] = WeakSet()
+
+
+def free_discarded() -> None:
+    """Free their files after a test: 50 MB for each cluster, and full collections are rare."""
+    while DISCARDED:
+        for file in filter(None, DISCARDED.pop().tree.values()):
+            file.data, file.durable, file.pending = bytearray(), bytearray(), []
 
 
 class SmallDisk(TestDisk):
