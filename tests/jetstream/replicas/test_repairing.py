@@ -238,16 +238,21 @@ def test_flipped_bits_on_all_replicas_cost_no_message() -> None:
 
 @pytest.mark.slow
 def test_end_that_all_stores_have_lost_comes_from_the_raft_logs(cluster: Cluster) -> None:
-    publish(cluster, LAST + 1, LAST + 1)
-    converge(cluster)
+    # until the last message is in the active segment of each server
+    for last in range(LAST + 1, LAST + 9):
+        publish(cluster, last, last)
+        converge(cluster)
+        logs = [replica_of(machine).store.log for machine in cluster]
+        if all(log.active.base < last for log in logs):
+            break
     stop(cluster, *cluster)
     for machine in cluster:
         file = machine.disk.file(segments(machine)[-1])
-        file.truncate(file.data.index(text(LAST + 1)))
+        file.truncate(file.data.index(text(last)))
         file.sync()
     restart_all(cluster)
     assert len(logged(cluster, "is rebuilt from the others")) == 3
-    assert payloads(converge(cluster)) == published(LAST + 1)
+    assert payloads(converge(cluster)) == published(last)
 
 
 @pytest.mark.slow
