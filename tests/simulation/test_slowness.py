@@ -82,7 +82,8 @@ def test_a_server_with_a_bad_disk_leads_nothing_until_it_has_recovered(
         bad.slow_syncs(seconds, under)
         if under == _STREAMS:
             cluster.client(one, "B").publish("PROBE.a")
-            cluster.until(bad.server.jetstream.stores["file"].sync_progress)
+            jobs = bad.server.jetstream.stores["file"]._group._jobs
+            cluster.until(lambda: any(job.logs[0].sync for job in jobs))
         answers = _publish_for(cluster, one, 9)
         assert _leaderships(bad) == 0
         assert seconds > 1 or all(answers), "a disk that works finishes what is under way"
