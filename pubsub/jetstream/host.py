@@ -93,7 +93,7 @@ class HostedStream:
         self._sink = sink
         self._inbox = inbox
         self._advisories = advisories
-        self._direct = DirectGet(stream.context)
+        self._direct = DirectGet(stream.context, stream.context.commits)
         self.pullers = Pullers(stream.context)
         self._direct_sids: list[bytes] = []
         #: whether those subscriptions are in no queue group, and whether they come first in it

@@ -43,6 +43,7 @@ from pubsub.store_interfaces import StoredMessage, StoreFailed, SubjectState
 from pubsub.wire.long_json import read_payload
 
 if TYPE_CHECKING:
+    from pubsub.jetstream.streams.commits import Commits
     from pubsub.jetstream.streams.view import StreamView
     from pubsub.steps import Steps
 
@@ -135,10 +136,14 @@ class _Outdated(Exception):
 
 
 class DirectGet:
-    """Answers the direct gets of one stream."""
+    """Answers the direct gets of one stream.
 
-    def __init__(self, stream: StreamView) -> None:
+    :param commits: those that answers wait for. A follower has none, and answers at once.
+    """
+
+    def __init__(self, stream: StreamView, commits: Commits | None = None) -> None:
         self._stream = stream
+        self._commits = commits
         self._name = stream.config.name
         #: the number of requests that are being answered in steps
         self.running = 0
@@ -155,13 +160,13 @@ class DirectGet:
         if not reply:
             return
         level = h.read_headers(headers).get(h.REQUIRED_API_LEVEL) if headers else None
-        commits = self._stream.commits
-        if commits.ended != self._ended or commits.ended == commits.begun:
+        commits = self._commits
+        if commits is not None and (commits.ended != self._ended or commits.ended == commits.begun):
             self._ended, self._behind = commits.ended, 0
         self._behind += 1
         if level and h.read_number(level) > API_LEVEL:
             self._stream.outlet.publish(reply, b"", headers=status(412, "Required Api Level"))
-        elif self._behind > _FEW_BEHIND and self._holds_too_much():
+        elif commits is not None and self._behind > _FEW_BEHIND and self._holds_too_much():
             self.running += 1
             later = partial(self._fetched, None, subject, reply, body, b"", 0)
             commits.after(later, lambda _: later(), confirmed=False)
