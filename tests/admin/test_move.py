@@ -436,13 +436,10 @@ def test_a_cluster_moves_in_and_back(site, move, tmp_path, has_operator):
     assert output.count("will deliver all after sequence 1 again") == 3
     assert len(lines_with(move("old1", "new1", "--dry-run", *flags, login=login)[1], "keep")) == 8
     for name in reversed(_NAMES):
-        old.insist(f"STREAM.DELETE.{name}")
-    # nats-server may still hold a deleted name, or elect a consumer's leader before that has the
-    # messages, which then counts none as pending. The command asks for another run then.
-    for _ in range(3):
-        status, output = move("new2", "old2", "--yes", *flags, login=login)
-        if not status or not ("at another position" in output or "already in use" in output):
-            break
+        assert not code(old.api(f"STREAM.DELETE.{name}"))
+    assert not new.consumer("explicit", "ORDERS", num_replicas=3)
+    status, output = move("new2", "old2", "--yes", *flags, login=login)
     assert status == 0, output
+    assert old.api("CONSUMER.INFO.ORDERS.explicit")["config"]["num_replicas"] == 3
     check_goes_on(new, old, 3, is_rewound=True)
     check_goes_on(old, new, 3, is_rewound=True)

@@ -30,6 +30,7 @@ from pubsub.admin.move.plan import (
     use_of_copy,
 )
 from pubsub.admin.move.side import MoveFailed, connected
+from pubsub.admin.move.way_back import StagedRestore
 from pubsub.errors import UsageError
 from pubsub.jetstream import errors
 from pubsub.values.mqtt_streams import STATE_STREAM
@@ -174,9 +175,7 @@ class _Move:
         bar.label = label
 
         async def counted(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-            prefix = consumer_prefix(stream, added)
-            for start in range(0, len(prefix), most):
-                yield prefix[start : start + most]
+            yield consumer_prefix(stream, added)
             async for chunk in chunks:
                 yield chunk
                 bar.add(len(chunk))
@@ -190,7 +189,11 @@ class _Move:
                 config = mark.added_to(saved["config"] | self._changes)
                 if config.get("sources") and self._target.forgets_origins:
                     config["sources"] = stream.continued_sources()
-                await self._target.restore(config, saved["state"], counted(data))
+                if self._target.is_nats_server and self._target.has_archives:
+                    staged = StagedRestore(self._target, stream, config, _time_for(stream))
+                    await staged.run(saved["state"], counted(data))
+                else:
+                    await self._target.restore(config, saved["state"], counted(data))
         finally:
             bar.clear()
 

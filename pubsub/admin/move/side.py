@@ -7,7 +7,7 @@ import base64
 import json
 import ssl
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from importlib.metadata import version
 from typing import Any, NamedTuple, TypeAlias
 from urllib.parse import urlsplit
@@ -30,6 +30,9 @@ _PATIENCE, _LAST_CHUNK = 20.0, 300.0
 _CHUNK, _WINDOW = 1024 * 1024, 8
 #: This version of nats-py never sends credentials without TLS if that was requested.
 _CLIENT = [2, 17]
+#: Seconds before each retry of a request without responders. In a cluster, an answer can overtake
+#: the subscription to the subject that it names.
+_RETRIES = (0.01, 0.05, 0.2, 0.5, 1.0)
 
 
 class MoveFailed(PubSubError):
@@ -89,10 +92,22 @@ class Side:
         return bool(getattr(self.client, "_server_info", {}).get("go", "go").startswith("go"))
 
     @property
+    def is_clustered(self) -> bool:
+        """Whether it is a member of a cluster."""
+        return bool(getattr(self.client, "_server_info", {}).get("cluster"))
+
+    @property
     def forgets_origins(self) -> bool:
         """Whether a restored stream reads its sources again from their start: nats-server 2.15
         takes a restored origin for a new one."""
         return self.is_nats_server and self.has_archives
+
+    async def _request(self, subject: str, data: bytes, timeout: float) -> bytes:
+        for pause in _RETRIES:
+            with suppress(nats.errors.NoRespondersError):
+                return (await self.client.request(subject, data, timeout)).data
+            await asyncio.sleep(pause)
+        return (await self.client.request(subject, data, timeout)).data
 
     async def send(self, subject: str, data: bytes, timeout: float = _PATIENCE) -> Fields:
         """Send a request, and decode its answer.
@@ -100,7 +115,7 @@ class Side:
         :raises MoveFailed: that is an error, or there is none.
         """
         try:
-            answer = json.loads((await self.client.request(subject, data, timeout)).data or b"{}")
+            answer = json.loads(await self._request(subject, data, timeout) or b"{}")
         except nats.errors.NoRespondersError:
             raise self.failure(f"has no JetStream that answers {subject}") from None
         except (nats.errors.Error, asyncio.TimeoutError, ValueError):
@@ -157,9 +172,21 @@ class Side:
     async def restore(self, config: Fields, state: Fields, chunks: AsyncIterator[bytes]) -> None:
         """Create a stream from an archive."""
         begun = await self.api(f"STREAM.RESTORE.{config['name']}", config=config, state=state)
-        async for chunk in chunks:
-            await self.send(begun["deliver_subject"], chunk)
-        await self.send(begun["deliver_subject"], b"", _LAST_CHUNK)
+        subject, most, is_sent = begun["deliver_subject"], self.client.max_payload, False
+        try:
+            async for chunk in chunks:
+                for start in range(0, len(chunk), most):
+                    await self.send(subject, chunk[start : start + most])
+            is_sent = True
+            await self.send(subject, b"", _LAST_CHUNK)
+        except BaseException as error:
+            # A cluster of nats-server keeps the name of a failed restore until it is deleted.
+            # Without an answer to the last chunk, the stream may be running.
+            has_failed = not is_sent or (isinstance(error, MoveFailed) and error.code)
+            if has_failed and self.is_nats_server and self.is_clustered:
+                with suppress(MoveFailed):
+                    await self.api(f"STREAM.DELETE.{config['name']}")
+            raise
 
 
 def _credentials(endpoint: Endpoint) -> Fields:

@@ -1,0 +1,142 @@
+"""Restores a stream on nats-server, in an order that avoids the races of its clusters.
+
+nats-server answers a replicated restore when one server has the stream, and then starts the
+consumers on all replicas while these still catch up. That goes wrong in two ways:
+
+* A consumer's leader counts its pending messages once, and catching up does not add to the count.
+  So the stream is restored with one replica, which stays the leader of all while it is scaled.
+* With interest retention, a replica drops what its first consumer has acknowledged, before it has
+  the others. So the stream gets that retention last.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+from collections.abc import AsyncIterator
+from typing import TYPE_CHECKING
+
+from pubsub.admin.move.plan import describe
+from pubsub.admin.move.side import MoveFailed
+from pubsub.jetstream.backups.archive import CONSUMERS, END, MAGIC, ArchiveReader, pack_entry
+from pubsub.jetstream.backups.contents import MessageRun
+from pubsub.wire.s2 import S2Reader, frames
+
+if TYPE_CHECKING:
+    from pubsub.admin.move.side import Fields, Side
+    from pubsub.admin.move.streams import DescribedStream
+    from pubsub.jetstream.backups.archive import ArchiveEntry
+
+__all__ = ["StagedRestore"]
+
+
+def _leader(info: Fields) -> str:
+    return str((info.get("cluster") or {}).get("leader", ""))
+
+
+def _has_replicas(info: Fields, count: int) -> bool:
+    if not (cluster := info.get("cluster")):
+        return count == 1
+    current = sum(each["current"] and not each.get("lag") for each in cluster.get("replicas") or ())
+    return bool(_leader(info) and not cluster.get("desired") and current >= count - 1)
+
+
+class StagedRestore:
+    """The restore of one stream on nats-server 2.15 or later.
+
+    :param config: the final configuration.
+    :param seconds: the timeout of each stage.
+    """
+
+    def __init__(
+        self, target: Side, stream: DescribedStream, config: Fields, seconds: float
+    ) -> None:
+        self._target, self._stream, self._config, self._seconds = target, stream, config, seconds
+        #: a consumer cannot have more replicas than its stream, so these get theirs afterwards
+        self._scaled = {
+            name: min(count, config["num_replicas"])
+            for name, each in stream.all_consumers.items()
+            if (count := each["config"].get("num_replicas", 0)) > 1
+        }
+
+    async def run(self, state: Fields, chunks: AsyncIterator[bytes]) -> None:
+        """Return when the stream and its consumers have all their replicas."""
+        target, name, stages = self._target, self._stream.name, [self._config]
+        if self._config["num_replicas"] > 1 and target.is_clustered:
+            if self._config["retention"] == "interest":
+                stages.insert(0, stages[0] | {"retention": "limits"})
+            if "R1" in ((await target.api("INFO")).get("tiers") or ["R1"]):
+                stages.insert(0, stages[0] | {"num_replicas": 1})
+        await target.restore(stages[0], state, self._rewritten(chunks) if self._scaled else chunks)
+        copy = await self._settled(stages[0])
+        for config in stages[1:]:
+            await target.api(f"STREAM.UPDATE.{name}", **config)
+            copy = await self._settled(config)
+        for each in self._scaled.keys() & copy.consumers.keys():
+            config = copy.consumers[each]["config"] | {"num_replicas": self._scaled[each]}
+            await target.api(f"CONSUMER.CREATE.{name}.{each}", stream_name=name, config=config)
+        if stages[0]["num_replicas"] > 1:
+            await self._recount(copy)
+
+    async def _recount(self, copy: DescribedStream) -> None:
+        """Let the server that has had all messages from the start lead the consumers."""
+        leader = _leader(copy.info)
+        for name, each in copy.consumers.items():
+            if leader in [peer["name"] for peer in each["cluster"].get("replicas") or ()]:
+                verb = f"CONSUMER.LEADER.STEPDOWN.{copy.name}.{name}"
+                await self._target.api(verb, placement={"preferred": leader})
+        await self._settled(self._config)
+
+    async def _settled(self, config: Fields) -> DescribedStream:
+        end, pause = time.monotonic() + self._seconds, 0.01
+        while True:
+            try:
+                copy = await describe(self._target, self._stream.name)
+            except MoveFailed:
+                if time.monotonic() > end or not self._target.client.is_connected:
+                    raise
+            else:
+                if copy is not None and self._is_settled(copy, config):
+                    return copy
+                if time.monotonic() > end:
+                    raise MoveFailed("the replicas or consumers of its copy are not current")
+            await asyncio.sleep(pause := min(1.5 * pause, 1.0))
+
+    def _is_settled(self, copy: DescribedStream, config: Fields) -> bool:
+        count = config["num_replicas"]
+        wanted = self._stream.consumers.items()
+        lasting = {name for name, each in wanted if not each["config"].get("inactive_threshold")}
+        return not self._target.is_clustered or (
+            copy.config["retention"] == config["retention"]
+            and _has_replicas(copy.info, count)
+            and lasting <= copy.consumers.keys()
+            and all(
+                _has_replicas(each, each["config"].get("num_replicas") or count)
+                for each in copy.consumers.values()
+            )
+        )
+
+    async def _rewritten(self, chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+        decoder, archive = S2Reader(), ArchiveReader()
+        yield frames(MAGIC, first=True)
+        async for chunk in chunks:
+            decoder.add(chunk)
+            try:
+                while (part := decoder.read()) is not None:
+                    entries = map(self._rewrite, archive.feed_runs(part, joined=True))
+                    yield frames(b"".join(entries), first=False)
+            except ValueError as error:
+                raise MoveFailed(f"the backup of the source is invalid: {error}") from None
+        if archive.is_complete:
+            yield frames(pack_entry(END), first=False)
+
+    def _rewrite(self, entry: ArchiveEntry | MessageRun) -> bytes:
+        if isinstance(entry, MessageRun):
+            return entry.entries
+        if not entry.seq and entry.name.startswith(CONSUMERS):
+            saved = json.loads(entry.payload)
+            if saved["config"].get("num_replicas", 0) > 1:
+                saved["config"]["num_replicas"] = 0
+            entry = entry._replace(payload=json.dumps(saved).encode())
+        return pack_entry(entry)
