@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections import Counter
-from collections.abc import Callable, Container, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -18,6 +18,7 @@ from pubsub.jetstream.admission import StreamAdmission
 from pubsub.jetstream.catalog.own import OwnCatalog
 from pubsub.jetstream.claims import SubjectClaims
 from pubsub.jetstream.consumers.inbox import ConsumerInbox
+from pubsub.jetstream.consumers.namesakes import Namesakes
 from pubsub.jetstream.consumers.subjects import scope_of
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
 from pubsub.jetstream.host import HostedStream
@@ -114,7 +115,7 @@ class JetStreamAccount:
         self.restores = 0
         self.domain = domain
         self.scope = scope_of(domain, name)
-        self.namesakes: Container[tuple[str, str, str]] = ()
+        self.namesakes = Namesakes(domain)
         self.limits = limits
         self.server_limits = server_limits
         self.client = client

@@ -18,6 +18,7 @@ from pubsub.jetstream.streams.config import INTEREST, LIMITS
 if TYPE_CHECKING:
     from pubsub.interfaces import InternalMessage
     from pubsub.jetstream.consumers.config import ConsumerConfig
+    from pubsub.jetstream.consumers.subjects import AnswerSubjects
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.jetstream.streams.intake import Intake
     from pubsub.jetstream.streams.view import StreamView
@@ -108,7 +109,9 @@ class Run(NamedTuple):
     credit: int = _UNLIMITED
 
 
-def compiled_delivery(config: ConsumerConfig, stream: StreamContext) -> Any:
+def compiled_delivery(
+    config: ConsumerConfig, stream: StreamContext, answers: AnswerSubjects
+) -> Any:
     """The compiled delivery of a consumer's new messages; ``None`` if it cannot be used."""
     interest = config.ack_policy == ACK_NONE and stream.config.retention != LIMITS
     if not COMPILED or config.priority_groups or interest:
@@ -116,7 +119,7 @@ def compiled_delivery(config: ConsumerConfig, stream: StreamContext) -> Any:
     link = compiled_link(stream)
     if link is None:
         return None
-    return _delivery_class()(stream.store, stream.outlet, link, config.headers_only)
+    return _delivery_class()(stream.store, stream.outlet, link, config.headers_only, answers)
 
 
 @cache

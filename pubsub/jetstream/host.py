@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, cast
 
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import deferLater
-from twisted.logger import Logger
 
 from pubsub.jetstream import errors
 from pubsub.jetstream.compiled import compiled_acks
@@ -52,8 +51,6 @@ if TYPE_CHECKING:
     from pubsub.values.jetstream import JetStreamLimits
 
 __all__ = ["HostedStream"]
-
-_log = Logger()
 
 #: Nanoseconds of silence after which a replica's server may be dead; an election takes longer.
 _SILENT = 900_000_000
@@ -101,7 +98,6 @@ class HostedStream:
         self._mirror_sids: list[bytes] = []
         #: by consumer: the subject of each sid
         self._sids: dict[str, dict[bytes, bytes]] = {}
-        self._short_sids: dict[str, dict[bytes, bytes]] = {}
         self.take_over: Steps[None] | None = None
         self.on_listening: Callable[[Sequence[Entrance]], object] = len
         self._group = queue_group(stream.context.account.domain)
@@ -239,8 +235,7 @@ class HostedStream:
 
     def consumer_entrances(self, name: str) -> list[Entrance]:
         """The subscriptions for the pulls, acknowledgements and flow control of a consumer."""
-        sids = self._sids.get(name, {}) | self._short_sids.get(name, {})
-        return [Entrance(self._inbox, *each) for each in sids.items()]
+        return [Entrance(self._inbox, *each) for each in self._sids.get(name, {}).items()]
 
     def drained(self) -> Steps[None]:
         """Wait until all that has arrived at the entrances has its answer."""
@@ -400,9 +395,8 @@ class HostedStream:
         """Receive the messages for a consumer."""
         pulls = f"$JS.API.CONSUMER.MSG.NEXT.{self.stream.name}.{consumer.name}".encode()
         sids = {self._inbox.subscribe_pulls(pulls, partial(self._pull, consumer)): pulls}
-        self._sids[consumer.name] = sids | self._subscribe_answers(consumer, is_long=True)
-        self._short_sids[consumer.name] = self._subscribe_answers(consumer, is_long=False)
-        self.namesakes_changed(consumer.name)
+        sids |= self._subscribe_answers(consumer, is_long=True)
+        self._sids[consumer.name] = sids | self._subscribe_answers(consumer, is_long=False)
 
     def _subscribe_answers(self, consumer: Consumer, *, is_long: bool) -> dict[bytes, bytes]:
         """Receive acknowledgements and flow control in one form; return the sids."""
@@ -417,27 +411,6 @@ class HostedStream:
             subject = consumer.answers.controls[is_long] + b"*"
             sids[self._inbox.subscribe(subject, partial(_flow_control, consumer))] = subject
         return sids
-
-    def namesakes_changed(self, name: str) -> None:
-        """Let a consumer use the short form of answers exactly while that is unambiguous."""
-        consumer, account = self.consumers.get(name), self.stream.context.account
-        has_namesake = (account.name, self.stream.name, name) in account.namesakes
-        if not (consumer and self._sids.get(name)) or has_namesake == consumer.answers.has_namesake:
-            return
-        consumer.answers.has_namesake = has_namesake
-        if not has_namesake:
-            self._short_sids[name] = self._subscribe_answers(consumer, is_long=False)
-            return
-        _leave(self._inbox, self._short_sids[name])
-        if account.faults.admits((account.name, self.stream.name)):
-            _log.warn(
-                "Another JetStream has a consumer {account} > {stream} > {name}, too. This one now"
-                " takes only acknowledgements on {prefix}>, which permissions have to allow",
-                account=account.name,
-                stream=self.stream.name,
-                name=name,
-                prefix=consumer.answers.ack.decode(),
-            )
 
     def _pull(self, consumer: Consumer, message: InternalMessage, is_followed: bool) -> bool:
         level = get_header(message.headers, REQUIRED_API_LEVEL) if message.headers else None
@@ -480,7 +453,7 @@ class HostedStream:
 
     def remove_consumer(self, name: str, *, with_stream: bool = False) -> None:
         """Delete an existing consumer; see :meth:`Consumer.destroy`."""
-        _leave(self._inbox, self._sids.pop(name, {}) | self._short_sids.pop(name, {}))
+        _leave(self._inbox, self._sids.pop(name, {}))
         consumer = self.consumers.pop(name)
         self.counts[not consumer.config.direct] -= 1
         self._limited -= not consumer.config.is_for_copies
@@ -535,7 +508,7 @@ class HostedStream:
         self._sink.close()
         _leave(self._client, self._direct_sids)
         _leave(self._client, self._mirror_sids)
-        for sids in (*self._sids.values(), *self._short_sids.values()):
+        for sids in self._sids.values():
             _leave(self._inbox, sids)
 
 

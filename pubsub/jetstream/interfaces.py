@@ -153,7 +153,7 @@ class IStreamAccount(Interface):
     level = Attribute("int: that of the cluster, or else of this release; see pubsub.values.levels")
     domain = Attribute("str: the domain of the server, '' without one")
     scope = Attribute("str: domain and account in subjects: 'hub.szMpdrwD', '_.szMpdrwD'")
-    namesakes = Attribute("Container: account, stream and name of consumers of other domains")
+    namesakes = Attribute("Namesakes: whether other domains may have consumers of the same names")
     limits = Attribute("JetStreamLimits")
     slices = Attribute("Slices: runs long work in steps")
     server_limits = Attribute("ServerLimits")

@@ -494,14 +494,20 @@ class JetStream:
     ) -> None:
         """Notify the account, or fetch it if it has clients only on other servers."""
         known = self.accounts.get(account)
-        names = subject.startswith(b"$JS.") and self.namesakes.count(account, subject, change)
-        if names and known is not None and (hosted := known.streams.get(names[0])):
-            # not within the router's change
-            self._server.clock.callLater(0, hosted.namesakes_changed, names[1])
+        if subject.startswith(b"$JS.ACK."):
+            self.namesakes.notice(account, subject)
         if known is not None and self._is_open:
             known.interest.subscriptions_changed(subject.decode(errors="replace"), change)
         elif change > 0 and account != self._server.system_account:
             self._owners.fetch_once(account)
+
+    def is_own_ack(self, account: str, subject: bytes) -> bool:
+        """Whether a subject below ``$JS.ACK`` is the short form for a recent delivery from here."""
+        tokens, known = subject.decode(errors="replace").split("."), self.accounts.get(account)
+        hosted = known.streams.get(tokens[2]) if known is not None and len(tokens) == 9 else None
+        consumer = hosted.consumers.get(tokens[3]) if hosted is not None else None
+        own = consumer.answers.own if consumer is not None else None
+        return own is not None and bool(own.includes(subject, may_read=False))
 
     def reach_changed(self, account: str | None) -> None:
         """Let one account, or all, look again who listens."""

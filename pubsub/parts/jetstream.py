@@ -274,8 +274,14 @@ class Streams(_JetStreamPart):
             routes, gateways = state.cluster.members.routes(), state.gateways.outbound()
             for peer in (*routes, *gateways, *state.leafs.linked()):
                 for each in peer.link.subscriptions() if peer.link is not None else ():
-                    service.namesakes.count(each.account, each.subject, 1)
+                    service.namesakes.notice(each.account, each.subject)
+            if state.leafs.table is not None:
+                service.namesakes.are_possible = True
+                state.leafs.table.context.local_acks.is_own = self._is_own_ack
         return service
+
+    def _is_own_ack(self, account: str, subject: bytes) -> bool:
+        return self.service is not None and self.service.is_own_ack(account, subject)
 
     def _create_service(
         self, account: JetStreamAccount, hosted: HostedStream

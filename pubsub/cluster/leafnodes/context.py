@@ -13,6 +13,7 @@ from pubsub.accounts.exports import encode
 from pubsub.accounts.imports import service_spec
 from pubsub.client.context import ClientContext
 from pubsub.cluster.leafnodes.domains import NO_JETSTREAM, Denied, JetStreamSide, denied
+from pubsub.cluster.leafnodes.local_acks import LocalAcks
 from pubsub.cluster.leafnodes.propagation import LeafPropagation
 from pubsub.connection.handshake_settings import TlsDetails
 from pubsub.connection.rate_limited_log import SERVER_LINES_PER_SECOND, RateLimitedLog
@@ -106,6 +107,7 @@ class LeafContext:
     other_urls: tuple[str, ...] = ()
     #: lame duck mode: disconnected leaf nodes should connect to other servers
     lame_duck: bool = False
+    local_acks: LocalAcks = field(default_factory=LocalAcks)
     members: LeafMembers = field(init=False)
     propagation: LeafPropagation = field(init=False)
     #: the log of errors and events that leaf nodes and hubs cause

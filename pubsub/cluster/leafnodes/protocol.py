@@ -208,7 +208,10 @@ class LeafProtocol(CompressibleConnection, SynchronizedConnection):
             isolated=self.isolated,
         )
         permissions = self.permissions
-        link.set_permissions(permissions.receive, None, permissions.deliver, permissions.responses)
+        deliver = self.context.local_acks.excluded_from(
+            permissions.deliver, self.account or GLOBAL_ACCOUNT
+        )
+        link.set_permissions(permissions.receive, None, deliver, permissions.responses)
 
     # errors
 

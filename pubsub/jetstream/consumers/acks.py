@@ -37,20 +37,25 @@ def read_delivery(subject: bytes) -> Delivery | None:
     if len(tokens) != _SHORT and len(tokens) < _LONG:
         return None
     start = 4 if len(tokens) == _SHORT else 6
-    numbers = tokens[start : start + 3]
+    numbers = [each.lstrip(b"0") or each[:1] for each in tokens[start : start + 3]]
     if not all(number.isdigit() and len(number) <= 20 for number in numbers):
         return None
     count, stream_seq, consumer_seq = map(int, numbers)
     return Delivery(stream_seq, consumer_seq, count) if stream_seq else None
 
 
-def write_delivery(delivery: Delivery, time: int, pending: int) -> bytes:
+def write_delivery(delivery: Delivery, time: int, pending: int, zeros: bytes = b"") -> bytes:
     """The tokens that :func:`read_delivery` reads: the end of the reply subject of a message.
 
     :param time: when the message was stored, in nanoseconds since 1970.
     :param pending: the number of messages that follow.
+    :param zeros: the number of leading zeros for each number but the time.
     """
     seq, consumer_seq, times = delivery
+    if zeros:
+        numbers = zip(zeros, (times, seq, consumer_seq, pending), strict=True)
+        *first, last = (b"0" * count + b"%d" % number for count, number in numbers)
+        return b".".join([*first, b"%d" % time, last])
     return b"%d.%d.%d.%d.%d" % (times, seq, consumer_seq, time, pending)
 
 

@@ -38,6 +38,7 @@ from pubsub.jetstream.consumers.dead_letters import DeadLetters
 from pubsub.jetstream.consumers.delivery import Sender
 from pubsub.jetstream.consumers.events import ConsumerEvents
 from pubsub.jetstream.consumers.inactivity import Inactivity
+from pubsub.jetstream.consumers.namesakes import OwnDeliveries
 from pubsub.jetstream.consumers.progress import EarlierMessages, Progress
 from pubsub.jetstream.consumers.push import read_last
 from pubsub.jetstream.consumers.record import ConsumerRecord
@@ -48,7 +49,7 @@ from pubsub.jetstream.consumers.weak import weakly
 from pubsub.jetstream.fields import render_moment, render_progress
 from pubsub.jetstream.interfaces import IStreamReader
 from pubsub.jetstream.store.server_records import KeptRecord
-from pubsub.jetstream.streams.fetching import retrying
+from pubsub.jetstream.streams.fetching import NotCached, arrival, retrying
 from pubsub.values.levels import LEVEL_2
 
 if TYPE_CHECKING:
@@ -75,6 +76,8 @@ _PARTS = 4
 _FOR_PENDING = ("ack_wait", "backoff", "max_deliver", "deliver_subject")
 #: The most seconds of a timer. Reactors cannot wait for years, which a client can ask for.
 _FARTHEST = 86400.0
+#: The most acknowledgements that wait for the disk before the later ones have to wait, too.
+_UNCHECKED = 4096
 _NEVER = float("inf")
 
 
@@ -109,7 +112,8 @@ class Consumer:
         self._events = ConsumerEvents(advisories, stream.config.name, name, stream.account.name)
         self._ended = ended
         self._seconds: Callable[[], float] = stream.clock.seconds
-        self.answers = AnswerSubjects(stream.account, stream.config.name, name)
+        own = None if config.ack_policy in (ACK_NONE, ACK_FLOW_CONTROL) else OwnDeliveries(stream)
+        self.answers = AnswerSubjects(stream.account, stream.config.name, name, own)
         self._progress = progress
         wake = weakly(self.wake)
         self._removed = RemovedMessages(self, progress, stream, retention, wake)
@@ -131,7 +135,7 @@ class Consumer:
         self.sender.pinned.changed = weakly(self._store_pin)
         pulls, push = self.sender.pulls, self.sender.push
         self._inactivity = Inactivity(config, stream, progress, pulls, push, wake)
-        self._last_acked = 0
+        self._last_acked = self._unchecked = 0
         self._activity = StoredActivity(stream, name, None)
         self._closed = False
         #: the configuration that :meth:`info` has encoded last
@@ -276,7 +280,16 @@ class Consumer:
         """
         delivery, ack = read_delivery(subject), read_ack(payload)
         flow_control = self.config.flow_control
-        if delivery is None:
+        try:
+            if delivery is None or self._is_for_namesake(subject, delivery.stream_seq):
+                return None
+        except NotCached as miss:
+            self._unchecked += 1
+            later = self._check_later(miss, subject, reply, payload, headers)
+            if self._unchecked > _UNCHECKED:
+                return later
+            # the other streams of the account do not wait for this disk
+            self._stream.account.slices.run(later)
             return None
         if self.sender.is_ahead(delivery.stream_seq) and not flow_control:
             # The message has not been delivered, or only before a reset. It is not confirmed as
@@ -293,6 +306,21 @@ class Consumer:
             return self._earlier.before(delivery.stream_seq, delivery.consumer_seq, check)
         check()
         return None
+
+    def _is_for_namesake(self, subject: bytes, seq: int) -> bool:
+        own = self.answers.own
+        if own is None or not own.namesakes.are_possible:
+            return False
+        if (is_own := own.includes(subject)) is not None:
+            return not is_own
+        # a repeated acknowledgement is confirmed, but a doubtful one finishes no other message
+        return self.config.ack_policy == ACK_ALL and 0 < self._progress.pending.first() < seq
+
+    def _check_later(self, miss: NotCached, *ack: bytes) -> Steps[None]:
+        yield from arrival(miss.ready)
+        self._unchecked -= 1
+        if not self._closed:
+            yield from self.acknowledged(*ack) or ()
 
     def _apply(self, delivery: Delivery, ack: Ack, reply: bytes, headers: bytes) -> None:
         """Apply an acknowledgement, and confirm it."""

@@ -119,7 +119,7 @@ class Sender:
         self.push: PushSubject | None = None
         if config.is_push:
             self.push = PushSubject(config, outlet, self._seconds, progress.last, answers)
-        self._compiled = compiled_delivery(config, stream)
+        self._compiled = compiled_delivery(config, stream, answers)
         self._backlog = BacklogPace(stream.outlet)
         self._distant = DistantMessages(stream, name, wake)
         self._pace = OriginalPace(config, stream, self._seconds, self._distant)
@@ -214,6 +214,8 @@ class Sender:
 
     def _deliver(self) -> bool:
         """Deliver some messages; return whether more messages may be ready."""
+        if (own := self._answers.own) is not None and own.namesakes.are_possible:
+            own.make_room(len(self._progress.pending))
         left, end = _AT_ONCE, self._seconds() + TURN / 2
         while left == _AT_ONCE or (left > 0 and self._seconds() < end):
             if not (self.push.active if self.push is not None else self.pulls):
@@ -445,7 +447,10 @@ class Sender:
         if left is None:
             left = self.left - (0 if again else 1)
         delivery = Delivery(message.seq, self._progress.consumer_seq + 1, count)
-        reply = self._answers.ack + write_delivery(delivery, message.time, max(left, 0))
+        answers = self._answers
+        reply = answers.ack + write_delivery(delivery, message.time, max(left, 0), answers.zeros)
+        if answers.own is not None and answers.own.times is not None:
+            answers.own.times[message.seq] = message.time
         size = len(message.subject) + len(reply) + len(headers) + len(payload)
         if self.push is not None:
             target = self.push.choose(size)
@@ -603,7 +608,7 @@ class Sender:
         if self.push is not None:
             self.push.configure(config)
         self.pinned.configure(config)
-        self._compiled = compiled_delivery(config, self._stream)
+        self._compiled = compiled_delivery(config, self._stream, self._answers)
         self._order_by_keys()
 
     def _order_by_keys(self) -> None:

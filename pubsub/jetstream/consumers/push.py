@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
@@ -148,7 +147,7 @@ class PushSubject:
         if self._control_reply:
             return
         self._covered = self._unanswered
-        self._control_reply = self._answers.control + secrets.token_hex(2).encode()
+        self._control_reply = self._answers.new_control()
         headers = status(100, "FlowControl Request")
         self._outlet.publish(self._subject, b"", self._control_reply, headers)
 

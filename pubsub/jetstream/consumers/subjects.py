@@ -9,11 +9,12 @@ The server accepts both forms, and sends the one that the feature flag ``js_ack_
     $JS.FC.<stream>.<consumer>.<id>
     $JS.FC.<domain>.<account>.<stream>.<consumer>.<id>
 
-A consumer with a namesake (:mod:`~pubsub.jetstream.consumers.namesakes`) uses only the long form.
+Consumers of several domains may share the short form: :mod:`~pubsub.jetstream.consumers.namesakes`.
 """
 
 from __future__ import annotations
 
+import secrets
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
@@ -21,6 +22,7 @@ from pubsub.jetstream.names import HASH_LENGTH
 from pubsub.values.digests import short_hash
 
 if TYPE_CHECKING:
+    from pubsub.jetstream.consumers.namesakes import OwnDeliveries
     from pubsub.jetstream.interfaces import IStreamAccount
 
 __all__ = ["AnswerSubjects", "scope_of"]
@@ -35,14 +37,17 @@ def scope_of(domain: str, account: str) -> str:
 class AnswerSubjects:
     """The prefixes of the subjects of one consumer.
 
+    :param own: ``None`` if the consumer takes no acknowledgements.
     :ivar acks: the prefixes for acknowledgements: the short form and the long form.
     """
 
-    __slots__ = ("_account", "acks", "has_namesake")
+    __slots__ = ("_account", "acks", "own")
 
-    def __init__(self, account: IStreamAccount, stream: str, consumer: str) -> None:
+    def __init__(
+        self, account: IStreamAccount, stream: str, consumer: str, own: OwnDeliveries | None
+    ) -> None:
         self._account = account
-        self.has_namesake = False
+        self.own = own
         short = f"$JS.ACK.{stream}.{consumer}."
         long = f"$JS.ACK.{account.scope}.{stream}.{consumer}."
         self.acks = short.encode(), long.encode()
@@ -56,9 +61,17 @@ class AnswerSubjects:
     @property
     def ack(self) -> bytes:
         """The prefix of the reply subjects of messages."""
-        return self.acks[self.has_namesake or self._account.server_limits.js_ack_fc_v2]
+        return self.acks[self._account.server_limits.js_ack_fc_v2]
 
     @property
-    def control(self) -> bytes:
-        """The prefix of the reply subjects of flow control requests."""
-        return self.controls[self.has_namesake or self._account.server_limits.js_ack_fc_v2]
+    def zeros(self) -> bytes:
+        """The leading zeros of the numbers after that prefix; ``b""`` for none."""
+        is_long = self._account.server_limits.js_ack_fc_v2
+        return b"" if self.own is None or is_long else self.own.zeros
+
+    def new_control(self) -> bytes:
+        """A reply subject for a flow control request."""
+        is_long = self._account.server_limits.js_ack_fc_v2
+        # an answer may acknowledge messages, so it must not match the request of a namesake
+        size = 8 if self._account.namesakes.are_possible and not is_long else 2
+        return self.controls[is_long] + secrets.token_hex(size).encode()

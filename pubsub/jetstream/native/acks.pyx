@@ -22,7 +22,7 @@ _log = Logger(namespace="pubsub.jetstream.native")
 
 cdef enum:
     # the number of digits that always fits into 64 bits
-    DIGITS = 18
+    DIGITS = 19
     # The number of plain acknowledgements after which the clock is read.
     TOGETHER = 256
     # The most messages that are postponed at once: each may need an advisory and a dead letter.
@@ -33,8 +33,22 @@ cdef enum:
     POSTPONING = 2
 
 
-cdef inline int read_number(const char** at, const char* end, uint64_t* number) noexcept nogil:
-    """Read a number and the dot after it; return whether both are valid."""
+cdef inline bint skip_zeros(const char** at, const char* end, int zeros) noexcept nogil:
+    """Skip the leading zeros of a number; return whether there are exactly so many."""
+    cdef const char* p = at[0]
+    while p + 1 < end and p[0] == c'0' and p[1] != c'.':
+        p += 1
+    zeros -= <int>(p - at[0])
+    at[0] = p
+    return zeros == 0
+
+
+cdef inline int read_number(
+    const char** at, const char* end, int zeros, uint64_t* number
+) noexcept nogil:
+    """Read a number with its leading zeros, and the dot after it; return whether all are valid."""
+    if not skip_zeros(at, end, zeros):
+        return False
     cdef const char* p = at[0]
     cdef uint64_t value = 0
     cdef int digits = 0
@@ -78,6 +92,9 @@ cdef class CompiledAcks:
     cdef uint64_t first_ahead
     # the pending messages, if others below that sequence wait for their keys
     cdef object pending
+    # see ``OwnDeliveries``; ``own`` is None if the consumer can have no namesake
+    cdef object own
+    cdef int zeros[4]
 
     def __init__(self, consumer, acknowledged, outlet, NativeLink link not None, int start):
         self.consumer = consumer
@@ -85,6 +102,9 @@ cdef class CompiledAcks:
         self.outlet = outlet
         self.link = link
         self.start = start
+        if start == len(consumer.answers.acks[0]):
+            for at, count in enumerate(consumer.answers.own.zeros[:4]):
+                self.zeros[at] = count
 
     def __call__(self, message):
         return self.acknowledged(message)
@@ -99,7 +119,21 @@ cdef class CompiledAcks:
             self.first_ahead = self.consumer.sender.cursor.seq
         keys = self.consumer.sender.keys
         self.pending = None if keys is None else keys.deliveries
+        own = self.consumer.answers.own
+        self.own = own if own.namesakes.are_possible else None
         return 0
+
+    cdef bint is_own(self, object seq, const char* at, const char* end) except -1:
+        """Whether the last two numbers of a subject are those of a recent delivery."""
+        cdef uint64_t time = 0
+        cdef dict times = self.own.times
+        if not (read_number(&at, end, 0, &time) and skip_zeros(&at, end, self.zeros[3])):
+            return False
+        known = None if times is None else times.get(seq)
+        if known is None:
+            times = self.own.older
+            known = None if times is None else times.get(seq)
+        return known is not None and known == time
 
     cdef int take(self, Entry* entry) except -1:
         """Collect an acknowledgement if possible; return false, true or ``POSTPONING``."""
@@ -114,14 +148,17 @@ cdef class CompiledAcks:
         if not is_plain and (entry.rlen or not postpones(payload, entry.plen)):
             return False
         if not (
-            read_number(&at, reply, &count) and read_number(&at, reply, &seq)
-            and read_number(&at, reply, &consumer_seq)
+            read_number(&at, reply, self.zeros[0], &count)
+            and read_number(&at, reply, self.zeros[1], &seq)
+            and read_number(&at, reply, self.zeros[2], &consumer_seq)
         ):
             return False
         if seq == 0 or seq >= self.first_ahead:
             return False
         cdef object number = seq
         if self.pending is not None and number not in self.pending:
+            return False
+        if self.own is not None and not self.is_own(number, at, reply):
             return False
         if not is_plain:
             return self.postpone(payload[:entry.plen], (number, consumer_seq, count))

@@ -7,7 +7,7 @@ unless it gets its messages in batches, as streams do.
 """
 
 from libc.stdint cimport UINT64_MAX, int64_t, uint64_t
-from libc.string cimport memcpy
+from libc.string cimport memcpy, memset
 
 from pubsub.jetstream.native.index_parts cimport BLOCK
 from pubsub.jetstream.native.records cimport Record
@@ -36,8 +36,8 @@ cdef enum:
     SMALL = 4096
     # The most deliveries of a run, to all subscribers together.
     DELIVERIES = 131072
-    # room for five numbers and the dots between them
-    NUMBERS = 105
+    # room for five numbers, their leading zeros, and the dots between them
+    NUMBERS = 105 + 4 * 31
     # The bytes of payloads that a run of ``headers_only`` may read without sending them.
     OMITTED = 1048576
     # How many sequences a run first asks its cursor for. It may end early, so it doubles that.
@@ -54,6 +54,15 @@ cdef inline bint may_run_python(Sub* sub) noexcept:
     return sub.conn == NULL or (sub.conn.capabilities & (CALLED_BACK | BATCHED)) == CALLED_BACK or (
         sub.role != ORDINARY and sub.role != REMOTE and sub.role != REMOTE_SAME_ACCOUNT
     )
+
+
+cdef inline char* pad(bytes zeros, char* at, int number) noexcept:
+    """Write the leading zeros of one number of an ack subject; return their end."""
+    if zeros is None or number >= len(zeros):
+        return at
+    cdef int count = (<const char*>zeros)[number] & 31
+    memset(at, c'0', count)
+    return at + count
 
 
 cdef inline size_t pending_of(Conn* conn) noexcept:
@@ -145,6 +154,7 @@ cdef class CompiledDelivery:
     :param outlet: the client that publishes in the account.
     :param link: the link of that client.
     :param headers_only: whether a header with its size replaces each payload.
+    :param answers: the AnswerSubjects of the consumer.
     :ivar full: whether the last run ended because a subscriber has too much pending output.
     """
 
@@ -175,8 +185,13 @@ cdef class CompiledDelivery:
     cdef uint64_t time
     cdef char digits[20]
     cdef int digit_count
+    # see ``OwnDeliveries``; the last two are None if they are not used
+    cdef object answers
+    cdef bytes zeros
+    cdef dict own_times
 
-    def __init__(self, store, outlet, NativeLink link not None, bint headers_only):
+    def __init__(self, store, outlet, NativeLink link not None, bint headers_only, answers):
+        self.answers = answers
         self.stored = StoredRecords(store)
         self.outlet = outlet
         self.link = link
@@ -244,7 +259,7 @@ cdef class CompiledDelivery:
         finally:
             exit_delivery(core)
             self.stored.end()
-            self.cursor = self.found = None
+            self.cursor = self.found = self.own_times = None
             if done.count:
                 self.outlet.flush_later()
             if done.count and chosen is None:
@@ -271,6 +286,10 @@ cdef class CompiledDelivery:
         return 0
 
     cdef int begin(self, cursor, uint64_t seq, uint64_t consumer_seq) except -1:
+        own = self.answers.own
+        if own is not None:
+            self.own_times = own.times
+            self.zeros = (own.zeros and self.answers.zeros) or None
         self.stored.begin()
         self.consumer_seq = consumer_seq
         self.times = 1
@@ -338,6 +357,8 @@ cdef class CompiledDelivery:
             self.omit_payload(&record)
         init_message(&m, NULL)
         rlen = self.write_reply(&record)
+        if self.own_times is not None:
+            self.own_times[seq] = record.time
         m.payload = record.headers
         m.size = record.hlen + record.plen
         if record.hlen:
@@ -412,23 +433,24 @@ cdef class CompiledDelivery:
             self.time = record.time
             self.digit_count = write_number(self.digits, record.time)
         memcpy(start, <const char*>self.head, head)
+        at = pad(self.zeros, at, 0)
         if self.times == 1:
             at[0] = c'1'
             at += 1
         else:
             at += write_number(at, self.times)
         at[0] = c'.'
-        at += 1
+        at = pad(self.zeros, at + 1, 1)
         at += write_number(at, record.seq)
         at[0] = c'.'
-        at += 1
+        at = pad(self.zeros, at + 1, 2)
         at += write_number(at, self.consumer_seq + 1)
         at[0] = c'.'
         at += 1
         memcpy(at, self.digits, self.digit_count)
         at += self.digit_count
         at[0] = c'.'
-        at += 1
+        at = pad(self.zeros, at + 1, 3)
         at += write_number(at, max(self.left - 1, 0))
         at[0] = c'@'
         memcpy(at + 1, record.subject, record.slen)

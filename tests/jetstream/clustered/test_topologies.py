@@ -179,7 +179,7 @@ def test_domains_keep_streams_and_consumers_of_the_same_name_apart(link, second)
         west.begin("$JS.ACK.S.c.1.1.1.1.0")
         assert len(east.send(first.reply)) == 1
         assert [messages(each, "S") for each in clients] == [0, 1]
-        assert sum("has a consumer A > S > c, too" in line for line in cluster.log) == 2
+        assert first.reply.startswith("$JS.ACK.S.c.")
 
         west.request("CONSUMER.DELETE.S.c")
         cluster.advance(0.1)
