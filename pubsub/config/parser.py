@@ -185,7 +185,7 @@ class _Parser:
             container.append(Token(value, self._file, item.line, item.column))
         else:
             key = self._keys.pop()
-            container[key.text] = Token(value, self._file, key.line, key.column)
+            _set(container, key.text, Token(value, self._file, key.line, key.column))
 
     # scalars
 
@@ -266,9 +266,8 @@ class _Parser:
         container = self._containers[-1]
         assert isinstance(container, dict), "the lexer sees includes only where keys can be"
         # the including file may use an entry as a variable, which marks only its own token
-        container.update(
-            {key: copy(token) for key, token in self._included(item, self._read_file).items()}
-        )
+        for key, token in self._included(item, self._read_file).items():
+            _set(container, key, copy(token))
 
     def _included(self, item: Item, read_file: ReadFile) -> dict[str, Token]:
         """Return the entries of an included file.
@@ -315,6 +314,15 @@ class _Parser:
             self._nesting(),
         ).parse()
         return entries
+
+
+def _set(entries: dict[str, Token], key: str, token: Token) -> None:
+    """The last value of a key counts, as in nats-server. Some blocks of our own reject that."""
+    old = entries.get(key)
+    if old is not None and not old.used_variable and not token.replaces:
+        # a file that is included twice has the same objects
+        token.replaces = old.replaces if old.value is token.value else f"{old.file}:{old.line}"
+    entries[key] = token
 
 
 def _decoded(raw: bytes) -> str:

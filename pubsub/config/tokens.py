@@ -25,9 +25,10 @@ class Token:
     :ivar line: the line of its key, or of the value itself in an array; starts at 1.
     :ivar column: the column of the same place.
     :ivar used_variable: a ``$`` reference uses the value, so that its key need not be an option.
+    :ivar replaces: ``FILE:LINE`` of an earlier value of the same key, which is lost; or ``""``.
     """
 
-    __slots__ = ("column", "file", "line", "used_variable", "value")
+    __slots__ = ("column", "file", "line", "replaces", "used_variable", "value")
 
     def __init__(self, value: Value, file: str = "", line: int = 0, column: int = 0) -> None:
         self.value = value
@@ -35,6 +36,7 @@ class Token:
         self.line = line
         self.column = column
         self.used_variable = False
+        self.replaces = ""
 
     def __repr__(self) -> str:
         return f"Token({self.value!r}, {self.file!r}, {self.line}, {self.column})"

@@ -9,14 +9,16 @@ from contextlib import contextmanager
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
+from pubsub.config.blocks.streams.read import named_entries
 from pubsub.config.durations import parse_duration
 from pubsub.config.reading import Problems, map_of
 from pubsub.config.tokens import Token, plain
 from pubsub.config.values import invalid
+from pubsub.credentials.nkeys import KeyKind, is_key_id, key_id
 from pubsub.jetstream.consumers.config import ConsumerConfig
 from pubsub.jetstream.consumers.rules import check_consumer
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.fields import DURATION, InvalidField, JsonFields, value_kinds
+from pubsub.jetstream.fields import DURATION, InvalidField, JsonFields, WrongKind, value_kinds
 from pubsub.jetstream.limits import ServerLimits
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.rules import check_stream
@@ -29,7 +31,7 @@ if TYPE_CHECKING:
     from pubsub.config.blocks.streams.options import Declaration
     from pubsub.config.options import Options
 
-__all__ = ["ApiFields", "DeclaredStream", "read_declared"]
+__all__ = ["CONSUMER_DEFAULTS", "ApiFields", "DeclaredStream", "has_own_jetstream", "read_declared"]
 
 ApiFields: TypeAlias = dict[str, Any]
 
@@ -41,6 +43,19 @@ _BUCKET_NAMES = {
 }
 _BUCKET = {"discard": "new", "allow_rollup_hdrs": True, "deny_delete": True, "allow_direct": True}
 _LONGEST_HISTORY = 64
+CONSUMER_DEFAULTS: ApiFields = {"ack_policy": "explicit"}
+#: what to write for the types of the API, by the start of their names in Go
+_EXPECTED = {
+    "[]": "a list, [ … ]",
+    "bool": "true or false, without quotes",
+    "string": "text in quotes",
+    "int32": "a whole number below 2GB, without quotes",
+    "int": "a whole number without quotes, such as 1000 or 10GB",
+    "uint": "a whole number from 0 up, without quotes",
+    "time.Time": "a time such as 2026-01-31T14:00:00Z",
+    "time.Duration": "one duration of at most 290 years",
+    "": "a block, { … }",
+}
 #: Fields that follow from the entry, or that only the server or an operator should set.
 _RESERVED = frozenset(["name", "durable_name", "direct", "sourcing", "sealed"])
 
@@ -51,15 +66,34 @@ class DeclaredStream(NamedTuple):
     account: str
     config: ApiFields
     consumers: Mapping[str, ApiFields]
+    #: the fields of a new bucket, unless the entry has them
+    defaults: ApiFields
+
+    @property
+    def subjects(self) -> list[str]:
+        """The subjects that it has when it is created."""
+        config = self.defaults | self.config
+        is_copy = config.get("mirror") or config.get("sources")
+        return config.get("subjects") or ([] if is_copy else [config["name"]])
 
 
 @contextmanager
 def _at(token: Token, name: str) -> Iterator[None]:
     try:
         yield
-    except (InvalidField, ApiError) as error:
-        text = error.to_json()["description"] if isinstance(error, ApiError) else error
-        raise invalid(f"{name}: {text}", token) from None
+    except WrongKind as error:
+        expected = next(text for go, text in _EXPECTED.items() if error.args[1].startswith(go))
+        raise invalid(f"{name}: expected {expected}", token) from None
+    except InvalidField as error:
+        raise invalid(f"{name}: {_without_go(str(error), token)}", token) from None
+    except ApiError as error:
+        raise invalid(f"{name}: {error.to_json()['description']}", token) from None
+
+
+def _without_go(text: str, token: Token) -> str:
+    if text.startswith("parsing time"):
+        return f"expected {_EXPECTED['time.Time']}"
+    return f"unknown value {plain(token)!r}" if text.startswith("can not unmarshal") else text
 
 
 def _nanoseconds(token: Token, name: str) -> int:
@@ -116,34 +150,40 @@ def _stream(entry: Declaration, is_bucket: bool) -> DeclaredStream:
     name, token = entry.name, entry.token
     entries = _entries(token, name, *("subjects", "mirror", "sources", "consumers") * is_bucket)
     entries.pop("account", None)
-    listed = map_of(
-        entries.pop("consumers", Token({})), "consumers must be a block, { NAME { … } }"
-    )
+    listed = named_entries("consumers", entries.pop("consumers", Token({})))
     config = {"name": name, **_fields(entries, StreamConfig, _BUCKET_NAMES if is_bucket else {})}
+    defaults: ApiFields = {}
     if is_bucket:
-        history = config.setdefault("max_msgs_per_subject", 1)
+        history = config.get("max_msgs_per_subject", 1)
         if not re.fullmatch(r"[\w-]+", name, re.ASCII) or not 1 <= history <= _LONGEST_HISTORY:
             text = f"a name of letters, digits, _ and -, and a history of 1 to {_LONGEST_HISTORY}"
             raise invalid(f"{name}: a bucket needs {text}", token)
-        config = _BUCKET | config | {"name": f"KV_{name}", "subjects": [f"$KV.{name}.>"]}
+        config["name"] = f"KV_{name}"
+        defaults = {**_BUCKET, "max_msgs_per_subject": 1, "subjects": [f"$KV.{name}.>"]}
     with _at(token, name):
-        whole = complete(check_stream(StreamConfig.from_json(config), NO_LIMITS, ServerLimits()))
+        new = StreamConfig.from_json(defaults | config)
+        whole = complete(check_stream(new, NO_LIMITS, ServerLimits()))
     consumers = {}
     for durable, each in listed.items():
-        if not each.used_variable:
-            fields = _fields(_entries(each, durable), ConsumerConfig)
-            consumers[durable] = {"durable_name": durable, "ack_policy": "explicit", **fields}
-            with _at(each, durable):
-                given = ConsumerConfig.from_json(consumers[durable])
-                complete(check_consumer(given, whole, NO_LIMITS, ServerLimits()))
-    return DeclaredStream(entry.account or GLOBAL_ACCOUNT, config, consumers)
+        fields = _fields(_entries(each, durable), ConsumerConfig)
+        consumers[durable] = {"durable_name": durable, **fields}
+        with _at(each, durable):
+            given = ConsumerConfig.from_json(CONSUMER_DEFAULTS | consumers[durable])
+            complete(check_consumer(given, whole, NO_LIMITS, ServerLimits()))
+    return DeclaredStream(key_id(entry.account) or GLOBAL_ACCOUNT, config, consumers, defaults)
+
+
+def has_own_jetstream(options: Options) -> bool:
+    """Whether no other server has the same streams. Those of hubs and leaf nodes are separate."""
+    return options.jetstream.enabled and not (options.cluster.port or options.gateway.port)
 
 
 def _account_fault(account: str, options: Options) -> str:
     if not (options.jetstream.enabled or options.has_links):
         return "the server has no JetStream"
     if options.operator or options.trusted_keys:
-        return "" if account else "with an operator, an entry needs the public key of its account"
+        is_key = is_key_id(key_id(account), KeyKind.ACCOUNT)
+        return "" if is_key else "with an operator, an entry needs the public key of its account"
     configured = {each.name: each for each in options.accounts}
     if not account:
         has_others = configured.keys() - {options.system_account, "$SYS"}
@@ -158,7 +198,7 @@ def _clash(stream: DeclaredStream, other: DeclaredStream) -> str:
         return ""
     if stream.config["name"] == other.config["name"]:
         return "the account has two entries for this stream"
-    ours, theirs = (each.config.get("subjects", ()) for each in (stream, other))
+    ours, theirs = stream.subjects, other.subjects
     is_shared = any(overlaps(a.encode(), b.encode()) for a in ours for b in theirs)
     return f"its subjects overlap with those of {other.config['name']}" if is_shared else ""
 
@@ -177,6 +217,10 @@ def read_declared(options: Options) -> list[DeclaredStream]:
                 clashes = (_clash(stream, other) for other in found)
                 if text := _account_fault(entry.account, options) or max(clashes, default=""):
                     raise invalid(f"{entry.name}: {text}", entry.token)
+                if stream.config.get("num_replicas", 1) > 1 and has_own_jetstream(options):
+                    raise invalid(
+                        f"{entry.name}: num_replicas above 1 needs a cluster", entry.token
+                    )
                 found.append(stream)
     problems.raise_all()
     return found

@@ -2,6 +2,11 @@
 
 It is a client of JetStream's API, so any server of a cluster can run it. It works after a start and
 after a reload, and then rests. It sends no request that deletes.
+
+An entry that another one has superseded is either outdated, in a rollout, or wanted again. It is
+applied by the server that applied the later one, whose file must have gone back; and by a reload
+that brings it, or follows the warning about it. So servers that all get one file end with its
+entries, in any order. The others look again until then, so that their warnings end.
 """
 
 from __future__ import annotations
@@ -18,14 +23,14 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub import health
-from pubsub.declared.changes import (
-    applied_entries,
-    consumer_loss,
-    entry_digest,
-    stream_loss,
-    with_entry,
+from pubsub.declared.changes import EntryChange, consumer_loss, stream_loss
+from pubsub.declared.entries import (
+    CONSUMER_DEFAULTS,
+    ApiFields,
+    DeclaredStream,
+    has_own_jetstream,
+    read_declared,
 )
-from pubsub.declared.entries import ApiFields, DeclaredStream, read_declared
 from pubsub.errors import ConfigError, PubSubError, RequestTimeout
 from pubsub.jetstream import errors
 from pubsub.part_interfaces import IReportingPart, IServerPartPlugin
@@ -80,7 +85,14 @@ class DeclaredStreams(ServerPart):
 
     def __init__(self, options: Options, server: IServerAccess) -> None:
         self._server = server
-        self._is_shared = options.has_links
+        self._is_shared = not has_own_jetstream(options)
+        #: the errors that time, or more servers, may end
+        self._coming = {*_PASSING, errors.CLUSTER_NO_PEERS.number}
+        if options.cluster.routes or options.gateway.gateways:
+            self._coming.add(errors.STREAM_REPLICAS_NOT_SUPPORTED.number)
+        #: the labels of the entries that gave way to later ones, and of those that must not
+        self._superseded: set[str] = set()
+        self._wanted: set[str] = set()
         self._streams = read_declared(options)
         #: the streams before the last reload; ``None`` without one
         self._former: list[DeclaredStream] | None = None
@@ -100,8 +112,7 @@ class DeclaredStreams(ServerPart):
     @property
     def is_busy(self) -> bool:
         """Whether more time may be enough to create what is missing."""
-        coming = {*_PASSING, errors.CLUSTER_NO_PEERS.number}
-        return any(each.code in coming for each in self._open.values())
+        return any(each.code in self._coming for each in self._open.values())
 
     def problems(self) -> list[StoreProblem]:
         """The entries that are not done, and the changes that were rejected."""
@@ -134,6 +145,9 @@ class DeclaredStreams(ServerPart):
         """Begin again, when JetStream has the new accounts."""
         self.stop()
         self._former, self._streams = self._streams, prepared
+        before, after = _by_label(self._former), _by_label(prepared)
+        self._wanted |= self._superseded | {k for k in after if after[k] != before.get(k)}
+        self._superseded.clear()
         reload.afterwards.append(self.start)
 
     def stop(self) -> None:
@@ -171,7 +185,8 @@ class DeclaredStreams(ServerPart):
                         self._warn(" > ".join(key), f"cannot be created: {error}")
                     self._open[key] = error
                 else:
-                    del streams[key]
+                    if self._superseded.isdisjoint(_by_label([stream])):
+                        del streams[key]
                     self._open.pop(key, None)
                 self._rejected[key] = self._rejections
 
@@ -208,47 +223,55 @@ class DeclaredStreams(ServerPart):
 
     async def _settle_stream(self, stream: DeclaredStream) -> None:
         account, name = stream.account, stream.config["name"]
-        former = [s for s in self._former or () if (s.account, s.config["name"]) == (account, name)]
-        before = [entry for s in former for entry in (s.config, *s.consumers.values())]
         info = await self._info(account, f"STREAM.INFO.{name}")
         verb = f"STREAM.{'UPDATE' if info else 'CREATE'}.{name}"
         label, loss = f"{account} > {name}", partial(stream_loss, info or {})
-        if config := self._changed(label, info, stream.config, before, loss):
+        if config := self._changed(label, info, stream.config, stream.defaults, loss):
             info = await self._send(label, account, verb, config, info) or info
+        self._wanted.discard(label)
         assert info is not None, "a creation that fails raises its error"
-        for durable, entry in stream.consumers.items():
-            found = await self._info(account, f"CONSUMER.INFO.{name}.{durable}")
-            loss = partial(consumer_loss, info["config"], found or {})
-            if config := self._changed(f"{label} > {durable}", found, entry, before, loss):
-                action = "update" if found else "create"
-                body = {"stream_name": name, "config": config, "action": action}
-                verb = f"CONSUMER.CREATE.{name}.{durable}"
-                await self._send(f"{label} > {durable}", account, verb, body, found)
+        for entry in stream.consumers.values():
+            await self._settle_consumer(account, info["config"], entry)
+
+    async def _settle_consumer(self, account: str, stream: ApiFields, entry: ApiFields) -> None:
+        names = stream["name"], entry["durable_name"]
+        label, path = " > ".join([account, *names]), ".".join(names)
+        info = await self._info(account, f"CONSUMER.INFO.{path}")
+        loss = partial(consumer_loss, stream, info or {})
+        if config := self._changed(label, info, entry, CONSUMER_DEFAULTS, loss):
+            action, until = "update" if info else "create", config.get("pause_until")
+            body = {"stream_name": names[0], "config": config, "action": action}
+            is_done = await self._send(label, account, f"CONSUMER.CREATE.{path}", body, info)
+            if is_done and info and until != info["config"].get("pause_until"):
+                # an update ignores this field
+                await self._request(account, f"CONSUMER.PAUSE.{path}", {"pause_until": until})
+        self._wanted.discard(label)
 
     def _changed(
         self,
         label: str,
         info: ApiFields | None,
         entry: ApiFields,
-        before: list[ApiFields],
+        defaults: ApiFields,
         loss: Callable[[ApiFields], str],
     ) -> ApiFields | None:
-        """Return the configuration to send, if any.
-
-        :param before: the entries of its stream before the last reload.
-        """
-        if info is None:
-            return with_entry({}, entry)
-        applied, digest = applied_entries(info["config"]), entry_digest(entry)
-        is_edited = self._former is not None and entry not in before
-        if digest in applied[-1:]:
+        """Return the configuration to send, if any."""
+        change = EntryChange(info["config"] if info else {}, entry, defaults)
+        server = self._server.server_name
+        # the metadata may forget the entry while this server waits
+        is_superseded = change.is_superseded or (info and label in self._superseded)
+        self._superseded.discard(label)
+        if change.is_applied:
             return None
-        if digest in applied and self._is_shared and not is_edited:
-            self._reject(label, "keeps a later entry than that of this server")
+        may_return = not self._is_shared or change.author == server or label in self._wanted
+        if is_superseded and not may_return:
+            self._superseded.add(label)
+            author = change.author or "another server"
+            self._reject(label, f"keeps a later entry, from {author}; a reload here rolls it back")
             return None
-        config = with_entry(info["config"], entry)
-        if name := loss(config):
-            self._reject(label, f"is not changed, since its new {name} may remove messages")
+        config = change.result(server)
+        if info and (name := loss(config)):
+            self._reject(label, f"is not changed, since its new {name} may delete data")
             return None
         return config
 
@@ -279,6 +302,15 @@ class DeclaredStreams(ServerPart):
 
 def _by_key(streams: list[DeclaredStream]) -> dict[tuple[str, str], DeclaredStream]:
     return {(each.account, each.config["name"]): each for each in streams}
+
+
+def _by_label(streams: list[DeclaredStream]) -> dict[str, ApiFields]:
+    """The entries of streams and their consumers."""
+    found = {}
+    for key, stream in _by_key(streams).items():
+        found[" > ".join(key)] = stream.config
+        found |= {" > ".join([*key, name]): entry for name, entry in stream.consumers.items()}
+    return found
 
 
 @implementer(IServerPartPlugin)

@@ -94,6 +94,7 @@ def _merged(below: dict[str, Token], above: dict[str, Token], block: str) -> dic
                 new = {"enabled": token}
             if isinstance(new, dict):
                 token = Token(_merged(old.value, new, inner), old.file, old.line, old.column)
+                token.replaces = old.replaces
         merged[key] = token
     return merged
 

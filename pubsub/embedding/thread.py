@@ -36,7 +36,7 @@ from pubsub.embedding.log import EmbeddedLog
 from pubsub.embedding.objects import ApplicationObjects
 from pubsub.embedding.options import load_options
 from pubsub.errors import PubSubError
-from pubsub.health import classified
+from pubsub.health import CHANGE_REJECTED, classified
 from pubsub.logs.server_log import LogSettings
 from pubsub.process.files import ServerPorts
 from pubsub.process.outcome import StartInterrupted
@@ -63,6 +63,17 @@ class ServeArguments(NamedTuple):
     keywords: Mapping[str, object]
     authenticators: Sequence[object]
     hooks: Sequence[object]
+
+
+def _awaits_servers(server: PubSubServer) -> bool:
+    """Whether a configured server that JetStream may need is not connected."""
+    options = server.options
+    clusters = {options.gateway.name, *(each.name for each in server.gateways.outbound())}
+    return bool(
+        server.cluster.members.unreached()
+        or any(each.name not in clusters for each in options.gateway.gateways)
+        or (not options.jetstream.enabled and [*server.leafs.disconnected_remotes()])
+    )
 
 
 class ServerRun:
@@ -171,11 +182,21 @@ class ServerRun:
         parts, began = server.reporting_parts(), self._reactor.seconds()
         while any(part.is_busy for part in parts):
             waited = self._reactor.seconds() - began
-            if waited > _PARTS or (waited > _ROUTES and server.cluster.members.unreached()):
+            if waited > _ROUTES and _awaits_servers(server):
+                parts = [part for part in parts if not part.is_busy]
+            elif waited > _PARTS:
                 break
             await deferLater(self._reactor, _GLANCE)
-        problems = [p for part in parts for p in part.problems() if classified(p).condition.fails]
-        if problems and not server.options.has_links:
+        problems = [
+            problem
+            for part in parts
+            # the parts of other packages may depend on servers of which we know nothing
+            if not server.options.has_links or getattr(part, "name", "") == "streams"
+            for problem in map(classified, part.problems())
+            if problem.condition.fails
+            or (part.is_busy and problem.condition is not CHANGE_REJECTED)
+        ]
+        if problems:
             await server.close()
             raise PubSubError("; ".join(f"{each.stream}: {each.text}" for each in problems))
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import time
 from contextlib import ExitStack, closing, contextmanager
 from urllib.error import HTTPError
@@ -12,6 +13,7 @@ import pytest
 from zope.interface.verify import verifyObject
 
 from pubsub.config.build import configure
+from pubsub.declared.changes import EntryChange, stream_loss
 from pubsub.declared.entries import read_declared
 from pubsub.declared.part import DeclaredStreams, DeclaredStreamsPlugin
 from pubsub.embed import serve
@@ -21,10 +23,13 @@ from pubsub.server import PubSubServer
 from pubsub.testing.child import ChildServer
 from tests.auth.jwt.world import UNLIMITED, World
 from tests.consensus.kit import needs_engine
+from tests.monitor.clustered import test_probes
 from tests.monitor.dashboard.page import Application
 from tests.mqtt.device import Nats
 from tests.patience import wait_for
 from tests.ports import free_port
+from tests.simulation.cluster import Cluster
+from tests.simulation.machine import Machine
 
 SECOND = 10**9
 ORDERS = 'streams { S { subjects: ["S.>"], %s, consumers { c { %s } } } }\n'
@@ -52,11 +57,20 @@ def test_fields_have_the_units_of_the_configuration():
 @pytest.mark.parametrize(
     ("text", "error"),
     [
+        ("streams { S {} }\nstreams { T {} }", "f:3:1: streams would replace the block at f:2"),
+        ("buckets { b { account: A }, b { account: B } }", "for several accounts, write b: ["),
+        ("streams { S { consumers { c {}, c {} } } }", "c would replace the entry at f:2"),
+        ("streams { S { num_replicas: 3 } }, leafnodes { port: 1 }", "needs a cluster"),
+        ('streams { S { max_bytes: "10GB" } }', "max_bytes: expected a whole number without"),
+        ("streams { S { subjects: a } }", "subjects: expected a list"),
+        ("streams { S { metadata { a: 1 } } }", "metadata: expected text in quotes"),
+        ("streams { S { mirror { opt_start_time: now } } }", "opt_start_time: expected a time"),
+        ("streams { S {}, T { subjects: [S] } }", "overlap with those of S"),
         ("streams: 5", "f:2:1: streams must be a block"),
         ("streams { S { max_ag: 1h } }", 'f:2:15: unknown field "max_ag"; did you mean max_age?'),
         ("streams { S { max_age: 5m } }", "f:2:15: max_age must be a duration"),
         ("streams { S { max_age: 5x } }", "f:2:15: max_age: time: unknown unit"),
-        ("streams { S { storage: tape } }", "f:2:15: storage: "),
+        ("streams { S { storage: tape } }", "f:2:15: storage: unknown value 'tape'"),
         ("streams { S { placement { tag: x } } }", 'f:2:27: unknown field "tag"'),
         ("streams { S { sealed: true } }", "f:2:15: S: sealed cannot be set"),
         ("streams { S { num_replicas: 9 } }", "f:2:11: S: maximum replicas"),
@@ -77,6 +91,19 @@ def test_a_mistake_has_its_position(text, error):
     with pytest.raises(ConfigError) as raised:
         declared(text)
     assert error in str(raised.value)
+
+
+def test_included_files_lose_no_entries():
+    def names(text):
+        files = {"a": b"streams { A {} }", "b": b"streams { B {} }", "c": b"C {}", "d": b"D {}"}
+        loaded = configure(path="f", text=text, read_file=files.__getitem__)
+        return [each.name for each in loaded.options.streams]
+
+    assert names("streams {\ninclude c\ninclude d\n}") == ["C", "D"]
+    assert names("include a\ninclude a\n") == ["A"]
+    assert names("streams { S: [{ account: A }, { account: B }] }") == ["S", "S"]
+    with pytest.raises(ConfigError, match="b:1:1: streams would replace the block at a:1"):
+        names("include a\ninclude b\ninclude b\n")
 
 
 def health(server, query=""):
@@ -161,9 +188,99 @@ def test_a_filter_does_not_release_waiting_messages(tmp_path):
         assert (app.messages("S"), app.api("CONSUMER.INFO.S.c")["num_pending"]) == (1, 1)
 
 
-def test_serve_fails_if_a_stream_cannot_be_created():
-    with pytest.raises(PubSubError, match=r"S: .*replicas > 1 not supported"):
-        serve(jetstream=True, streams={"S": {"num_replicas": 3}}).start()
+def test_omitted_fields_stay_and_a_rollback_restores_the_others(tmp_path):
+    def configs():
+        found = [app.api(each)["config"] for each in ("STREAM.INFO.S", "CONSUMER.INFO.S.c")]
+        for config in found:
+            config["metadata"] = {k: v for k, v in config["metadata"].items() if "." not in k}
+        return found
+
+    def history():
+        return app.api("STREAM.INFO.KV_b")["config"]["max_msgs_per_subject"]
+
+    with running(tmp_path, "") as (reload, app):
+        app.stream("S", metadata={"by hand": "1"}, consumer_limits={"max_ack_pending": 7})
+        app(app.js.add_consumer("S", durable_name="c", ack_policy="all"))
+        app(app.js.create_key_value(bucket="b", history=10))
+        before, first = configs(), ORDERS % ("storage: file", "")
+        reload(first + "buckets { b {} }")
+        assert (configs(), history()) == (before, 10)
+        fields = """backoff: [1s], pause_until: 2200-01-01T00:00:00Z
+            priority_policy: pinned_client, priority_groups: [g]"""
+        reload(ORDERS % ('max_age: 9s, metadata { "a b": "2" }, consumer_limits {}', fields))
+        stream, consumer = configs()
+        assert stream["metadata"] == {"by hand": "1", "a b": "2"}
+        assert (consumer["ack_wait"], consumer["pause_until"][:4]) == (SECOND, "2200")
+        for text, expected in ("history: 1", 1), ("history: 5", 5), ("", 1):
+            reload(f"{first} buckets {{ b {{ {text} }} }}")
+            assert (configs(), history()) == (before, expected)
+
+
+def test_the_marks_of_0_2_0_are_understood():
+    (old,), (new,) = declared("buckets { b {} }"), declared("buckets { b { description: x } }")
+    fields = "allow_direct allow_rollup_hdrs deny_delete discard max_msgs_per_subject name subjects"
+    marks = {"pubsub-config.entries": "GNe1X159", "pubsub-config.fields": fields}
+    config = {**old.defaults, **old.config, "max_msgs_per_subject": 10, "metadata": marks}
+    assert EntryChange(config, old.config, old.defaults).is_applied
+    assert EntryChange(config, new.config, new.defaults).result("n")["max_msgs_per_subject"] == 10
+
+
+def test_a_change_does_not_let_a_consumer_expire(tmp_path):
+    with running(tmp_path, ORDERS % ("retention: interest", "")) as (reload, app):
+        before = app.api("CONSUMER.INFO.S.c")["config"]
+        for stream, consumer in (
+            ("", "inactive_threshold: 1h"),
+            (", consumer_limits { inactive_threshold: 1h }", "description: inherits"),
+        ):
+            reload(ORDERS % (f"retention: interest{stream}", consumer))
+            assert app.api("CONSUMER.INFO.S.c")["config"] == before
+
+
+@pytest.mark.parametrize("lag", [0, 1])
+def test_a_source_is_removed_only_when_all_is_copied(lag):
+    info = {"config": {}, "state": {"messages": 0}, "sources": [{"name": "O", "lag": lag}]}
+    assert bool(stream_loss(info, {})) == bool(lag)
+    assert not stream_loss(info, {"sources": [{"name": "O"}]})
+
+
+@pytest.mark.parametrize(
+    "links", [{}, {"leafnodes": {"port": -1}}, {"cluster": {"name": "c", "port": -1}}], ids=str
+)
+def test_serve_fails_if_a_stream_cannot_be_created(links):
+    with pytest.raises(PubSubError, match=r"S: .*insufficient storage"):
+        serve(jetstream=True, server_name="n", streams={"S": {"max_bytes": 2**60}}, **links).start()
+
+
+@needs_engine
+@pytest.mark.parametrize("order", ["123", "321", "23"])
+def test_a_rollback_by_restarts_takes_effect(order):
+    def values():
+        verbs = "STREAM.INFO.S", "CONSUMER.INFO.S.c"
+        return {cluster.client("n2").request(each)["config"]["description"] for each in verbs}
+
+    def deploy(number, value, how):
+        machine = cluster[f"n{number}"]
+        machine.config = re.sub(r"description: \w+", f"description: {value}", machine.config)
+        how(machine)
+        cluster.settle()
+        cluster.advance(12)
+
+    text = ORDERS % ("account: A, num_replicas: 3, description: old", "description: old")
+    with Cluster(more=text) as cluster:
+        cluster.advance(12)
+        deploy(1, "new", Machine.restart)
+        # outdated files in a rollout, such as with a new certificate
+        deploy(2, "old", test_probes.reload)
+        deploy(3, "old", Machine.restart)
+        assert values() == {"new"}
+        assert test_probes.warnings(cluster["n3"]) == {("change_rejected", "S")}
+        for number in order:
+            deploy(number, "old", Machine.restart)
+        if "1" not in order:
+            assert values() == {"new"}
+            deploy(2, "old", test_probes.reload)
+        assert values() == {"old"}
+        assert not any(map(test_probes.warnings, cluster))
 
 
 def test_with_an_operator_an_entry_names_its_account(tmp_path):
@@ -183,8 +300,9 @@ def test_with_an_operator_an_entry_names_its_account(tmp_path):
         assert not health(server, "?js-server-only=true")
         server.reload(config.replace(f", B {{ account: {key} }}", ""))
         wait_for(lambda: not health(server, f"?account={key}&stream=A"), "the stream")
-    with pytest.raises(ConfigError, match="needs the public key"):
-        declared(config.replace(f"account: {key}", ""))
+    for wrong in ("", "account: SHOP"):
+        with pytest.raises(ConfigError, match="needs the public key"):
+            declared(config.replace(f"account: {key}", wrong))
 
 
 @needs_engine
