@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from pubsub.server_interfaces import IServerState
     from pubsub.steps import Slices
 
-__all__ = ["KEPT", "SAMPLE_SECONDS", "Sampler", "figures"]
+__all__ = ["FIGURES", "KEPT", "SAMPLE_SECONDS", "Sampler", "figures"]
 
 #: Seconds between two samples.
 SAMPLE_SECONDS = 1.0
@@ -90,7 +90,7 @@ class Sampler:
             self._add(lag, figures(self._state))
             return
         pages = self._slices.run(combined(self._state, varz))
-        pages.addCallback(lambda page: self._add(lag, {name: page[name] for name in _SUMS}))
+        pages.addCallback(lambda page: self._add(lag, {name: page[name] for name in FIGURES}))
         pages.addErrback(lambda reason: self._log.failure("Error in the dashboard", reason))
 
     def _add(self, lag: float, sums: dict[str, Any]) -> None:
@@ -109,7 +109,7 @@ class Sampler:
 
 
 #: The figures of a sample. Counters begin with the server; the page computes the rates.
-_SUMS = (
+FIGURES = (
     "in_msgs", "out_msgs", "in_bytes", "out_bytes", "connections", "subscriptions",
     "slow_consumers", "cpu", "mem",
 )  # fmt: skip

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from heapq import nsmallest
 from typing import TYPE_CHECKING, Any
 
 from pubsub._release import VERSION
+from pubsub.health import STREAM_UNAVAILABLE, STREAM_UNOPENED
 from pubsub.monitor.combined import combined
-from pubsub.monitor.dashboard.samples import figures
+from pubsub.monitor.dashboard.samples import FIGURES, figures
 from pubsub.monitor.dashboard.streams import storage
 from pubsub.monitor.healthz import HealthFinding, HealthzOptions, findings
 from pubsub.monitor.varz import varz
@@ -26,23 +28,51 @@ def own_server(state: IServerState) -> Steps[dict[str, Any]]:
     """The row of this server in the table of servers."""
     found = yield from findings(state, HealthzOptions())
     errors = [each for each in found if each.condition.fails]
-    warnings = [each for each in found if not each.condition.fails]
-    sums = figures(state) if state.workers is None else (yield from combined(state, varz))
     service = state.jetstream
     cluster = service.cluster if service is not None else None
+    offline = {
+        (each.account, each.stream): "cannot be opened"
+        for each in errors
+        if each.condition is STREAM_UNOPENED and each.stream
+    }
+    stuck: list[dict[str, Any]] = []
+    no_quorum = False
+    if service is not None:
+        # loaded only with JetStream
+        from pubsub.monitor.dashboard import incidents
+
+        stuck = yield from incidents.stuck_consumers(service, state.now() - state.start)
+        if cluster is not None:
+            offline |= yield from incidents.offline_streams(cluster)
+            no_quorum = incidents.lacks_quorum(cluster.meta)
+    warnings = [
+        each
+        for each in found
+        if not each.condition.fails
+        if each.condition is not STREAM_UNAVAILABLE or (each.account, each.stream) not in offline
+    ]
+    sums = figures(state) if state.workers is None else (yield from combined(state, varz))
     return {
         "name": state.info.server_name,
         "version": VERSION,
+        "no_quorum": no_quorum,
+        "cause": errors[0].text if errors else "",
+        "offline": [[*key, offline[key]] for key in nsmallest(_NAMED, offline)],
+        "total_offline": len(offline),
+        "stuck": stuck[:_NAMED],
+        "total_stuck": len(stuck),
         "problems": _with_remedies(errors),
         "total_problems": len(errors),
         "warnings": _with_remedies(warnings),
         "total_warnings": len(warnings),
         "is_leaving": state.control.lame_duck,
-        **{name: sums[name] for name in ("cpu", "mem", "connections")},
+        **{name: sums[name] for name in FIGURES},
+        "uptime": state.now() - state.start,
         "storage": storage(state),
         "sync": _sync_seconds(service) if service is not None else 0.0,
         "leaders": len(cluster.homes.balance) if cluster is not None else None,
         "meta_leader": cluster.meta.name_of(cluster.meta.leader) if cluster is not None else "",
+        "has_links": state.options.has_links,
         "others": _others(state),
     }
 

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 __all__ = ["TableShares"]
 
-_SHARED = ("connections", "closed", "streams", "consumers", "mqtt")
+_SHARED = ("connections", "closed", "streams", "consumers", "sources", "mqtt")
 #: Seconds after the last request until the counters are forgotten. Rates need two readings.
 _KEPT = 30.0
 #: The most bytes of a query, and the most rows of an answer.

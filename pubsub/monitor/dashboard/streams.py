@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from pubsub.monitor.copies import StreamCopy, find_copy, stream_copies
 from pubsub.monitor.dashboard.rates import RateMeter
+from pubsub.monitor.dashboard.sources import source_counts
 from pubsub.monitor.dashboard.table import Row, Table
 
 if TYPE_CHECKING:
@@ -105,10 +106,11 @@ def _stranded_row(state: IServerState, key: StreamKey) -> Row:
 
 
 def _lag(hosted: HostedStream) -> Steps[int]:
-    """The most messages that one of the consumers has not received yet, found in steps."""
+    """The most messages that a consumer has yet to receive or acknowledge, found in steps."""
     lag = 0
     for consumer in list(hosted.consumers.values()):
-        lag = max(lag, consumer.state()["num_pending"])
+        now = consumer.state()
+        lag = max(lag, now["num_pending"] + now["num_ack_pending"])
         yield
     return lag
 
@@ -181,7 +183,8 @@ class StreamTable(Table[StreamKey]):
             "most": max(config.max_bytes, 0) if config else 0,
             **counts._asdict(),
             "replicas": _replicas(copy.replica) if copy.replica is not None else None,
-            # consumers run on the leader
+            # sources and consumers run on the leader
+            "sources": source_counts(hosted) if hosted is not None else None,
             "lag": (yield from _lag(hosted)) if hosted is not None else None,
         }
 
@@ -250,7 +253,7 @@ class ConsumerTable(Table[str]):
                     _ConsumerCounts(
                         now["delivered"]["consumer_seq"],
                         now["ack_floor"]["consumer_seq"],
-                        now["num_pending"],
+                        now["num_pending"] + now["num_ack_pending"],
                         now["num_ack_pending"],
                         now["num_redelivered"],
                         now["num_waiting"],
@@ -265,7 +268,9 @@ class ConsumerTable(Table[str]):
         """The current page; on a follower, which runs no consumers, with the name of the leader."""
         page = yield from super().update()
         copy = _copy(self._state, self._key)
-        if copy is None or copy.hosted is not None or copy.replica is None:
+        if copy is None:
+            return {**page, "is_absent": True}
+        if copy.hosted is not None or copy.replica is None:
             return page
         return {**page, "leader": copy.replica.site.name_of(copy.replica.leader)}
 

@@ -10,6 +10,7 @@ from pubsub.monitor.dashboard.links import LinkRates, Links
 from pubsub.monitor.dashboard.log import LogTail, NewLines
 from pubsub.monitor.dashboard.mqtt import SessionRates, SessionTable
 from pubsub.monitor.dashboard.overview import Overview
+from pubsub.monitor.dashboard.sources import source_table
 from pubsub.monitor.dashboard.streams import ConsumerTable, StreamRates, StreamTable
 from pubsub.monitor.dashboard.subjects import SubjectTree
 from pubsub.monitor.dashboard.workers import WorkerConnections
@@ -58,6 +59,7 @@ class Tables:
                 StreamTable(state, lags if query.text("sort") == "lag" else streams, query).update
             ),
             "consumers": lambda query: ConsumerTable(state, clock, query).update,
+            "sources": lambda query: lambda: source_table(state, query),
             "accounts": lambda query: AccountTable(state, accounts, query).update,
             "subjects": lambda query: SubjectTree(state, clock, query).update,
             "mqtt": lambda query: SessionTable(state, sessions, query).update,

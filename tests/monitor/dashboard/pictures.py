@@ -247,9 +247,9 @@ def replicas() -> None:
             browser.picture(PLACE / f"{name}-light.png")
 
         picture("replicas", "streams", 400, ".replica.offline", "paris-3")
-        picture("servers", "overview", 470, ".reasons", "is missing")
+        picture("servers", "overview", 500, "#health h2", "is missing")
         servers[0 if leader is servers[1] else 1].kill()
-        picture("no-quorum", "overview", 560, ".reasons", "meta leader")
+        picture("no-quorum", "overview", 590, ".reasons", "meta leader")
 
 
 def fill_shop(app: Application) -> None:

@@ -14,7 +14,7 @@ from pubsub.testing.child import ChildServer
 from tests.consensus.kit import needs_engine
 from tests.monitor.dashboard.page import Application, Page
 from tests.mqtt.device import Device
-from tests.patience import wait_for
+from tests.patience import PATIENCE, wait_for
 from tests.ports import free_port
 
 CONFIG = """
@@ -26,6 +26,7 @@ accounts {
     { user: limited, password: $P, permissions { publish { deny: "$SYS.REQ.>" } } } ] }
 }
 """
+SCOPES = ".overview > .scope"
 STATES = "#health td:nth-child(2)"
 
 
@@ -50,12 +51,15 @@ def test_all_servers_are_shown_until_the_quorum_is_lost(chromium, tmp_path):
         page = Page(chromium, servers["a"].http_url)
         page.lists(STATES, ["healthy", "online", "online"])
         assert page.texts("#health td:nth-child(3)")[1:] == ["–", "–"]
+        page.lists(SCOPES, ["This server only"] * 2)
         apps = [Application(each.url, name=f"at {name}") for name, each in servers.items()]
         app = stack.enter_context(closing(apps[0]))
         app.stream("FAR", "x", placement={"tags": ["c"]})
         app.stream("ALL", *"xyz", num_replicas=3)
         for stream in ("FAR", "ALL"):
-            app(app.js.add_consumer(stream, durable_name=f"of_{stream}"))
+            # with a message in flight, it is not stuck however slow this test is
+            app(app.js.add_consumer(stream, durable_name=f"of_{stream}", ack_wait=3600))
+            app(app(app.js.pull_subscribe_bind(f"of_{stream}", stream)).fetch(1, PATIENCE))
         device = stack.enter_context(closing(Device(servers["b"].mqtt_port)))
         device.connect("lamp", clean=False)
         page.go("connections", search="at ")
@@ -73,6 +77,9 @@ def test_all_servers_are_shown_until_the_quorum_is_lost(chromium, tmp_path):
         page.log_in("sys")
         page.go("overview")
         page.shows("#health h2", "All 3 servers are healthy")
+        page.lists(SCOPES, ["All 3 servers", "This server only"])
+        # three applications, a device and this page
+        page.lists(".figure[href='#connections'] strong", ["5"])
         page.go("connections", search="at ")
         page.lists("tbody .first", ["at a", "at b", "at c"])
         page.lists("#scope", ["All servers"])
@@ -94,10 +101,14 @@ def test_all_servers_are_shown_until_the_quorum_is_lost(chromium, tmp_path):
         page.shows("tr.alarm", "no leaderc offline")
         page.go("overview")
         page.lists(STATES, ["healthy", "healthy", "missing"])
-        page.lists(".degraded .reasons li", ["c is missing"])
+        page.lists(".degraded h2", ["1 of 3 servers is missing"])
+        page.lists(".reasons li", ["c", "SHOP › FAR: waits for c"])
+        page.lists(SCOPES, ["2 of 3 servers", "This server only"])
 
         servers["b"].kill()
         page.shows(".unwell .reasons", "a: JetStream has not established contact with a meta")
+        page.lists("#health h2", ["No quorum: 2 of 3 servers are missing"])
+        page.shows(".reasons li", "SHOP › ALL: waits for b, c")
         assert page.texts(STATES)[1:] == ["missing", "missing"]
         assert chromium.run("document.getElementById('state').className") == "dot live unwell"
         page.go("streams", search="ALL")
@@ -105,6 +116,16 @@ def test_all_servers_are_shown_until_the_quorum_is_lost(chromium, tmp_path):
         page.click("Log out")
         page.go("topology")
         page.lists(".node.missing .first", ["b", "c"])
+
+        page.log_in("sys")
+        page.go("overview")
+        opacity = "getComputedStyle(document.querySelector('.figures')).opacity"
+        assert chromium.run(opacity) == "1"
+        servers["a"].kill()
+        page.shows("#user", "Log in")
+        page.shows("#health h2", "This server does not answer")
+        page.shows("#scope", "the figures are from")
+        assert chromium.run(opacity) == "0.4"
         chromium.open("about:blank")
 
 
@@ -119,6 +140,43 @@ def test_without_jetstream_a_missing_server_is_an_address(chromium, tmp_path):
         os.kill(servers["a"].pid, signal.SIGSTOP)
         page.shows("#health h2", "This server does not answer")
         servers["a"].kill()
+        chromium.open("about:blank")
+
+
+def test_a_thousand_sources_are_listed_worst_first(chromium, tmp_path):
+    with (
+        ChildServer(tmp_path, CONFIG, jetstream=True) as server,
+        closing(Application(server.url)) as app,
+    ):
+        app.stream("A", "x")
+        sites = [{"name": "S", "external": {"api": f"$JS.s{n}.API"}} for n in range(999)]
+        app.stream("HUB", sources=[{"name": "A"}, *sites])
+        page = Page(chromium, server.http_url)
+        page.go("streams")
+        page.shows("tr.alarm .sources", "999 failing")
+        page.click("1,000")
+        page.shows("tr.alarm", "s0 › S0none yet")
+        page.log_in("sys")
+        page.go("sources", account="SHOP", stream="HUB", offset=999)
+        page.lists("tbody .first", ["A"])
+        page.log_in("ann")
+        page.go("stream", stream="HUB", tab="sources")
+        page.shows(".tools", "999 of 1,000 failing")
+        assert len(page.texts("tbody tr.alarm")) == 50
+        infos = [
+            {"name": "well", "lag": 0, "active": 1},
+            {"name": "quiet", "lag": 0, "active": 10**12},
+            {"name": "behind", "lag": 9, "active": 1},
+            {"name": "unheard", "lag": 0, "active": -1},
+            {"name": "broken", "lag": 0, "active": 1, "error": {"description": "<b>"}},
+        ]
+        chromium.run(f"""void import("/dashboard/sources.js").then(({{ SourceTable }}) => {{
+            const table = new SourceTable();
+            table.fill({{ sources: {json.dumps(infos)} }});
+            document.querySelector("main").replaceChildren(table.element);
+        }})""")
+        page.lists("tbody .first", [each["name"] for each in reversed(infos)])
+        assert page.texts("td.error")[0] == "<b>"
         chromium.open("about:blank")
 
 

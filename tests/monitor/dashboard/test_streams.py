@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pubsub.monitor.dashboard.incidents import stuck_consumers
 from pubsub.monitor.dashboard.streams import ConsumerTable, StreamRates, StreamTable
 from pubsub.monitor.query import Query
 from tests.finished import finished
@@ -76,6 +77,35 @@ def test_server_without_jetstream_has_no_streams(server: FakeServer) -> None:
     server.clock.advance(1)
     page = finished(StreamTable(server, StreamRates(server, server.clock), Query()).update())
     assert (page["rows"], page["storage"]) == ([], None)
+
+
+def test_lag_includes_unacknowledged_messages(server: FakeServer, world: World) -> None:
+    world.request("CONSUMER.DELETE.S.d")
+    world.publish("S.a")
+    assert len(world.pull()) == 1
+    streams = StreamTable(server, StreamRates(server, server.clock), Query())
+    consumers = ConsumerTable(server, server.clock, Query(b"account=A&stream=S"))
+    assert [finished(each.update())["rows"][0]["lag"] for each in (streams, consumers)] == [1, 1]
+
+
+def test_a_consumer_is_stuck_if_it_has_work_and_makes_no_progress(world: World) -> None:
+    def stuck(uptime: float = 1000) -> set[str]:
+        return {row["name"] for row in finished(stuck_consumers(world.jetstream, uptime))}
+
+    world.consumer("failing")
+    world.consumer("working")
+    world.consumer("slow", ack_wait=600 * 10**9)
+    world.consumer("idle", filter_subject="S.other")
+    world.consumer("paused", pause_until="2200-01-01T00:00:00Z")
+    for _ in range(3):
+        world.publish("S.a")
+    for name in ("failing", "working", "slow"):
+        world.pull(name=name)
+    assert stuck() == set()
+    world.advance(40)
+    world.pull(name="failing")
+    world.send(world.pull(name="working")[0].reply)
+    assert (stuck(), stuck(uptime=5)) == ({"c", "failing"}, set())
 
 
 def test_streams_are_sorted_by_lag(server: FakeServer, world: World) -> None:

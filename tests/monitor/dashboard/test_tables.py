@@ -25,7 +25,7 @@ def _no_accounts(names: None, unused: bool) -> Steps[list[Any]]:
         ("overview", {"connections", "streams", "storage"}),
         ("closed", {"total", "offset", "rows"}),
         ("streams", {"total", "offset", "rows", "storage", "cluster"}),
-        ("consumers", {"total", "offset", "rows"}),
+        ("consumers", {"total", "offset", "rows"} | {"is_absent"}),
         ("accounts", {"total", "offset", "rows"}),
         ("subjects", {"total", "offset", "rows"}),
         ("topology", {"server", "cluster", "members", "clusters", "hubs", "leafs", "missing"}),

@@ -40,7 +40,7 @@ export class Catalog extends View {
       figure("Size", (state) => bytes(state.bytes)),
       figure("Consumers", (state) => exact(state.consumer_count), true),
       { title: "Lag", text: (row) => (row.lag === undefined ? "–" : exact(row.lag)), numeric: true,
-        tip: (row) => row.lagError ?? "Messages that the slowest consumer has not received yet" },
+        tip: (row) => row.lagError ?? "Messages that the slowest consumer has yet to receive or acknowledge" },
     ], {
       search: "Name", empty: `There are no ${kind.title.toLowerCase()}`,
       change: (query) => {

@@ -7,7 +7,7 @@ import { ClosedConnections, Connections } from "./connections.js";
 import { ConsumerView } from "./consumerview.js";
 import { action, notify } from "./dialog.js";
 import { h, setText } from "./dom.js";
-import { duration } from "./format.js";
+import { clock, duration } from "./format.js";
 import { Keys } from "./keys.js";
 import { Log } from "./log.js";
 import { LoginNeeded, logIn, logOut, session } from "./login.js";
@@ -19,13 +19,13 @@ import { Overview } from "./overview.js";
 import { health, isSystemUser, servers, verdict, watchServers } from "./servers.js";
 import { Shares, merged, shareOf } from "./shares.js";
 import { Stream } from "./stream.js";
-import { Consumers, Streams } from "./streams.js";
+import { Consumers, Sources, Streams } from "./streams.js";
 import { StreamView } from "./streamview.js";
 import { Topology } from "./topology.js";
 
 const SECTIONS = {
   overview: Overview, connections: Connections, closed: ClosedConnections, streams: Streams,
-  consumers: Consumers, accounts: Accounts, subjects: Subjects, topology: Topology, log: Log, mqtt: MqttSessions,
+  consumers: Consumers, sources: Sources, accounts: Accounts, subjects: Subjects, topology: Topology, log: Log, mqtt: MqttSessions,
   messages: Messages, data: Catalog, stream: StreamView, consumer: ConsumerView, keys: Keys, objects: Objects,
 };
 const MENU = [["overview", "Overview"], ["connections", "Connections"], ["streams", "Streams"],
@@ -33,7 +33,7 @@ const MENU = [["overview", "Overview"], ["connections", "Connections"], ["stream
   ["topology", "Topology"], ["log", "Log"], ["messages", "Messages"], ["data", "Data"]];
 // sections that belong to another one of the menu
 const PARTS = {
-  closed: "connections", consumers: "streams", subjects: "accounts", stream: "data", consumer: "data", keys: "data", objects: "data",
+  closed: "connections", consumers: "streams", sources: "streams", subjects: "accounts", stream: "data", consumer: "data", keys: "data", objects: "data",
 };
 
 const main = document.getElementById("main");
@@ -52,12 +52,13 @@ const stream = new Stream({
   },
   table: (data) => shares || shown?.table?.(data),
   health: (own) => {
-    health.own = own;
+    Object.assign(health, { own, isLost: false });
     showHealth();
   },
   state: (text) => {
     if (text === "live") return;
-    health.own = null;
+    Object.assign(health, { own: null, isLost: true });
+    setText(uptime, "");
     showHealth();
   },
 });
@@ -66,12 +67,19 @@ function showHealth() {
   const { level, title } = verdict();
   state.className = `dot ${health.own ? `live ${level}` : "lost"}`;
   state.setAttribute("aria-label", state.title = title);
+  main.classList.toggle("stale", health.isLost);
   shown?.health?.();
   showScope();
 }
 
 // Whose rows a table has, since it must not look complete if it is not.
 function showScope() {
+  if (health.isLost) {
+    const last = stream.samples.at(-1);
+    setText(scope, `Disconnected${last ? `: the figures are from ${clock(last.time)}` : ""}. Retrying…`);
+    scope.classList.add("alarm");
+    return;
+  }
   const all = servers();
   const silent = shares && all.filter((row) => row.isMissing || !shares.answers.has(row.name)).map((row) => row.name).join(", ");
   const text = !shares ? "Only this server. A user of the system account sees all." : shares.error || (silent ? `All servers but ${silent}` : "All servers");
@@ -81,7 +89,7 @@ function showScope() {
 
 function share(table, parameters) {
   shares = new Shares(session.client, shareOf(table, parameters), (answers) => {
-    if (answers.size) shown.table(merged(answers, session.client.info.server_name, parameters));
+    if (answers.size) shown.table((SECTIONS[name].merged ?? merged)(answers, session.client.info.server_name, parameters));
     showScope();
   });
 }
@@ -118,7 +126,7 @@ function show() {
   shares?.close();
   shares = null;
   if (isShared && isSystemUser()) share(table, parameters);
-  if (health.own) showHealth();
+  if (health.own || health.isLost) showHealth();
   if (table && !shares) stream.show(table, parameters);
   // the header needs the stream, which sends little with this table
   else if (stream.query?.table !== "log") stream.show("log", {});

@@ -3,8 +3,10 @@
 import { columns, mark } from "./connections.js";
 import { h, setText } from "./dom.js";
 import { bytes, count, exact, milliseconds, perSecond } from "./format.js";
+import { session } from "./login.js";
 import { Plot } from "./plot.js";
-import { ServerPanel } from "./servers.js";
+import { ServerPanel, health, isSystemUser, servers, totals } from "./servers.js";
+import { Shares, merged } from "./shares.js";
 import { columns as streamColumns, mark as markStreams } from "./streams.js";
 import { Table } from "./table.js";
 
@@ -13,6 +15,7 @@ const value = (name) => (sample) => sample[name];
 
 // the seconds of which the figures are averages
 const RECENT = 5;
+const BUSIEST = 5;
 
 class Figure {
   constructor(title, read, { tip, href } = {}) {
@@ -23,8 +26,8 @@ class Figure {
       h("span", {}, title), this.value, this.note);
   }
 
-  update(samples) {
-    const [text, note, alarm] = this.read(samples);
+  update(sums, samples) {
+    const [text, note, alarm] = this.read(sums, samples);
     setText(this.value, text);
     setText(this.note, note);
     this.element.classList.toggle("alarm", Boolean(alarm));
@@ -38,21 +41,28 @@ function recent(samples, name) {
   return seconds ? Math.max(0, last[name] - first[name]) / seconds : 0;
 }
 
+// The figures of this server, in the form of the totals.
+const local = (samples) => ({ rate: (name) => recent(samples, name), value: (name) => samples.at(-1)[name] });
+
+const traffic = (title, way) => new Figure(title, (sums) => [perSecond(sums.rate(`${way}_msgs`)), `msg/s · ${bytes(sums.rate(`${way}_bytes`))}/s`],
+  { tip: "Includes the messages between servers" });
+
 const figures = () => [
-  new Figure("Received", (all) => [perSecond(recent(all, "in_msgs")), `msg/s · ${bytes(recent(all, "in_bytes"))}/s`]),
-  new Figure("Sent", (all) => [perSecond(recent(all, "out_msgs")), `msg/s · ${bytes(recent(all, "out_bytes"))}/s`]),
-  new Figure("Connections", (all) => [exact(all.at(-1).connections), `${count(all.at(-1).subscriptions)} subscriptions`],
-    { href: "#connections" }),
-  new Figure("Loop latency", (all) => {
+  traffic("Received", "in"),
+  traffic("Sent", "out"),
+  // each server also counts the subscriptions of the others
+  new Figure("Connections", (sums, all) => [exact(sums.value("connections")),
+    sums.servers ? `${exact(all.at(-1).connections)} on this server` : `${count(sums.value("subscriptions"))} subscriptions`], { href: "#connections" }),
+  new Figure("Loop latency", (sums, all) => {
     const lags = all.slice(-60).map((sample) => sample.lag);
-    return [milliseconds(lags.at(-1)), `longest ${milliseconds(Math.max(...lags))}`, lags.at(-1) > 50];
+    return [milliseconds(lags.at(-1)), sums.servers ? "this server only" : `longest ${milliseconds(Math.max(...lags))}`, lags.at(-1) > 50];
   }, { tip: "How long a client may have to wait because the server is busy: the longest time in the last second, and in the last minute" }),
-  new Figure("Slow consumers", (all) => {
-    const { slow_consumers: total } = all.at(-1);
-    const lately = total - all[0].slow_consumers;
-    return [exact(total), lately ? `${exact(lately)} in the last minutes` : "since the start", lately > 0];
+  new Figure("Slow consumers", (sums, all) => {
+    const lately = all.at(-1).slow_consumers - all[0].slow_consumers;
+    const note = `${exact(lately)} ${sums.servers ? "lately on this server" : "in the last minutes"}`;
+    return [exact(sums.value("slow_consumers")), lately ? note : "since the start", lately > 0];
   }, { tip: "Connections that were closed because they read too slowly", href: "#connections?sort=pending" }),
-  new Figure("CPU", (all) => [`${all.at(-1).cpu.toFixed(0)} %`, `${bytes(all.at(-1).mem)} of memory`]),
+  new Figure("CPU", (sums) => [`${sums.value("cpu").toFixed(0)} %`, `${bytes(sums.value("mem"))} of memory`]),
 ];
 
 const plots = () => [
@@ -74,38 +84,79 @@ export class Overview {
 
   constructor() {
     this.servers = new ServerPanel();
+    // whose figures each part has
+    this.scopes = Object.fromEntries(["figures", "plots", "streams", "connections"].map((name) => [name, h("span", { class: "note scope" })]));
+    this.shares = {};
+    for (const table of isSystemUser() ? ["streams", "connections"] : []) {
+      this.shares[table] = new Shares(session.client, { table, rows: BUSIEST }, () => this.showTables());
+    }
     this.figures = figures();
     this.plots = plots();
     this.busiest = new Table(columns, { empty: "No client is connected" });
     this.streams = new Table(streamColumns);
     this.streamPanel = h("section", { class: "panel", hidden: true },
-      h("header", {}, h("h2", {}, "Busiest streams"), h("a", { class: "all", href: "#streams" }, "all")),
+      h("header", {}, h("h2", {}, "Busiest streams"), this.scopes.streams, h("a", { class: "all", href: "#streams" }, "all")),
       this.streams.element);
     this.element = h("div", { class: "overview" }, this.servers.element,
-      h("div", { class: "figures" }, ...this.figures.map((each) => each.element)),
+      this.scopes.figures, h("div", { class: "figures" }, ...this.figures.map((each) => each.element)),
       this.streamPanel,
-      h("div", { class: "plots" }, ...this.plots.map((each) => each.element)),
+      this.scopes.plots, h("div", { class: "plots" }, ...this.plots.map((each) => each.element)),
       h("section", { class: "panel" },
-        h("header", {}, h("h2", {}, "Busiest connections"), h("a", { class: "all", href: "#connections" }, "all")),
+        h("header", {}, h("h2", {}, "Busiest connections"), this.scopes.connections, h("a", { class: "all", href: "#connections" }, "all")),
         this.busiest.element));
   }
 
   health() {
     this.servers.update();
+    this.showFigures();
+    this.showTables();
   }
 
   samples(samples) {
-    for (const each of [...this.figures, ...this.plots]) each.update(samples);
+    this.latest = samples;
+    for (const plot of this.plots) plot.update(samples);
+    this.showFigures();
   }
 
   table(data) {
-    this.busiest.update(mark(data.connections));
-    this.streamPanel.hidden = !data.streams.length;
-    this.streams.update(markStreams(data.streams));
-    this.streams.element.classList.toggle("clustered", data.streams.some((row) => row.replicas));
+    this.own = data;
+    this.showTables();
+  }
+
+  // included: the number of servers in a part, or none for this one alone
+  showScope(part, included) {
+    const known = Math.max(servers().length, included ?? 0);
+    const text = !included ? "This server only" : included < known ? `${included} of ${known} servers` : `All ${known} servers`;
+    setText(this.scopes[part], known > 1 || health.isLost || health.own?.has_links ? text : "");
+  }
+
+  showFigures() {
+    if (!this.latest) return;
+    const sums = totals() ?? local(this.latest);
+    for (const figure of this.figures) figure.update(sums, this.latest);
+    this.showScope("figures", sums.servers);
+    this.showScope("plots");
+  }
+
+  rows(table) {
+    const answers = new Map(this.shares[table]?.answers);
+    for (const row of servers()) if (row.isMissing) answers.delete(row.name);
+    const isMerged = health.own && answers.size > 1;
+    this.showScope(table, isMerged ? answers.size : 0);
+    return isMerged ? merged(answers, health.own.name, {}).rows.slice(0, BUSIEST) : this.own[table];
+  }
+
+  showTables() {
+    if (!this.own) return;
+    const streams = this.rows("streams");
+    this.busiest.update(mark(this.rows("connections")));
+    this.streamPanel.hidden = !streams.length;
+    this.streams.update(markStreams(streams));
+    this.streams.element.classList.toggle("clustered", streams.some((row) => row.replicas));
   }
 
   close() {
+    for (const each of Object.values(this.shares)) each.close();
     for (const plot of this.plots) plot.close();
   }
 }

@@ -1,13 +1,13 @@
 // Whether all is well, and if not, why; and the table of servers.
 
 import { h, setText } from "./dom.js";
-import { bytes, exact, milliseconds, several } from "./format.js";
+import { bytes, duration, exact, milliseconds, several } from "./format.js";
 import { session } from "./login.js";
 import { Shares } from "./shares.js";
 import { Table, twoLines } from "./table.js";
 
 // The row of this page's server, with the names of the others; null before the first, and without a connection.
-export const health = { own: null, others: new Map(), error: "", changed() {} };
+export const health = { own: null, isLost: false, others: new Map(), error: "", changed() {} };
 export const isSystemUser = () => Boolean(session.client?.info.acc_is_sys);
 
 let shares = null;
@@ -32,23 +32,60 @@ export function servers() {
     .map((row) => ({ ...row, leads: row.name === own.meta_leader, alarm: row.isMissing || row.total_problems > 0 }));
 }
 
-// The level is "", "degraded" if there are only warnings or other servers have trouble, or "unwell".
+const sum = (rows, name) => rows.reduce((total, row) => total + (row[name] ?? 0), 0);
+const are = (number) => (number === 1 ? "is" : "are");
+
+// Each server names only its first few. An item is a text, and maybe a link before it.
+const group = (title, items, total = items.length) => ({ title, total, items: total > items.length ? [...items, [`and ${exact(total - items.length)} more`]] : items });
+const texts = (title, rows, name) => group(title, rows.flatMap((row) => (row[name] ?? []).map((text) => [rows.length > 1 ? `${row.name}: ${text}` : text])), sum(rows, `total_${name}`));
+
+function offlineStreams(rows) {
+  // the servers of a cluster report the same streams
+  const found = new Map(rows.toReversed().flatMap((row) => row.offline ?? []).map(([account, stream, reason]) => [`${account} › ${stream}`, reason]));
+  return group("Offline streams", [...found].map(([name, reason]) => [`${name}: ${reason}`]), Math.max(found.size, ...rows.map((row) => row.total_offline ?? 0)));
+}
+
+function stuckConsumers(rows) {
+  const items = rows.flatMap((row) => row.stuck ?? []).sort((a, b) => b.lag - a.lag).map(({ account, stream, name, lag, unacknowledged, idle }) => [
+    `: lag ${exact(lag)}, nothing ${unacknowledged ? "acknowledged" : "delivered"} for ${duration(idle - idle % (idle < 60 ? 30 : 60))} or more`,
+    `${account} › ${stream} › ${name}`, `#consumers?${new URLSearchParams({ account, stream })}`]);
+  const isLocal = rows.length > 1 && rows.filter((row) => row.stuck).length === 1;
+  return group(`Stuck consumers${isLocal ? " on this server" : ""}`, items, sum(rows, "total_stuck"));
+}
+
+// The title is the cause, and the groups are what follows from it. The level is "", "unwell" if this server
+// fails /healthz or has no quorum, or "degraded" for all other trouble.
 export function verdict() {
-  const rows = servers();
-  const reasons = rows.toSorted((a, b) => Boolean(b.isOwn) - Boolean(a.isOwn)).flatMap(({ name, isMissing, problems = [], total_problems: total }) => [
-    ...isMissing ? [`${name} is missing`] : problems.map((text) => `${name}: ${text}`),
-    ...total > problems.length ? [`${name}: and ${several(total - problems.length, "other problem")}`] : [],
-  ]);
-  const hasTrouble = reasons.length > 0;
-  reasons.push(...rows.flatMap(({ name, warnings = [], total_warnings: total }) => [
-    ...warnings.map((text) => `${name}, warning: ${text}`),
-    ...total > warnings.length ? [`${name}: and ${several(total - warnings.length, "other warning")}`] : [],
-  ]));
-  if (!health.own) return { level: "unwell", title: "This server does not answer", reasons };
-  if (health.own.total_problems) return { level: "unwell", title: "This server is not healthy", reasons };
-  if (reasons.length) return { level: "degraded", title: `This server is healthy, but ${hasTrouble ? "not its cluster" : "there are warnings"}`, reasons };
+  const { own } = health;
+  if (!own) return { level: "unwell", title: "This server does not answer", groups: [] };
+  const rows = servers().sort((a, b) => Boolean(b.isOwn) - Boolean(a.isOwn));
+  const missing = rows.filter((row) => row.isMissing).map((row) => row.name);
+  const [offline, stuck, warnings] = [offlineStreams(rows), stuckConsumers(rows), texts("Warnings", rows, "warnings")];
+  const groups = [group("Missing servers", missing.length ? [[missing.join(", ")]] : []), offline, stuck, texts("Errors", rows, "problems"), warnings];
+  const failing = rows.find((row) => row.total_problems);
+  const cause = [
+    missing.length && `${own.no_quorum ? "No quorum: " : ""}${missing.length} of ${Object.keys(own.others).length + 1} servers ${are(missing.length)} missing`,
+    failing && `${failing.isOwn ? "This server" : failing.name} is not healthy: ${failing.cause ?? failing.problems[0]}`,
+    offline.total && `${several(offline.total, "stream")} ${are(offline.total)} offline`,
+    stuck.total && `${several(stuck.total, "consumer")} ${are(stuck.total)} stuck`,
+    warnings.total && "This server is healthy, but there are warnings",
+  ].find(Boolean);
   const isComplete = rows.length > 1 && rows.every((row) => row.version);
-  return { level: "", title: isComplete ? `All ${rows.length} servers are healthy` : "This server is healthy", reasons };
+  return {
+    level: own.total_problems || own.no_quorum ? "unwell" : cause ? "degraded" : "",
+    title: cause ?? (isComplete ? `All ${rows.length} servers are healthy` : "This server is healthy"),
+    groups: groups.filter((each) => each.total),
+  };
+}
+
+// The sums of the servers that answer a user of the system account, with rates for the counters of traffic;
+// null unless there are several. A server of 0.2.0 sends too few figures.
+export function totals() {
+  const rows = servers().filter((row) => !row.isMissing).map((row) => health.others.get(row.name)).filter((row) => row?.uptime !== undefined);
+  if (rows.length < 2) return null;
+  const rate = (name) => rows.filter((row) => row.uptime > row.before.uptime)
+    .reduce((total, row) => total + Math.max(0, row[name] - row.before[name]) / (row.uptime - row.before.uptime), 0);
+  return { servers: rows.length, rate, value: (name) => sum(rows, name) };
 }
 
 function state(row) {
@@ -78,17 +115,21 @@ export class ServerPanel {
   constructor() {
     this.title = h("h2");
     this.note = h("span", { class: "note all" });
-    this.reasons = h("ul", { class: "reasons" });
+    this.reasons = h("dl", { class: "reasons" });
     this.table = new Table(COLUMNS);
     this.element = h("section", { class: "panel", id: "health", hidden: true }, h("header", {}, this.title, this.note), this.reasons, this.table.element);
   }
 
   update() {
-    const [rows, { level, title, reasons }] = [servers(), verdict()];
+    const [rows, { level, title, groups }] = [servers(), verdict()];
     this.element.hidden = false;
     this.element.className = `panel ${level}`;
     setText(this.title, title);
-    if (this.reasons.textContent !== reasons.join("")) this.reasons.replaceChildren(...reasons.map((text) => h("li", {}, text)));
+    if (this.shown !== JSON.stringify(groups)) {
+      this.shown = JSON.stringify(groups);
+      const item = ([text, name, href]) => h("li", {}, name && h("a", { href }, name), text);
+      this.reasons.replaceChildren(...groups.flatMap((each) => [h("dt", {}, each.title), h("dd", {}, h("ul", {}, ...each.items.map(item)))]));
+    }
     const mayLogIn = rows.length > 1 && !isSystemUser() && document.documentElement.dataset.login;
     setText(this.note, health.error || (mayLogIn ? "A user of the system account sees all servers" : ""));
     this.table.element.hidden = rows.length < 2;

@@ -37,7 +37,7 @@ export class Shares {
     // the nearest server stands for the work; others may only be far away
     if (server?.id === this.client.info.server_id) this.pause = Math.min(Math.max(INTERVAL, RESTING * (time - subject.split(".").at(-1))), 20000);
     this.error = error?.description ?? "";
-    if (data) this.answers.set(server.name, { ...data, time });
+    if (data) this.answers.set(server.name, { ...data, time, before: { ...this.answers.get(server.name), before: null } });
     this.changed(this.answers, this.error);
   }
 

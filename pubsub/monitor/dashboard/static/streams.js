@@ -1,17 +1,19 @@
-// The tables of streams, and of the consumers of one stream.
+// The tables of streams, and of the consumers and sources of one stream.
 
 import { h, setText } from "./dom.js";
 import { bytes, count, exact, perSecond } from "./format.js";
 import { PagedTable } from "./paged.js";
 import { isSystemUser } from "./servers.js";
+import { SourceTable } from "./sources.js";
 import { twoLines } from "./table.js";
+import { tabs } from "./view.js";
 
-// A consumer that has so many messages to receive is behind.
+// A consumer that has so many messages left is behind.
 const BEHIND = 10000;
 
 const place = (row) => new URLSearchParams({ account: row.account, stream: row.name });
 
-export const mark = (rows) => rows.map((row) => ({ ...row, alarm: row.lag > BEHIND || Boolean(row.replicas?.problem) }));
+export const mark = (rows) => rows.map((row) => ({ ...row, alarm: row.lag > BEHIND || Boolean(row.replicas?.problem || row.sources?.failing) }));
 
 const STATES = {
   current: "follows, and could take over",
@@ -39,6 +41,12 @@ function showReplicas(cell, { replicas, server }) {
     problem && leader ? h("span", { class: "second", title: problem }, problem) : "");
 }
 
+function showSources(cell, row) {
+  const { total, failing } = row.sources ?? {};
+  if (!total) cell.replaceChildren();
+  else twoLines(() => exact(total), () => (failing ? `${exact(failing)} failing` : ""), () => `#sources?${place(row)}`)(cell, row);
+}
+
 // Nobody knows the figures of a stream whose servers are missing.
 const figure = (format, name, unit = "") => (row) => (row[name] === undefined ? "–" : format(row[name]) + unit);
 
@@ -46,6 +54,7 @@ export const columns = [
   { title: "Stream", class: "name", tip: (row) => row.subjects.join(", "),
     show: twoLines((row) => row.name, (row) => `${row.account} · ${row.subjects.join(", ")}`, (row) => `#consumers?${place(row)}`) },
   { title: "Replicas", class: "replicas", show: showReplicas },
+  { title: "Sources", class: "sources", show: showSources },
   { title: "New/s", text: figure(perSecond, "rate"), sort: "rate", numeric: true, tip: () => "New messages per second" },
   { title: "Growth", text: figure(bytes, "growth", "/s"), sort: "growth", numeric: true, minor: true },
   { title: "Messages", text: figure(count, "messages"), sort: "messages", numeric: true },
@@ -54,7 +63,7 @@ export const columns = [
   { title: "On", text: (row) => (row.storage === "file" ? "disk" : row.storage ?? "–"), minor: true },
   { title: "Consumers", text: figure(exact, "consumers"), sort: "consumers", numeric: true, minor: true },
   { title: "Lag", text: (row) => (row.lag === null ? "–" : count(row.lag)), sort: "lag", numeric: true, class: "waiting",
-    tip: (row) => (row.lag === null ? "Only the leader knows this" : "Messages that the slowest consumer has not received yet") },
+    tip: (row) => (row.lag === null ? "Only the leader knows this" : "Messages that the slowest consumer has yet to receive or acknowledge") },
 ];
 
 const longestWaiting = ({ num_pending, longest }) => [
@@ -66,7 +75,7 @@ const consumerColumns = [
   { title: "Consumer", class: "name", tip: (row) => row.name,
     show: twoLines((row) => row.name, (row) => `${row.push ? "push" : "pull"} · ${row.durable ? "durable" : "ephemeral"}`) },
   { title: "Lag", text: (row) => count(row.lag), sort: "lag", numeric: true, class: "waiting",
-    tip: () => "Messages that it has not received yet" },
+    tip: () => "Messages that it has yet to receive or acknowledge" },
   { title: "Delivered/s", text: (row) => perSecond(row.rate), sort: "rate", numeric: true },
   { title: "Unacknowledged", text: (row) => count(row.unacknowledged), sort: "unacknowledged", numeric: true, minor: true },
   { title: "Redelivered", text: (row) => count(row.redelivered), sort: "redelivered", numeric: true, minor: true },
@@ -111,29 +120,60 @@ export class Streams {
   }
 }
 
+// The name of a stream, and the tabs for its tables.
+function showHeading(element, { account = "", stream = "" }, current) {
+  const tab = (title, table) => [title, `#${table}?${place({ account, name: stream })}`, table === current];
+  element.replaceChildren(h("span", { class: "path" }, h("a", { href: "#streams" }, "Streams"), " › ", h("b", {}, stream)),
+    tabs([tab("Consumers", "consumers"), tab("Sources", "sources")]));
+}
+
+export class Sources {
+  static table = "sources";
+  static isShared = true;
+  // only the leader has them
+  static merged = (answers) => Object.assign({}, ...answers.values());
+
+  constructor(change) {
+    this.title = h("span", { class: "title" });
+    this.view = new SourceTable(change, [this.title]);
+    this.element = this.view.element;
+  }
+
+  show(parameters) {
+    this.view.show(parameters);
+    showHeading(this.title, parameters, "sources");
+  }
+
+  table(data) {
+    const elsewhere = data.leader ? `The sources are read by the leader, ${data.leader}` : "The stream is offline, or on another server";
+    this.view.fill(data, data.sources ? undefined : elsewhere);
+  }
+}
+
 export class Consumers {
   static table = "consumers";
   static isShared = true;
 
   constructor(change) {
-    this.title = h("b");
+    this.title = h("span", { class: "title" });
     this.contents = h("a", { hidden: !document.documentElement.dataset.login }, "Messages and details");
     this.view = new PagedTable(consumerColumns, {
       change, order: "lag", search: "Name", after: [this.contents],
-      before: [h("span", { class: "path" }, h("a", { href: "#streams" }, "Streams"), " › ", this.title)],
+      before: [this.title],
     });
     this.element = this.view.element;
   }
 
   show(parameters) {
     this.view.show(parameters);
-    setText(this.title, parameters.stream ?? "");
+    showHeading(this.title, parameters, "consumers");
     this.contents.href = `#stream?${place({ account: parameters.account, name: parameters.stream })}`;
   }
 
   table(data) {
     this.view.update({ ...data, rows: mark(data.rows) });
-    setText(this.view.table.empty, data.leader === undefined || (data.leader && isSystemUser()) ? "This stream has no consumers"
+    setText(this.view.table.empty, data.is_absent && !isSystemUser() ? "The stream is offline, or on another server"
+      : data.leader === undefined || (data.leader && isSystemUser()) ? "This stream has no consumers"
       : data.leader ? `The consumers run on the leader, ${data.leader}` : "The stream has no leader");
   }
 }

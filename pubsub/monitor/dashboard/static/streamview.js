@@ -11,11 +11,12 @@ import { PagedTable, ROWS } from "./paged.js";
 import { MessagePages, bounds } from "./pages.js";
 import { publishToStream } from "./publish.js";
 import { Reader } from "./reader.js";
+import { SourceTable, sourcesOf, summary } from "./sources.js";
 import { storedItem } from "./stored.js";
 import { twoLines } from "./table.js";
 import { View, link, tabs } from "./view.js";
 
-const TABS = { messages: "Messages", consumers: "Consumers", details: "Details" };
+const TABS = { messages: "Messages", consumers: "Consumers", sources: "Sources", details: "Details" };
 // The messages of a wildcard are counted only among so many subjects, since the answer names each.
 const COUNTED = 10000;
 
@@ -63,16 +64,16 @@ function facts({ state, created, mirror, sources = [] }) {
     ["First sequence", at(state.first_seq, state.first_ts)], ["Last sequence", at(state.last_seq, state.last_ts)],
     ["Deleted in between", exact(state.num_deleted ?? 0)], state.lost && ["Lost", several(state.lost.msgs?.length ?? 0, "message")],
     ["Subjects", exact(state.num_subjects ?? 0)], ["Consumers", exact(state.consumer_count)], ["Created", moment(created)],
-    mirror && origin("Mirror of", mirror), ...sources.map((each) => origin("Source", each)),
+    mirror && origin("Mirror of", mirror), sources.length && ["Sources", summary(sourcesOf({ sources }))],
   ];
 }
 
-// The most messages that one of the consumers has not received yet.
+// The most messages that one of the consumers has yet to receive or acknowledge.
 export async function lagOf(stream, total, view) {
   let most = 0;
   for (let offset = 0; offset < total && !view.closed;) {
     const { consumers, limit } = await api("CONSUMER.LIST", [stream], { offset });
-    most = Math.max(most, ...consumers.map((each) => each.num_pending));
+    most = Math.max(most, ...consumers.map((each) => each.num_pending + each.num_ack_pending));
     offset += limit || total;
   }
   return most;
@@ -93,12 +94,18 @@ export class StreamView extends View {
     else if (tab === "consumers") {
       this.list = new PagedTable(consumerColumns(stream), { change: (changes) => this.go(changes), empty: "This stream has no consumers" });
       this.list.show(parameters);
+    } else if (tab === "sources") {
+      this.sources = new SourceTable((query) => {
+        this.sources.show(query);
+        this.refresh();
+      });
+      this.sources.show({});
     } else {
       this.pages = new MessagePages(this, {
         item: (message) => storedItem(this, stream, message), empty: "No messages", search: "Subject, such as orders.*", positions: true,
       });
     }
-    this.element.append((this.details ?? this.list ?? this.pages).element);
+    this.element.append((this.details ?? this.list ?? this.sources ?? this.pages).element);
   }
 
   async load() {
@@ -111,6 +118,7 @@ export class StreamView extends View {
     }
     const info = await api("STREAM.INFO", [stream]);
     if (this.pages) await this.pages.load(this.reader ??= new Reader(info.config, [search || ">"]), ...bounds(info.state));
+    else if (this.sources) this.sources.fill(info);
     else {
       this.details.update(info, facts(info));
       if (!this.isLagDenied) await this.sampleLag(info.state.consumer_count);

@@ -1,0 +1,90 @@
+"""What the first page names beside the health checks: quorum, offline streams, stuck consumers."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from pubsub.jetstream.fields import NO_TIME, parse_moment
+from pubsub.monitor.copies import stream_copies
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.catalog.meta import MetaGroup
+    from pubsub.jetstream.clustered import ClusteredJetStream
+    from pubsub.jetstream.consumers.consumer import Consumer
+    from pubsub.jetstream.service import JetStream
+    from pubsub.steps import Steps
+
+__all__ = ["lacks_quorum", "offline_streams", "stuck_consumers"]
+
+#: Seconds without progress after which a consumer is stuck, unless its ``ack_wait`` is longer.
+#: That is the default of ``ack_wait``.
+_STUCK = 30.0
+_SECOND = 1_000_000_000
+
+
+def _missing(meta: MetaGroup, servers: set[int]) -> set[int]:
+    return {key for key in servers if key != meta.server and not meta.is_in_reach(key)}
+
+
+def lacks_quorum(meta: MetaGroup) -> bool:
+    """Whether this server reaches too few others for a meta leader."""
+    from pubsub.jetstream.catalog.info import voters
+
+    voting = voters(meta)
+    return 0 < len(voting) <= 2 * len(_missing(meta, voting))
+
+
+def offline_streams(cluster: ClusteredJetStream) -> Steps[dict[tuple[str, str], str]]:
+    """Why streams are not served, by account and name. Each server has the whole catalog."""
+    meta, found = cluster.meta, {}
+    for account in [*meta.catalog.accounts]:
+        for record in [*meta.catalog.account(account).records.values()]:
+            # the new servers of a stream that moves do not vote yet
+            servers = {*(record.present or record.wanted)}
+            missing = _missing(meta, servers)
+            if record.offline:
+                found[account, record.name] = record.offline
+            elif 0 < len(servers) <= 2 * len(missing):
+                names = sorted(meta.name_of(key) or "a removed server" for key in missing)
+                found[account, record.name] = f"waits for {', '.join(names)}"
+            yield
+    return found
+
+
+def stuck_consumers(service: JetStream, uptime: float) -> Steps[list[dict[str, Any]]]:
+    """The consumers on this server that have work and make no progress, the largest lag first.
+
+    :param uptime: seconds; a restart forgets the times of deliveries and acknowledgements.
+    """
+    found = []
+    for copy in stream_copies(service):
+        if (hosted := copy.hosted) is not None:
+            for name in [*hosted.consumers]:
+                consumer, context = hosted.consumers.get(name), hosted.stream.context
+                if consumer is None or context.closed:
+                    continue
+                if row := _stuck(consumer, context.now(), uptime):
+                    found.append({"account": copy.account, "stream": copy.name, **row})
+                yield
+        yield
+    return sorted(found, key=lambda row: -row["lag"])
+
+
+def _stuck(consumer: Consumer, now: int, uptime: float) -> dict[str, Any] | None:
+    config = consumer.config
+    if config.direct or consumer.sender.is_paused:
+        return None
+    state = consumer.state()
+    unacknowledged = state["num_ack_pending"]
+    if not (lag := state["num_pending"] + unacknowledged):
+        return None
+    delivered, acknowledged = (
+        parse_moment(state[name].get("last_active", NO_TIME)) for name in ("delivered", "ack_floor")
+    )
+    # deliveries are no progress while they are repeated
+    is_repeating = unacknowledged and state["num_redelivered"]
+    last = max(consumer.created, config.pause_until, acknowledged, 0 if is_repeating else delivered)
+    idle = min((now - last) / _SECOND, uptime)
+    if idle <= max(_STUCK, config.ack_wait / _SECOND if unacknowledged else 0):
+        return None
+    return {"name": consumer.name, "lag": lag, "unacknowledged": unacknowledged, "idle": idle}
