@@ -154,3 +154,22 @@ def test_each_subscriber_gets_what_is_meant_for_it(sites: dict[str, Site], name:
     if name == "stored":
         state = sites["hub"].nats("a").request("$JS.API.STREAM.INFO.KEEPS")["state"]
         assert state["messages"] == len(_KINDS)
+
+
+@pytest.mark.parametrize("place", ["hub", "edge"])
+def test_a_response_topic_gets_no_answer_of_a_stream(sites: dict[str, Site], place: str) -> None:
+    topic, service = f"audit-{place}", sites["hub"].nats("a")
+    config = {"name": topic, "subjects": [topic], "max_msgs": 1, "discard": "new"}
+    assert "error" not in service.request(f"$JS.API.STREAM.CREATE.{topic}", config)
+    wait_for(lambda: topic in str(sites["edge"].page("leafz?subs=1")), "the interest")
+    service.subscribe(topic)
+    device = sites[place].device("caller", 5, user="a", password="secret")
+    device.subscribe("response")
+    # stored, a duplicate, and refused
+    for key in "aab":
+        properties = b"\x08" + text("response") + b"\x26" + text("Nats-Msg-Id") + text(key)
+        device.publish(topic, qos=0, properties=properties)
+    reply = [service.receive()[1] for _ in range(3)][-1]
+    assert sites["hub"].nats("a").request(topic, headers="Nats-Msg-Id: a")["duplicate"]
+    service.publish(reply, own := b'{"stream":"video","seq":1,"url":"x"}')
+    assert device.payloads(1) == [own]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from typing import TYPE_CHECKING, cast
 
 from pubsub.mqtt import names
@@ -25,6 +26,13 @@ if TYPE_CHECKING:
     from pubsub.router.mqtt_interfaces import IMqttRouter
 
 __all__ = ["MqttAccount"]
+
+#: The acknowledgement or refusal of a stream that records a request. It may be in another account
+#: or domain, or on a nats-server, so only the form tells it from the answer of a service.
+_FROM_STREAM = re.compile(
+    rb'\{(?:"error":\{"code":.{1,1024}\},)?"stream":"[^"]+",(?:"domain":"[^"]+",)? ?"seq":\d+'
+    rb'(?:,"(?:domain|duplicate|val|batch|count)":[^,]+){0,5}\}'
+)
 
 
 class MqttAccount:
@@ -154,7 +162,7 @@ class MqttAccount:
         """Send the answer of a service to the Response Topic, with the Correlation Data."""
         inbox, _, token = message.subject.rpartition(b".")
         session, reply = self._by_inbox.get(inbox), parse_reply(token)
-        if session is None or reply is None:
+        if session is None or reply is None or _FROM_STREAM.fullmatch(message.payload):
             return
         try:
             subject, headers = to_subject(reply[0]), message.headers
