@@ -18,6 +18,7 @@ from bench.everyday import __main__ as everyday
 from bench.fleet import __main__ as fleet
 from bench.generator import Failure
 from bench.growth import __main__ as growth
+from bench.hub import __main__ as hub
 from bench.links import __main__ as links
 from bench.mqtt import __main__ as mqtt
 from bench.publishing import RESULTS_PAGE, Conditions
@@ -67,7 +68,7 @@ def test_page_that_lacks_a_mark_is_not_changed(read: Read) -> None:
     assert read(RESULTS_PAGE) == before
 
 
-PROGRAMS = alternatives, bystanders, everyday, fleet, growth, links, mqtt, replicas, streams
+PROGRAMS = alternatives, bystanders, everyday, fleet, growth, hub, links, mqtt, replicas, streams
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,1 @@
+"""Measures what its sites cost a hub."""
