@@ -24,7 +24,7 @@ from pubsub.interfaces import (
     ServiceRoute,
     ShadowSubscription,
 )
-from pubsub.router.reserved import COPIES, is_for_mqtt
+from pubsub.router.reserved import COPIES, is_for_mqtt, split_carrier
 from pubsub.router.subjects import has_wildcard, is_subset, is_valid
 from pubsub.router.transforms import SubjectTransform, is_call, mark_wildcards
 from pubsub.values.accounts import (
@@ -297,9 +297,13 @@ class StreamImports:
         if is_for_mqtt(subject):
             # An import of ``>`` must not join the session stores of two accounts.
             streams = [each for each in streams if each.local.startswith(b"$MQTT.")]
-            if subject.endswith(_REST) and subject[:-1] in COPIES:
-                others = (each.spec for each in self._streams if each not in streams)
-                found = [_for_copies(spec, subject[:-1]) for spec in others]
+            if subject.startswith(COPIES):
+                prefix, topic = split_carrier(subject)
+                found = [
+                    _for_copies(each.spec, prefix, part)
+                    for each in self._streams
+                    if each not in streams and (part := _overlap(topic, each, has_wildcard(topic)))
+                ]
         wild = has_wildcard(subject)
         for stream in streams:
             remote = _overlap(subject, stream, wild)
@@ -311,11 +315,10 @@ class StreamImports:
         return found
 
 
-def _for_copies(spec: StreamSpec, prefix: bytes) -> ShadowSubscription:
+def _for_copies(spec: StreamSpec, prefix: bytes, part: bytes) -> ShadowSubscription:
     """The copies of an import's messages, for persistent MQTT sessions or as retained messages."""
-    remote = prefix + spec.remote
-    mapper = _mapper(remote, spec.outward and prefix + spec.outward)
-    return ShadowSubscription(spec.account, remote, mapper)
+    mapper = _mapper(prefix + spec.remote, spec.outward and prefix + spec.outward)
+    return ShadowSubscription(spec.account, prefix + part, mapper)
 
 
 def _overlap(subject: bytes, stream: _Stream, wild: bool) -> bytes:

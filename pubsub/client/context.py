@@ -120,6 +120,8 @@ class ClientContext:
     create_registry: Callable[[Any, int], Registry] = Registry
     #: returns the IP addresses on which the server accepts clients now
     listening_hosts: Callable[[], Sequence[str]] = tuple
+    #: ``(account, domain)``: whether a leaf node link takes all MQTT messages to that domain
+    leads_to_sessions: Callable[[str, str], bool] = lambda account, domain: False
     #: the log of errors and events that clients cause
     faults: RateLimitedLog = field(init=False)
     registry: Registry = field(init=False)

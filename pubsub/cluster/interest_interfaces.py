@@ -17,7 +17,8 @@ class InterestView(Protocol):
         """Return the origin under which the view counts a source, ``None`` to exclude the source.
 
         Subscriptions of sources with the same origin are counted together. Every view includes
-        those of :data:`LOCAL`, with the origin ``b""``.
+        those of :data:`LOCAL`, with the origin ``b""``. Any other origin is that of the source,
+        or ``NO_CLUSTER`` for a leaf node without one.
         """
 
     def interest_changed(self, account: str, interest: Interest, before: int, count: int) -> None:

@@ -42,6 +42,8 @@ __all__ = [
     "FOREVER",
     "FROM_RETAINED",
     "FROM_STORE",
+    "IS_DIRECT",
+    "KNOWS_DENIED",
     "MOST_BYTES",
     "NEARBY",
     "NOTES",
@@ -76,6 +78,9 @@ WILL_GRACE = 0.5
 WILL_WAIT = 2.0
 #: Payloads of this size end a list of operations: it has to be a short message for a route.
 MOST_BYTES = 256 * 1024
+#: Flags in place of the id, which earlier releases ignore. In the first ``ping``: no server with
+#: another store is on the way. In ``welcome``: the store reads the operation ``denied``.
+IS_DIRECT = KNOWS_DENIED = 1
 
 
 @dataclass
@@ -156,6 +161,7 @@ TO_STORE = (
             "bye": (int,),
             "informed": (int,),
             "attach": (int, (bytes, str, bool, *[int] * 6, bool, int, int, bool, bool), [WILL]),
+            "denied": (int, [str]),
             "start": (int,),
             "subscribe": (int, [_FILTER]),
             "unsubscribe": (int, [(bytes, bytes)]),

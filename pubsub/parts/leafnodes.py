@@ -107,6 +107,10 @@ class Leafs:
         )
         self.table = LeafTable(self.context)
         access.users.listen(self._user_changed)
+        clients.leads_to_sessions = lambda account, domain: any(
+            (leaf.account, leaf.remote_domain) == (account, domain) and not leaf.has_own_sessions
+            for leaf in self.linked()
+        )
 
     def _make_users(self, options: Options) -> LeafUsers | None:
         with concerning("leafnodes", "authorization"):

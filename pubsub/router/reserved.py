@@ -5,10 +5,13 @@ Clients receive none of that. The other subjects below ``$MQTT.`` belong to appl
 
 from __future__ import annotations
 
-__all__ = ["COPIES", "is_for_mqtt", "split_carrier"]
+__all__ = ["ALL_MESSAGES", "COPIES", "is_for_mqtt", "split_carrier"]
 
 #: The prefixes for the copies of a message: for persistent sessions, and as a retained message.
 COPIES = (b"$MQTT.msgs.", b"$MQTT.rmsgs.")
+#: How a session store subscribes to all copies. Unlike ``$MQTT.msgs.>``, this form is meant only
+#: for the servers that use the store: see :mod:`pubsub.mqtt.store.interest`.
+ALL_MESSAGES = (b"$MQTT.msgs.*", b"$MQTT.msgs.*.>")
 _CARRIERS = (*COPIES, b"$MQTT.pub.")
 
 _OURS = (b"msgs", b"JSA", b"rmsgs", b"store", b"pub")

@@ -19,6 +19,7 @@ import errno
 import os
 import socket
 import sys
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, cast
 
 from twisted.internet import abstract, address, error, main, tcp
@@ -49,6 +50,7 @@ __all__ = [
     "input_silence",
     "listen_tcp",
     "peer_state",
+    "probe_after",
     "read_to_end",
     "round_trip",
     "watch",
@@ -61,6 +63,8 @@ BACKLOG = 4096
 #: For a watched connection that is idle: seconds before the first probe, and between two probes.
 _IDLE = 10
 _BETWEEN_PROBES = 2
+#: the most that Linux accepts
+_LONGEST_IDLE = 32767
 
 #: the position of ``tcpi_rtt`` in Linux's ``struct tcp_info``
 _RTT_AT = 68
@@ -86,6 +90,16 @@ def watch(connection: socket.socket, unacknowledged: float) -> None:
         # some systems lack these options
         if option is not None:
             connection.setsockopt(socket.IPPROTO_TCP, option, value)
+
+
+def probe_after(transport: Any, seconds: float) -> None:
+    """Let a watched connection be idle for so much longer: on a metered link, probes cost money."""
+    while isinstance(transport, TransportLayer):
+        transport = transport.below
+    # some systems lack the option, and some transports a socket
+    with suppress(AttributeError, OSError):
+        idle = int(min(_IDLE + seconds, _LONGEST_IDLE))
+        transport.getHandle().setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, idle)
 
 
 def peer_state(transport: Any) -> tuple[float, bool]:

@@ -369,7 +369,7 @@ class GatewayInfo(_Info):
 class LeafInfo(_Info):
     """INFO of the server that a leaf node has connected to."""
 
-    UNREAD = "git_commit go host port auth_required tls_verify max_payload ip acc_is_sys api_lvl"
+    UNREAD = "git_commit host port auth_required tls_verify max_payload ip acc_is_sys api_lvl"
 
     ip: str = _text("ip", "``host:port`` of the server for leaf nodes.")
     cid: int = _number("client_id", "Id of the connection. Routes and gateways have none.")
@@ -463,6 +463,7 @@ class LeafConnect(ServerLine):
     domain: str = _text("domain", "JetStream domain.", since="2.7")
     name: str = _text("name", "Name of the server.")
     is_hub: bool = _flag("is_hub", "The leaf node is the hub of this connection.", since="2.1.7")
+    go: str = _text("go", "``python`` from this server, with ``is_hub``. Not in nats-server.")
     cluster: str = _text("cluster", "Name of the cluster.", since="2.2")
     headers: bool = _flag("headers", "The server accepts messages with headers.", since="2.2")
     jetstream: bool = _flag("jetstream", "JetStream is enabled.", since="2.3")

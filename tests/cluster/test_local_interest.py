@@ -132,14 +132,13 @@ def test_more_subscriptions_may_end_than_have_begun() -> None:
         view.changes.clear()
 
 
-def test_view_of_one_account_gets_no_changes_of_others() -> None:
+def test_watcher_of_one_account_gets_no_changes_of_others() -> None:
     interest, view = LocalInterest(), View()
-    interest.add_view(view, "A")
+    interest.watchers["A"] = lambda *change: interest.notify(view, "A", *change)
     interest.subscription_changed(None, "B", b"foo", b"", 1, b"")
     change(interest, CLIENT, 1)
     assert view.changes == [("A", FOO, 0, 1)]
-    interest.remove_view(view, "A")
-    interest.remove_view(view, "A")
+    del interest.watchers["A"]
     change(interest, CLIENT, -1)
     assert view.counts() == [(0, 1)]
 
@@ -148,7 +147,7 @@ def test_requests_for_one_server_are_not_propagated() -> None:
     """Subscriptions of clients on the same subject are propagated."""
     network, view = Network(), View()
     node = network.node("a")
-    node.interest.add_view(view, "SYS")
+    node.interest.add_view(view)
     server = InternalClient(node.router, "SYS", network.clock)
     private = b"$SYS.DEBUG.SUBSCRIBERS"
     server.unsubscribe(server.subscribe(private, lambda message: None))

@@ -199,7 +199,7 @@ def test_sessions_on_both_ends_of_a_link_to_nats_server_get_messages(
     )
     devices = [site.session("a") for site in (hub, leaf)]
     assert [device.subscribe("t") for device in devices] == [[1], [1]]
-    wait_for(lambda: all("$MQTT.msgs.>" in str(each.page("leafz?subs=1")) for each in (hub, leaf)))
+    wait_for(lambda: all("$MQTT.msgs." in str(each.page("leafz?subs=1")) for each in (hub, leaf)))
     for number, device in enumerate(devices):
         device.publish("t", b"%d" % number)
         assert [each.receive()[1:3] for each in devices] == [(b"%d" % number, 1)] * 2

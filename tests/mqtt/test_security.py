@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ssl
+import sys
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ import pytest
 from tests.certs import Authority
 from tests.mqtt.conftest import Start
 from tests.mqtt.device import AUTH, CONNACK, Device, LastWill, sized, text
+from tests.patience import wait_for
 from tests.server.auth_nsc import ACCOUNT_LIMITS, Key, Operator, user_token
 
 _NKEY = b"\x15" + text("nkey")
@@ -59,6 +61,37 @@ def test_permissions_apply_to_live_stored_and_retained_messages(start: Start) ->
     assert nats.line().startswith(b"-ERR 'Permissions Violation")
     site.server.reload(site.config(_users("other"), "no_auth_user: all, max_queued: 5"))
     assert (few.end(), sender.publish("t")) == (0x87, 0)
+
+
+@pytest.mark.parametrize(("qos", "config"), [(1, ""), (2, "workers: 2")])
+def test_a_shared_message_waits_for_a_member_that_may_read_it(
+    start: Start, qos: int, config: str
+) -> None:
+    users = _users('"open.>"') + "\n" + (config if sys.platform == "linux" else "")
+    site, shared = start(users, mqtt="no_auth_user: all"), "$share/g/open/+"
+    sender, few, numbers = site.device(), site.device(**_login("few")), [b"1", b"2", b"3", b"4"]
+    few.subscribe(shared, options=qos)
+    sender.publish("open/secret", b"for no member", qos)
+    site.offline("all", shared, options=qos)
+    wait_for(lambda: "no member may read" in site.server.log, "the line")
+    for payload in numbers:
+        sender.publish("open/secret", payload, qos)
+    sender.publish("open/a", b"passes", qos)
+    assert few.payloads(1) == [b"passes"]
+    if not config:
+        site.server.stop()
+        site.server.start()
+        sender, few = site.device(), site.device(**_login("few"))
+        few.subscribe(shared, options=qos)
+    member = site.session("all")
+    for payload in numbers:
+        sender.publish("open/secret", payload, qos)
+    assert (member.payloads(8), few.unread()) == (numbers * 2, 0)
+    site.server.reload(site.config(users.replace("open.secret", "open.a"), "no_auth_user: all"))
+    few.unread()
+    for payload in numbers:
+        sender.publish("open/a", payload, qos)
+    assert (member.payloads(4), few.unread()) == (numbers, 0)
 
 
 def test_a_missing_permission_destroys_nothing_of_a_session(start: Start) -> None:

@@ -293,17 +293,47 @@ def test_a_leaf_node_without_jetstream_uses_the_hub(
     assert device.payloads(3) == [bytes(1000), payload, payload], "together above max_payload"
 
 
-@pytest.mark.parametrize("domain", ["hub", ""])
+@pytest.mark.parametrize(
+    ("domain", "at_hub", "at_leaf"),
+    [
+        ("hub", "jetstream { domain: hub }", ""),
+        ("", 'default_js_domain { "$G": "" }', ""),
+        ("", 'jetstream { domain: "" }', "jetstream { domain: edge }, accounts { B {} }"),
+    ],
+)
 def test_default_js_domain_leads_devices_and_nats_clients_to_the_hub(
-    start: Start, free_port: Callable[[], int], domain: str
+    start: Start, free_port: Callable[[], int], domain: str, at_hub: str, at_leaf: str
 ) -> None:
-    port, default = free_port(), f'default_js_domain {{ "$G": "{domain}" }}'
-    own = "jetstream { domain: hub }" if domain else default
-    hub = start(f"{own}, leafnodes {{ listen: 127.0.0.1:{port} }}")
-    leaf = start(f"{default}, {_remote(port)}", domain and "js_domain: other", jetstream=False)
+    port, default = free_port(), f'default_js_domain {{ "$G": "{domain}" }}\n{at_leaf}'
+    hub = start(f"{at_hub}, leafnodes {{ listen: 127.0.0.1:{port} }}")
+    mqtt = domain and "js_domain: other"
+    leaf = start(f"{default}\n{_remote(port)}", mqtt, jetstream=bool(at_leaf))
     leaf.offline("a", "t")
     assert hub.session("a").present
     assert leaf.nats().request("$JS.API.STREAM.NAMES")["total"] == 2
+
+
+def test_messages_reach_a_store_through_mappings_imports_and_other_domains(
+    start: Start, free_port: Callable[[], int]
+) -> None:
+    upper, lower = free_port(), free_port()
+    hub = start(f"""jetstream {{ domain: hub }}, leafnodes {{ listen: 127.0.0.1:{upper} }}
+        no_auth_user: a, accounts {{
+          A {{ jetstream: on, users: [{{user: a}}], mappings {{ old: new }}
+              imports: [{{stream: {{account: B, subject: "out.*"}}, prefix: b}}] }}
+          B {{ jetstream: on, users: [{{user: b, password: b}}], exports: [{{stream: "out.*"}}] }}
+        }}""")
+    block = _remote(upper).replace("{", f"{{ listen: 127.0.0.1:{lower},", 1)
+    site = start(f"jetstream {{ domain: site }}, {block}")
+    hub.offline("a", "new")
+    site.offline("a", "b/out/1")
+    for each, topic in ((hub, "b.out.1"), (site, "new")):
+        wait_for(lambda: f"msgs.{topic}" in str(each.page("leafz?subs=1")))  # noqa: B023
+    site.device().publish("old", b"mapped")
+    hub.device(user="b", password="b").publish("out/1", b"imported")
+    assert hub.session("a").payloads(1) + site.session("a").payloads(1) == [b"mapped", b"imported"]
+    behind = start(_remote(lower), "js_domain: hub", jetstream=False)
+    assert behind.session("b", 5).publish("unwanted") == 0
 
 
 def test_a_leaf_node_with_a_domain_works_without_its_hub(
@@ -313,10 +343,12 @@ def test_a_leaf_node_with_a_domain_works_without_its_hub(
     hub.offline("same", "up")
     leaf = start(f"jetstream {{ domain: edge }}, {_remote(port)}")
     leaf.offline("same", "up")
-    wait_for(lambda: "$MQTT.msgs.>" in str(leaf.page("leafz?subs=1")), "the hub's interest")
+    wait_for(lambda: "$MQTT.msgs.up" in str(leaf.page("leafz?subs=1")), "the hub's interest")
     sender = leaf.device()
+    sender.publish("local", bytes(100_000))
     sender.publish("up", b"both")
     assert hub.session("same").payloads(1) == [b"both"]
+    assert hub.page("leafz")["leafs"][0]["in_bytes"] < 100_000, "no session there wants the first"
     hub.server.kill()
     sender.publish("up", b"alone")
     leaf.crash()

@@ -54,6 +54,8 @@ class AcceptedLeaf(LeafProtocol):
     """A link that a leaf node has opened."""
 
     connection_type = ConnectionType.LEAFNODE
+    #: its key in ``table.named``
+    _name: tuple[str, ...] = ()
 
     # INFO and TLS
 
@@ -323,10 +325,12 @@ class AcceptedLeaf(LeafProtocol):
         self.remote_cluster = connect.cluster.encode("utf-8", "surrogateescape")
         self.isolated = self.isolated or connect.isolate
         self.spoke = connect.is_hub
+        self.remote_jetstream, self.remote_domain = connect.jetstream, connect.domain
         user = self._user_permissions(context.client.accounts.find(self.account))
         denied = context.denied(self.account, connect.domain)
         refused = expand_denied(connect.deny_pub, connect.remote_account, self.account)
-        self.permissions = as_accepted(user, refused, denied)
+        copies = not self.spoke or connect.go == "python"
+        self.permissions = as_accepted(user, refused, denied, copies)
         self._replace_old()
         fault = self.join()
         if fault is not None:
@@ -370,19 +374,21 @@ class AcceptedLeaf(LeafProtocol):
         connect = self.leaf_connect
         if not connect.name or not connect.remote_account:
             return
-        for old in list(self.table.linked.values()):
-            if (
-                old.remote is None
-                and old.identity.user == self.identity.user
-                and (old.remote_server, old.leaf_connect.cluster) == (connect.name, connect.cluster)
-                and (old.account, old.remote_account) == (self.account, connect.remote_account)
-            ):
-                old.refuse(
-                    "Duplicate Remote LeafNode Connection",
-                    ClosedState.DUPLICATE_REMOTE_LEAFNODE_CONNECTION,
-                )
-                self.log(LogLevel.warn, "Replacing connection from same server")
-                return
+        accounts = self.account, connect.remote_account
+        self._name = self.identity.user, connect.name, connect.cluster, *accounts
+        if (old := self.table.named.get(self._name)) is not None:
+            old.refuse(
+                "Duplicate Remote LeafNode Connection",
+                ClosedState.DUPLICATE_REMOTE_LEAFNODE_CONNECTION,
+            )
+            self.log(LogLevel.warn, "Replacing connection from same server")
+        self.table.named[self._name] = self
+
+    def leave_account(self) -> None:
+        """Also give up the name."""
+        self.table.named.pop(self._name, None)
+        self._name = ()
+        super().leave_account()
 
 
 def permission_lists(permissions: Permissions | None) -> tuple[Lists | None, Lists | None]:

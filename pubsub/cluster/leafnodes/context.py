@@ -19,8 +19,9 @@ from pubsub.connection.handshake_settings import TlsDetails
 from pubsub.connection.rate_limited_log import SERVER_LINES_PER_SECOND, RateLimitedLog
 from pubsub.connection.tls_refusal import ChainRefusal, no_chain_refusal
 from pubsub.errors import ConfigError
+from pubsub.router.reserved import COPIES
 from pubsub.transport.tcp import round_trip
-from pubsub.values.accounts import AccountOptions, ServiceImport
+from pubsub.values.accounts import AccountOptions, ServiceImport, StreamExport
 from pubsub.values.addresses import host_port
 
 if TYPE_CHECKING:
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
     from twisted.internet.interfaces import IProtocolFactory
 
+    from pubsub.cluster.leafnodes.interfaces import LeafLink
     from pubsub.cluster.local_interest import LocalInterest
     from pubsub.config.options import LeafNodeOptions, Options, TlsOptions
     from pubsub.connection.deadlines import Deadlines
@@ -38,6 +40,8 @@ __all__ = ["LeafContext", "LeafMembers"]
 
 #: replies mapped by gateways: those of current servers, and those of servers before 2.2
 _GATEWAY_REPLIES = (b"$GR.*.>", b"_GR_.>")
+#: the mappings of JetStream domains
+_NO_TOPICS = ("$JS.", "$KV.", "$OBJ.")
 
 
 def _no_tls(*arguments: Any) -> None:
@@ -180,7 +184,13 @@ class LeafContext:
         ``domain``."""
         return denied(self.jetstream(), domain, account, self.client.system_account)
 
-    def _fixed_interest(self, account: str) -> list[bytes]:
+    def has_own_sessions(self, account: str) -> bool:
+        """Whether the MQTT sessions of an account belong into the JetStream of this server."""
+        here = self.jetstream()
+        is_own = self.options.mqtt.js_domain in ("", here.domain)
+        return here.enabled and is_own and account not in here.default_domains
+
+    def _fixed_interest(self, account: str, leaf: LeafLink) -> list[bytes]:
         """Return the subjects of imported services and mappings. They are announced as interest,
         since leaf nodes send only messages with interest.
 
@@ -197,7 +207,26 @@ class LeafContext:
         services = [each for each in imports if isinstance(each, ServiceImport)]
         subjects = [_requested_subject(each) for each in services]
         subjects += [encode(entry.source) for entry in options.mappings]
+        here = self.jetstream()
+        if here.enabled or leaf.remote_jetstream:
+            subjects += _copies_for(options)
+        if here.enabled and not (here.domain or leaf.spoke or account == system):
+            # For a leaf node whose ``default_js_domain`` is "". The others send no such requests.
+            subjects.append(b"$JS.API.>")
+        elif here.enabled and leaf.permissions.may_announce(b"$JS.API.*"):
+            # in place of ``$JS.API.INFO``: see ``as_solicited``
+            subjects.append(b"$JS.API.*")
         return [subject for subject in subjects if subject]
+
+
+def _copies_for(account: AccountOptions) -> list[bytes]:
+    """The copies of MQTT messages that sessions may need, although no filter shows that."""
+    subjects = [each.source for each in account.mappings if not each.source.startswith(_NO_TOPICS)]
+    exported = {each.subject for each in account.exports if isinstance(each, StreamExport)}
+    # the interest of an importer could be taken for ``ALL_MESSAGES``, and so could a mapping
+    if {"*", "*.>", ">"} & {*subjects, *exported}:
+        subjects = [">"]
+    return [COPIES[0] + encode(each) for each in subjects]
 
 
 def _requested_subject(import_: ServiceImport) -> bytes:

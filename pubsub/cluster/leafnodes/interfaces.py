@@ -64,6 +64,8 @@ class LeafLink(Protocol):
     isolated: bool
     #: the cluster of the other server
     remote_cluster: bytes
+    #: whether that server has JetStream
+    remote_jetstream: bool
 
     def send_interest(self, line: bytes) -> None:
         """Send interest lines, which are flushed at the end of the turn."""

@@ -10,14 +10,15 @@ leafMsgAllowed, canSubscribe).
 that crossed gateways have the prefix ``_GR_.<cluster>.<server>.`` or ``$GR.<cluster>.``.
 Permissions apply to the subject after this prefix.
 
-A copy of an MQTT message crosses only if the message does. An allow list need not name the copies.
+A copy of an MQTT message crosses only if the message does. An allow list need not name the copies,
+unless the hub is a nats-server, which would close the link.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
-from functools import lru_cache
+from functools import cached_property, lru_cache
 
 from pubsub.auth.permissions import predicates
 from pubsub.cluster.leafnodes.domains import NOTHING_DENIED, Denied
@@ -43,6 +44,8 @@ class DirectionPermissions:
     deny: tuple[str, ...] = ()
     #: entries ``"subject queue"``: subjects that members of that queue group do not receive
     deny_queues: tuple[str, ...] = ()
+    #: whether ``allow`` implies the copies of MQTT
+    copies: bool = True
 
     def denying(self, subjects: Iterable[str]) -> DirectionPermissions:
         """Return a copy that also denies these subjects."""
@@ -64,6 +67,8 @@ class LeafPermissions:
     responses: ResponsePermission | None = None
     #: the permissions of the user, for INFO
     user: Permissions | None = field(default=None, compare=False)
+    #: the part of ``outbound`` that the user's permissions give
+    user_outbound: DirectionPermissions = DirectionPermissions()
 
     @property
     def receive(self) -> Callable[[bytes], bool] | None:
@@ -75,15 +80,18 @@ class LeafPermissions:
         """The predicate that the router applies to messages to the other end."""
         return _deliver(self.outbound)
 
-    def may_announce(self, subject: bytes) -> bool:
-        """Whether a subscription on ``subject`` may be announced to the other end.
+    @property
+    def user_may_send(self) -> Callable[[bytes, bytes], bool] | None:
+        """The same without the filters of the remote and of JetStream, which are no violations."""
+        return _deliver(self.user_outbound)
+
+    @cached_property
+    def may_announce(self) -> Callable[[bytes], bool]:
+        """The predicate for whether a subscription may be announced to the other end.
 
         Interest may be broader than the permissions, since each message is checked, too.
         """
-        if subject.startswith(_ALWAYS_ANNOUNCED):
-            return True
-        allow, deny = _encoded(self.interest)
-        return _covered(allow, subject) and not any(is_subset(subject, each) for each in deny)
+        return _announce(self.interest)
 
     def may_subscribe(self, subject: bytes) -> bool:
         """Whether the other end may subscribe to ``subject``; patterns are always allowed."""
@@ -94,7 +102,10 @@ class LeafPermissions:
 
 
 def as_accepted(
-    user: Permissions | None, deny_pub: Iterable[str], jetstream: Denied = NOTHING_DENIED
+    user: Permissions | None,
+    deny_pub: Iterable[str],
+    jetstream: Denied = NOTHING_DENIED,
+    copies: bool = True,
 ) -> LeafPermissions:
     """Return the permissions for the end that accepted the connection.
 
@@ -103,11 +114,12 @@ def as_accepted(
     :param jetstream: the JetStream subjects that must not cross.
     """
     mine = user if user is not None else Permissions()
-    inbound = DirectionPermissions(mine.publish_allow, mine.publish_deny)
+    inbound = DirectionPermissions(mine.publish_allow, mine.publish_deny, copies=copies)
     outbound = DirectionPermissions(
         None if mine.subscribe_allow is None else _plain(mine.subscribe_allow),
         _plain(mine.subscribe_deny),
         tuple(entry for entry in mine.subscribe_deny if len(entry.split()) > 1),
+        copies,
     )
     return LeafPermissions(
         inbound,
@@ -115,6 +127,7 @@ def as_accepted(
         outbound.denying((*deny_pub, *jetstream.both, *jetstream.outgoing)),
         predicates(mine).responses,
         user,
+        outbound,
     )
 
 
@@ -124,6 +137,7 @@ def as_solicited(
     deny_imports: Iterable[str],
     deny_exports: Iterable[str],
     jetstream: Denied = NOTHING_DENIED,
+    copies: bool = True,
 ) -> LeafPermissions:
     """Return the permissions for the end that opened the connection.
 
@@ -134,10 +148,12 @@ def as_solicited(
     """
     allow, deny = imports or (None, ())
     inbound = DirectionPermissions(None if allow is None else _plain(allow), _plain(deny))
-    inbound = inbound.denying((*deny_imports, *jetstream.both))
-    outbound = DirectionPermissions(*(exports or (None, ())))
-    outbound = outbound.denying((*deny_exports, *jetstream.both, *jetstream.outgoing))
-    return LeafPermissions(inbound, inbound, outbound)
+    inbound = replace(inbound, copies=copies).denying((*deny_imports, *jetstream.both))
+    granted = DirectionPermissions(*(exports or (None, ())), copies=copies)
+    outbound = granted.denying((*deny_exports, *jetstream.both, *jetstream.outgoing))
+    # Even with an empty ``default_js_domain`` here, other hubs would close the link for this one.
+    interest = inbound.denying(("$JS.API.INFO",))
+    return LeafPermissions(inbound, interest, outbound, user_outbound=granted)
 
 
 def _plain(entries: Iterable[str]) -> tuple[str, ...]:
@@ -154,24 +170,51 @@ def _covered(allow: Iterable[bytes] | None, subject: bytes) -> bool:
 
 
 @lru_cache(maxsize=1024)
-def _encoded(direction: DirectionPermissions) -> tuple[tuple[bytes, ...] | None, tuple[bytes, ...]]:
+def _announce(direction: DirectionPermissions) -> Callable[[bytes], bool]:
     def encode(entries: Iterable[str]) -> tuple[bytes, ...]:
         return tuple(entry.encode("utf-8", "surrogateescape") for entry in entries)
 
-    allow = _with_copies(direction.allow)
-    return None if allow is None else encode(allow), encode(direction.deny)
+    listed, deny = _with_copies(direction), encode(direction.deny)
+    allow = None if listed is None else encode(listed)
+    # most subjects differ from most entries before the first wildcard
+    denied_starts = tuple(map(_start, deny))
+    allowed_starts = [(_start(each), each) for each in allow or ()]
+
+    def is_listed(subject: bytes) -> bool:
+        if subject.startswith(denied_starts) and any(is_subset(subject, each) for each in deny):
+            return False
+        if allow is None:
+            return True
+        own = _start(subject)
+        near = [it for start, it in allowed_starts if own.startswith(start[: len(own)])]
+        return bool(near) and _covered(near, subject)
+
+    def may_announce(subject: bytes) -> bool:
+        if subject.startswith(COPIES):
+            return is_listed(subject) and is_listed(split_carrier(subject)[1])
+        return subject.startswith(_ALWAYS_ANNOUNCED) or is_listed(subject)
+
+    return may_announce
 
 
-def _with_copies(allow: tuple[str, ...] | None) -> tuple[str, ...] | None:
+def _start(pattern: bytes) -> bytes:
+    """The beginning of all subjects that match a pattern."""
+    return pattern.partition(b"*")[0].partition(b">")[0]
+
+
+def _with_copies(direction: DirectionPermissions) -> tuple[str, ...] | None:
     """Add the copies of MQTT to an allow list that has none of them. If it has some, a nats-server
     announces its interest in all, and closes the link for one of the others."""
+    allow = direction.allow
+    if not direction.copies:
+        return allow
     listed = [entry.encode("utf-8", "surrogateescape") for entry in allow or ()]
     missing = (each + b">" for each in COPIES if not _covered(listed, each + b">"))
     return allow and (*allow, *map(bytes.decode, missing))
 
 
 def _allowed(direction: DirectionPermissions) -> Callable[[bytes], bool] | None:
-    allow = _with_copies(direction.allow)
+    allow = _with_copies(direction)
     allowed = predicates(Permissions(publish_allow=allow, publish_deny=direction.deny)).publish
     if allowed is None:
         return None

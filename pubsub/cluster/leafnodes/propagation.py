@@ -19,11 +19,12 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 from pubsub.cluster.leafnodes.permissions import LOOP_PREFIX
+from pubsub.cluster.local_interest import Source
 from pubsub.interfaces import PeerKind
 
 if TYPE_CHECKING:
     from pubsub.cluster.leafnodes.interfaces import LeafLink
-    from pubsub.cluster.local_interest import Interest, LocalInterest, Source
+    from pubsub.cluster.local_interest import Interest, LeafSources, LocalInterest
 
 __all__ = [
     "LeafPropagation",
@@ -42,12 +43,20 @@ class _View:
     :ivar fixed: the subjects that are always announced.
     """
 
-    __slots__ = ("fixed", "leaf", "shared")
+    __slots__ = ("fixed", "leaf", "shared", "source")
 
     def __init__(self, leaf: LeafLink, fixed: dict[bytes, None], shared: bool) -> None:
         self.leaf = leaf
         self.fixed = fixed
         self.shared = shared
+        #: that of its own interest without a cluster, such as shadows of imports
+        self.source = Source(PeerKind.LEAF, b"", leaf.link)
+
+    def own(self, leafs: LeafSources) -> int:
+        """The number of subscriptions that came from this link or its cluster."""
+        cluster = self.leaf.remote_cluster
+        count = sum(leafs[cluster].values()) if cluster and cluster in leafs else 0
+        return count + leafs[b""].get(self.source, 0) if b"" in leafs else count
 
     def origin_of(self, source: Source, subject: bytes) -> bytes | None:
         """Return the origin of an included source; permissions are checked later."""
@@ -77,11 +86,61 @@ class _View:
         return b""
 
 
+class _Audience:
+    """The views of one account. A change takes a constant time for each leaf node that may see it,
+    and none for the others."""
+
+    def __init__(self, interest: LocalInterest, account: str) -> None:
+        self._interest, self._account = interest, account
+        self.hubs: dict[LeafLink, _View] = {}
+        self.isolated: dict[LeafLink, _View] = {}
+        self.others: dict[LeafLink, _View] = {}
+
+    def changed(self, key: Key, source: Source, before: int, after: int) -> None:
+        """Send a change of one source to those for which the total has changed."""
+        for view in [*self.hubs.values()]:
+            self._interest.notify(view, self._account, key, source, before, after)
+        reaches_isolated = self.isolated and not source.is_leaf
+        if not (reaches_isolated or self.others):
+            return
+        _, queue = key
+        near, leafs = self._interest.totals(self._account, key)
+        if reaches_isolated and (queue or near == after):
+            _send([*self.isolated.values()], key, near)
+        total = near + (leafs.total if leafs else 0)
+        # One origin is that of the source, and a view leaves out two at most.
+        if leafs and len(leafs) > 3 and not queue:
+            return
+        _, origin, link = source
+        views = [
+            view
+            for leaf, view in self.others.items()
+            if leaf.link is not link and not (origin and origin == leaf.remote_cluster)
+        ]
+        if total == after or (queue and not leafs):
+            _send(views, key, total)
+        elif leafs:
+            for view in views:
+                if (count := total - view.own(leafs)) == after or queue:
+                    _send((view,), key, count)
+
+
+def _send(views: Iterable[_View], key: Key, count: int) -> None:
+    subject, queue = key
+    line, last, is_allowed = _line(subject, queue, count), None, False
+    for view in views:
+        # links with equal permissions share the predicate
+        if (may_announce := view.leaf.permissions.may_announce) is not last:
+            last, is_allowed = may_announce, may_announce(subject)
+        if is_allowed and (queue or subject not in view.fixed):
+            view.leaf.send_interest(line)
+
+
 class LeafPropagation:
     """Sends interest to all leaf nodes and hubs.
 
     :param interest: the interest of this server.
-    :param fixed: returns the subjects of imported services and mappings of an account.
+    :param fixed: returns the subjects of imported services and mappings of an account for a link.
     :param always: subjects that are announced on every connection.
     :param shared: hubs receive the interest of the other workers, too.
     """
@@ -89,7 +148,7 @@ class LeafPropagation:
     def __init__(
         self,
         interest: LocalInterest,
-        fixed: Callable[[str], Iterable[bytes]],
+        fixed: Callable[[str, LeafLink], Iterable[bytes]],
         always: Iterable[bytes] = (),
         *,
         shared: bool = False,
@@ -100,6 +159,7 @@ class LeafPropagation:
         self._always = tuple(always)
         self._loops: dict[str, bytes] = {}
         self._views: dict[str, dict[LeafLink, _View]] = {}
+        self._audiences: dict[str, _Audience] = {}
 
     def loop_subject(self, account: str) -> bytes:
         """Return the subject that detects loops. Another server announces it only if there is a
@@ -115,8 +175,12 @@ class LeafPropagation:
         """Send all interest in an account, and its changes from now on."""
         view = _View(leaf, self._fixed_subjects(leaf, account), self._shared)
         self._views.setdefault(account, {})[leaf] = view
-        self._interest.add_view(view, account)
-        if not self._interest.is_large(account):
+        if (audience := self._audiences.get(account)) is None:
+            audience = self._audiences[account] = _Audience(self._interest, account)
+            self._interest.watchers[account] = audience.changed
+        leafs = audience.isolated if leaf.isolated else audience.others
+        (audience.hubs if leaf.spoke else leafs)[leaf] = view
+        if not self._interest.is_large(account, not leaf.isolated):
             announced = self.announced(leaf, account)
             leaf.send_interest(b"".join(_line(*key, count) for key, count in announced.items()))
             return
@@ -128,16 +192,18 @@ class LeafPropagation:
             return True
 
         leaf.send_interest(b"".join(_line(subject, b"", 1) for subject in view.fixed))
-        self._interest.announce(account, view, send)
+        self._interest.announce(account, view, send, leafs=not leaf.isolated)
 
     def leave(self, leaf: LeafLink, account: str) -> None:
         """Stop sending interest. The router drops the interest of the other server."""
         views = self._views.get(account, {})
-        view = views.pop(leaf, None)
-        if view is not None:
-            self._interest.remove_view(view, account)
+        if views.pop(leaf, None) is None:
+            return
+        audience = self._audiences[account]
+        for each in (audience.hubs, audience.isolated, audience.others):
+            each.pop(leaf, None)
         if not views:
-            self._views.pop(account, None)
+            del self._views[account], self._audiences[account], self._interest.watchers[account]
 
     def announced(self, leaf: LeafLink, account: str) -> dict[Key, int]:
         """Return the interest that was sent to the other server, with the number of
@@ -148,7 +214,7 @@ class LeafPropagation:
         may_announce = leaf.permissions.may_announce
         announced = {
             (subject, queue): count
-            for (_, subject, queue), count in self._interest.of(account, view)
+            for (_, subject, queue), count in self._interest.of(account, view, not leaf.isolated)
             if may_announce(subject)
         }
         for subject in view.fixed:
@@ -185,7 +251,7 @@ class LeafPropagation:
     def _fixed_subjects(self, leaf: LeafLink, account: str) -> dict[bytes, None]:
         fixed = [
             subject
-            for subject in self._fixed(account)
+            for subject in self._fixed(account, leaf)
             if not leaf.spoke or leaf.permissions.may_announce(subject)
         ]
         return dict.fromkeys([*fixed, *self._always, self.loop_subject(account)])

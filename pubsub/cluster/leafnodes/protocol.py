@@ -24,6 +24,7 @@ from pubsub.client.limits import connection_limits
 from pubsub.cluster.compression import CompressibleConnection
 from pubsub.cluster.interest_lines import interest_fields
 from pubsub.cluster.leafnodes.domains import extension_warning
+from pubsub.cluster.leafnodes.forbidden import refuse_input, reporting_deliver
 from pubsub.cluster.leafnodes.permissions import LOOP_PREFIX, LeafPermissions
 from pubsub.cluster.round_trips import SynchronizedConnection
 from pubsub.connection.info import NO_COUNTERS, ConnectionInfo
@@ -47,7 +48,8 @@ from pubsub.errors import (
 )
 from pubsub.interfaces import GLOBAL_ACCOUNT, IAccountMember, Identity, ILink, ServerPeer
 from pubsub.router.long_lines import LINE_FACTOR
-from pubsub.router.reserved import COPIES
+from pubsub.router.reserved import ALL_MESSAGES, COPIES
+from pubsub.transport.tcp import probe_after
 from pubsub.values.clusters import cluster_name_fault
 from pubsub.values.compression import OFF, CompressionOptions
 from pubsub.wire.connect import DEFAULT_CONNECT, ConnectOptions
@@ -64,10 +66,9 @@ if TYPE_CHECKING:
 
 __all__ = ["MIN_VERSION", "SAME_CLUSTER", "LeafProtocol"]
 
-#: nats-server's leafNodeReconnectDelayAfterLoopDetected, leafNodeReconnectAfterPermViolation,
+#: nats-server's leafNodeReconnectDelayAfterLoopDetected,
 #: leafNodeReconnectDelayAfterClusterNameSame and leafNodeMinVersionReconnectDelay, in seconds
 LOOP_DELAY = 30.0
-PERMISSION_DELAY = 30.0
 SAME_CLUSTER_DELAY = 30.0
 MIN_VERSION_DELAY = 5.0
 
@@ -109,6 +110,9 @@ class LeafProtocol(CompressibleConnection, SynchronizedConnection):
         self.remote_server = ""
         self.remote_account = ""
         self.remote_cluster = b""
+        self.remote_jetstream, self.remote_domain = False, ""
+        #: the MQTT sessions of the account are not behind this link
+        self.has_own_sessions = False
         self.headers = False
         self.tracing = False
         self.spoke = False
@@ -209,7 +213,7 @@ class LeafProtocol(CompressibleConnection, SynchronizedConnection):
         )
         permissions = self.permissions
         deliver = self.context.local_acks.excluded_from(
-            permissions.deliver, self.account or GLOBAL_ACCOUNT
+            reporting_deliver(self), self.account or GLOBAL_ACCOUNT
         )
         link.set_permissions(permissions.receive, None, deliver, permissions.responses)
 
@@ -222,9 +226,8 @@ class LeafProtocol(CompressibleConnection, SynchronizedConnection):
         if is_trace or not isinstance(fault, PublishPermissionViolation):
             super().fault(fault)
         elif self.closed_state is None and not (self.spoke or fault.subject.startswith(COPIES)):
-            # A hub closes the link. A leaf node, which has received its permissions from the hub,
-            # only drops the message. A nats-server sends the copies of a denied MQTT message.
-            self._violation("Publish", fault.subject)
+            # A nats-server sends the copies of a denied MQTT message.
+            refuse_input(self, "Publish", fault.subject)
 
     def describe_fault(self, fault: ClientFault) -> tuple[LogLevel, str]:
         """Return the log line for an error of the other end."""
@@ -301,13 +304,6 @@ class LeafProtocol(CompressibleConnection, SynchronizedConnection):
             self.log(LogLevel.error, text)
             self.close(ClosedState.PROTOCOL_VIOLATION)
 
-    def _violation(self, action: str, subject: bytes) -> None:
-        if self.remote is not None:
-            self.remote.delay = PERMISSION_DELAY
-        quoted = go_quote(subject)
-        self.log(LogLevel.error, f"{action} Violation on {quoted} - Check other side configuration")
-        self.fault(LinkRefused(f"Permissions Violation for {action} to {quoted}"))
-
     # interest
 
     def interest_received(self, verb: bytes, argument: bytes) -> None:
@@ -334,8 +330,11 @@ class LeafProtocol(CompressibleConnection, SynchronizedConnection):
         ):
             self.close_loop(notify=True)
         elif not self.permissions.may_subscribe(subject):
-            if not self.spoke:
-                self._violation("Subscription", subject)
+            allows = self.permissions.user_may_send
+            if not (self.spoke or allows is None or allows(subject, b"")):
+                refuse_input(self, "Subscription", subject)
+        elif self.has_own_sessions and subject in ALL_MESSAGES:
+            return  # the other store announces the filters of its sessions, too
         elif len(subject) + len(queue) > LINE_FACTOR * self.context.options.max_control_line:
             # The line for a route or gateway is longer, so the other server could close that link.
             start = go_quote(subject[:100])
@@ -378,6 +377,9 @@ class LeafProtocol(CompressibleConnection, SynchronizedConnection):
         if fault is None:
             self.table.linked[self.cid] = self
             self.linked = True
+            self.has_own_sessions = context.has_own_sessions(self.account)
+            if context.leafnodes.ping_interval:
+                probe_after(self.transport, context.leafnodes.ping_interval)
         return fault
 
     def leave_account(self) -> None:

@@ -176,6 +176,7 @@ class SolicitedLeaf(LeafProtocol):
         self.headers = info.headers and not self.context.options.no_header_support
         self.tracing = info.proto >= TRACING_PROTOCOL
         self.remote_server = info.server_name or info.server_id
+        self.remote_jetstream, self.remote_domain = info.jetstream, info.domain
         self.remote_cluster = info.cluster.encode("utf-8", "surrogateescape")
         if self.info_protected or not encrypted:
             # An attacker could have changed an INFO before TLS, and this server would send its
@@ -272,6 +273,7 @@ class SolicitedLeaf(LeafProtocol):
             jetstream=jetstream.enabled,
             name=context.server_name(),
             is_hub=options.hub,
+            go="python" if options.hub else "",
             cluster=context.cluster_name(),
             headers=self.headers,
             deny_pub=options.deny_imports,
@@ -323,6 +325,7 @@ class SolicitedLeaf(LeafProtocol):
             expand_denied(options.deny_imports, self.account, self.remote_account),
             expand_denied(options.deny_exports, self.account, self.remote_account),
             self.context.denied(self.account, domain),
+            copies=not self.spoke or info.go == "python",
         )
 
     def _finish(self) -> None:

@@ -17,6 +17,8 @@ class LeafTable(ConnectionTable["LeafProtocol"]):
     """All leaf node links of one server.
 
     :ivar linked: the links that are registered in their accounts, by connection id.
+    :ivar named: the accepted ones among them, by what identifies their server.
+    :ivar forbidden: see :mod:`pubsub.cluster.leafnodes.forbidden`.
     """
 
     context: LeafContext
@@ -24,6 +26,8 @@ class LeafTable(ConnectionTable["LeafProtocol"]):
     def __init__(self, context: LeafContext) -> None:
         super().__init__(context)
         self.linked: dict[int, LeafProtocol] = {}
+        self.named: dict[tuple[str, ...], LeafProtocol] = {}
+        self.forbidden = 0
 
     def write_deadline(self) -> float:
         """Return the value of ``leafnodes``, or that of all connections."""

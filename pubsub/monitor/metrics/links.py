@@ -185,8 +185,15 @@ LEAF_COUNT = MetricGroup(
         Metric(
             "gnatsd_leafz_conn_nodes_total",
             "Connections to leaf nodes and hubs.",
-            lambda number: number,
+            lambda leafs: len(leafs.linked()),
+        ),
+        Metric(
+            "pubsub_leafnode_forbidden_total",
+            "Messages and subscriptions that the permissions of a leaf node's user have stopped."
+            " The sending end counts a recently repeated subject once.",
+            lambda leafs: leafs.table.forbidden if leafs.table else 0,
+            COUNTER,
         ),
     ),
-    one_row(lambda scrape: len(scrape.state.leafs.linked())),
+    one_row(lambda scrape: scrape.state.leafs),
 )

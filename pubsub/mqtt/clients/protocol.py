@@ -397,6 +397,8 @@ class MqttProtocol(ClientProtocol):
         """Also let the client resume its session again, if it may have more of it now."""
         super()._check_subscriptions()
         allows, session = predicates(self.permissions()).subscribe, self.session
+        if session is not None:
+            session.send_denied(has_changed=True)
         if session is not None and any(
             allows is None or all(allows(subject, each.queue) for subject in each.subjects)
             for each in session.withheld

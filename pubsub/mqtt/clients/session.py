@@ -168,7 +168,16 @@ class ClientSession:
             if shared := [each for each in self.withheld if each.queue]:
                 self.withheld = self.withheld.difference(shared)
                 self.send("unsubscribe", shared)
+            self.send_denied()
             self.send("start")
+
+    def send_denied(self, *, has_changed: bool = False) -> None:
+        """Tell the store which messages of shared subscriptions it has to give to others."""
+        permissions = self.client.permissions()
+        denied = permissions.subscribe_deny if permissions is not None else ()
+        is_needed = (denied or has_changed) and any(each.queue for each in self.filters)
+        if is_needed and self.account.channel.knows_denied:
+            self.send("denied", denied)
 
     # attaching
 

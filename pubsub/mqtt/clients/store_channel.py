@@ -13,7 +13,17 @@ from twisted.logger import Logger
 from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.jetstream import errors
 from pubsub.mqtt import names
-from pubsub.mqtt.channel import FROM_STORE, NEARBY, ROWS, WILL_GRACE, Nearby, Operation, WillMessage
+from pubsub.mqtt.channel import (
+    FROM_STORE,
+    IS_DIRECT,
+    KNOWS_DENIED,
+    NEARBY,
+    ROWS,
+    WILL_GRACE,
+    Nearby,
+    Operation,
+    WillMessage,
+)
 from pubsub.mqtt.clients.streams import StreamUnavailable, locate
 from pubsub.mqtt.encoding import decode, encode, unpack_rows
 from pubsub.mqtt.publisher import EVERYWHERE
@@ -80,7 +90,7 @@ class StoreChannel:
         self._publisher = publisher
         self._received = received
         self._lost = lost
-        self.is_open = self.is_nearby = self.is_refused = False
+        self.is_open = self.is_nearby = self.is_refused = self.knows_denied = False
         self.problem, self.domain = "JetStream has not answered yet", ""
         self.retained = self._store = self._subject = b""
         self._closed_since = context.clock.seconds()
@@ -148,7 +158,10 @@ class StoreChannel:
         NEARBY[id(self._context.router), self._subject] = self._nearby
         wait = min(_FIRST_WAIT * (self._attempts + 1), options.mqtt.js_api_timeout)
         self._deadline = self._context.deadlines.add(wait, self._end, _SILENT)
-        self._publish([("ping", 0)])
+        own = options.jetstream
+        is_own = self.domain == own.domain and (own.enabled or not options.leafnodes.remotes)
+        is_direct = is_own or self._context.leads_to_sessions(publisher.link.account, self.domain)
+        self._publish([("ping", IS_DIRECT if is_direct else 0)])
 
     def relocate_retained(self) -> None:
         """Look for the retained messages again: their stream may have been deleted."""
@@ -363,6 +376,7 @@ class StoreChannel:
                     self._end(operation[2])
                     continue
                 if operation[0] == "welcome":
+                    self.knows_denied = bool(operation[1] & KNOWS_DENIED)
                     self._opened()
                 elif operation[0] == "noted":
                     self.notes.pop(operation[1], None)

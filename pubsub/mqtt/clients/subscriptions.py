@@ -194,6 +194,8 @@ def subscribe(session: ClientSession, request: packets.Subscribe) -> None:
                 reader.statistics += statistics
         if stored:
             session.use_store()
+            if any(each[1] for each in stored):
+                session.send_denied(has_changed=True)
             session.send("subscribe", stored)
 
     def answer() -> None:

@@ -7,7 +7,7 @@ by its text. The nodes of a tree would take more memory than all the rest of a s
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream.extensions import COMPILED
@@ -44,6 +44,7 @@ class FilterIndex:
     :ivar tables: by the subject of each filter, its queues, or its only one.
     :ivar shapes: the number of filters with each shape, except those ``in_tree``.
     :ivar cache: results of :meth:`filters`.
+    :ivar changed: is called with each filter that begins (1) or ends (-1).
     """
 
     def __init__(self) -> None:
@@ -51,6 +52,7 @@ class FilterIndex:
         self.shapes: dict[bytes, int] = {}
         self.in_tree: set[bytes] = set()
         self.cache: dict[bytes, list[bytes]] = {}
+        self.changed: Callable[[bytes, int], None] | None = None
         self._tree = FilterTree()
 
     def add(self, subject: bytes, queue: Queue) -> None:
@@ -59,6 +61,8 @@ class FilterIndex:
         if table is None:
             self.tables[subject] = queue
             self.cache.clear()
+            if self.changed is not None:
+                self.changed(subject, 1)
             if (shape := shape_of(subject)) in self.shapes:
                 self.shapes[shape] += 1
             elif shape:
@@ -85,6 +89,8 @@ class FilterIndex:
             return
         del self.tables[subject]
         self.cache.clear()
+        if self.changed is not None:
+            self.changed(subject, -1)
         if subject in self.in_tree:
             self.in_tree.remove(subject)
             for each in Filter(subject).subjects:

@@ -52,6 +52,9 @@ _UNSTORED_BYTES = 32 * 1024 * 1024
 _SESSION = b"\r\nNmqtt-Session:"
 #: The number of messages of a queue that are fetched after a cache miss.
 _PREFETCHED = 256
+#: The messages of a group that later ones may pass, since no free member may read them. The record
+#: of the group lists them. Beyond that, the later ones wait, too.
+_PARKED = 1024
 
 
 def publisher_of(headers: bytes) -> list[bytes]:
@@ -423,30 +426,82 @@ class Queues:
 
     def _share(self, group: Group) -> None:
         """Give the messages of a group to its members in turn."""
-        if self.runs is not None and not group.returned:
+        if self.runs is not None and not (group.returned or group.restricted or group.parked):
             self.runs.share(self, group, _RUN)
             return
-        for _ in range(_RUN):
-            if not group.free or not (source := group.returned or group.waiting):
+        taken = idle = 0
+        while idle < len(group.free) and (group.returned or group.waiting or group.parked):
+            if taken >= _RUN:
+                self.ready[group] = None
                 return
-            seq, session = source[0], next(iter(group.free))
-            message = self._cache.get(seq) or self._load(seq)
-            del group.free[session]
+            session = next(iter(group.free))
             attachment = session.attachment
             assert attachment is not None, "a member that leaves is taken out of ``free``"
             if len(session.flights) >= attachment.window or attachment.room <= 0:
+                del group.free[session]
                 attachment.groups[group] = None
                 continue
-            group.free[session] = self._records.moved[group] = None
-            if isinstance(source, list):
-                group.unsettled.discard(heappop(source))
+            if self._offer(group, attachment):
+                # searching the members and the parked messages takes time, too
+                taken, idle = taken + 1 + (idle + len(group.parked)) // 16, 0
             else:
-                group.cursor = source.popleft()
-            if message is None:
-                self.release(seq)
+                idle += 1
+            group.free[session] = group.free.pop(session)
+
+    def _offer(self, group: Group, attachment: Attachment) -> bool:
+        """Give a member the next message that it may read, or put one aside that it may not.
+        Return whether the group has changed."""
+        may_read, name = group.restricted.get(attachment.session), group.key[1]
+        if group.parked and may_read not in group.passed:
+            for seq, subject in group.parked.items():
+                if may_read is None or may_read(subject, name):
+                    del group.parked[seq]
+                    heappush(group.returned, seq)
+                    break
             else:
-                self._hand_over(group, attachment, seq, message)
-        self.ready[group] = None
+                assert may_read is not None
+                group.passed.add(may_read)
+        if not (source := group.returned or group.waiting):
+            return False
+        seq = source[0]
+        message = self._cache.get(seq) or self._load(seq)
+        is_denied = message is not None and may_read is not None and not may_read(message[0], name)
+        if message is not None and is_denied:
+            tests = {*group.restricted.values()}
+            readers = {each for each in tests if each(message[0], name)}
+            if not readers and len(group.restricted) == group.members:
+                self.dropped += 1
+                self._warn(group, "drops a message, since no member may read", message[0])
+                message = None
+            elif len(group.parked) >= _PARKED and not group.returned:
+                return False
+            else:
+                group.passed &= tests - readers
+        self._records.moved[group] = None
+        if isinstance(source, list):
+            group.unsettled.discard(heappop(source))
+        else:
+            group.cursor = source.popleft()
+        if message is None:
+            self.release(seq)
+        elif is_denied:
+            group.parked[seq] = message[0]
+            group.unsettled.add(seq)
+            if len(group.parked) == _PARKED:
+                self._warn(group, "waits for a member that may read", message[0])
+        else:
+            self._hand_over(group, attachment, seq, message)
+        return True
+
+    def _warn(self, group: Group, text: str, subject: bytes) -> None:
+        if self._stream.may_log():
+            self._log.warn(
+                "Account {account}: the shared MQTT subscription {name} {text} {subject}",
+                account=self._stream.account.name,
+                name=quoted(group.key[1].decode(errors="replace")),
+                text=text,
+                subject=quoted(subject.decode(errors="replace")),
+            )
 
     def _hand_over(self, group: Group, attachment: Attachment, seq: int, message: _Message) -> None:
         records, session = self._records, attachment.session

@@ -19,6 +19,8 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.interfaces import IStreamService
 from pubsub.mqtt import names
 from pubsub.mqtt.channel import (
+    IS_DIRECT,
+    KNOWS_DENIED,
     MOST_BYTES,
     NEARBY,
     NOTES,
@@ -36,12 +38,14 @@ from pubsub.mqtt.store.base import StreamService
 from pubsub.mqtt.store.bridge import BRIDGES, publish_for_nats, retain_birth
 from pubsub.mqtt.store.conversion import convert
 from pubsub.mqtt.store.intake import SessionIntake
+from pubsub.mqtt.store.interest import SessionInterest
 from pubsub.mqtt.store.recovery import recover
 from pubsub.mqtt.store.sessions import SessionStore
 from pubsub.mqtt.store.space import SpaceWatch
 from pubsub.mqtt.store.state import ClientServer
 from pubsub.mqtt.store.streams import StreamWatch
 from pubsub.router.internal import Entrance, MessageSink
+from pubsub.router.reserved import ALL_MESSAGES
 from pubsub.router.subjects import is_publishable
 from pubsub.steps import complete, for_each, wait_until
 from pubsub.store_interfaces import StoreFailed
@@ -103,6 +107,9 @@ class SessionService(StreamService):
         self._is_in_use = self._is_awake = self._is_bridge = False
         self._writing: IDelayedCall | None = None
         self._sink = MessageSink(router, account.name, account.clock, account.slices, self._receive)
+        self._interest: SessionInterest | None = None
+        #: the channels whose messages may have to pass a server with another store
+        self._indirect: set[bytes] = set()
         self._space = SpaceWatch()
         self._watch = StreamWatch(account, self._publisher, self.run, self._broadcast)
 
@@ -126,7 +133,12 @@ class SessionService(StreamService):
 
     def _open(self) -> None:
         self._opening = SessionStore(self.stream, self._publisher, self._run_change, self.wake)
-        self._opening.has_links = self._options().has_links
+        options = self._options()
+        self._opening.has_links = options.has_links
+        # a reload can add remotes to an empty block
+        if options.has_links or options.leafnodes.present:
+            self._interest = SessionInterest(self._router, self._account.name, self._account.clock)
+            self._opening.queues.index.changed = self._interest.count
         self.run(self._read(self._opening))
 
     def _read(self, state: SessionStore) -> Steps[None]:
@@ -144,7 +156,9 @@ class SessionService(StreamService):
             self._next_attempt += _REFRESH if isinstance(error, StoreFailed) else 0
             return
         self.state, self._intake, self.problem = state, SessionIntake(state), ""
-        self._listen((names.MESSAGES + b">", self.address))
+        self._listen((*ALL_MESSAGES, self.address))
+        if self._interest is not None:
+            self._interest.start()
         self._listening()
         # only now, since a will that is due needs the store
         self._run_change(state.limit_offline(self._options().mqtt))
@@ -154,7 +168,8 @@ class SessionService(StreamService):
 
     def entrances(self) -> Sequence[Entrance]:
         """The subscriptions for messages, operations and the bridge."""
-        return self._sink.entrances() + [it for it in self._publisher.entrances() if it.queue]
+        found = self._sink.entrances() + [it for it in self._publisher.entrances() if it.queue]
+        return found + (self._interest.entrances() if self._interest is not None else [])
 
     def drained(self) -> Steps[None]:
         """Process what has arrived, and write the progress."""
@@ -175,6 +190,10 @@ class SessionService(StreamService):
         self._is_awake = self._is_in_use = False
         self._next_attempt = self._seconds
         self._listen(())
+        if self._interest is not None:
+            self._interest.close()
+        self._interest = None
+        self._indirect.clear()
         while self._servers:
             self._reset(self._servers.popitem()[0])
 
@@ -329,7 +348,8 @@ class SessionService(StreamService):
         if (server := self._servers.get(subject)) is None:
             # A deposed leader gets the lists for its successor, too, and must not answer them.
             if number == 1:
-                self.stream.commits.after(partial(self._welcome, subject, self.epoch))
+                is_direct = any(each[1] & IS_DIRECT for each in operations)
+                self.stream.commits.after(partial(self._welcome, subject, self.epoch, is_direct))
             else:
                 self.stream.commits.after(partial(self._reset, subject))
             return
@@ -356,23 +376,29 @@ class SessionService(StreamService):
             elif cid in server.attachments:
                 getattr(state, name)(server.attachments[cid], *arguments)
 
-    def _welcome(self, subject: bytes, epoch: int) -> None:
+    def _welcome(self, subject: bytes, epoch: int, is_direct: bool) -> None:
         if epoch != self.epoch or subject in self._servers:
             return
         server = self._servers[subject] = ClientServer(subject)
+        if self._interest is not None and not is_direct:
+            self._indirect.add(subject)
+            self._interest.count(b">", 1)
         if (nearby := NEARBY.get((id(self._router), subject))) is not None:
             server.lists, nearby.is_unknown = nearby.lists, partial(self._is_unknown, subject)
         server.received, self._announced = 1, 0
         server.prompt += [
             ("stream", 0, *each) for each in self._publisher.streams.by_stream.items()
         ]
-        server.prompt += [("in_use", 0)] * self._is_in_use + [("welcome", 0)]
+        server.prompt += [("in_use", 0)] * self._is_in_use + [("welcome", KNOWS_DENIED)]
         self._send_prompt()
 
     def _drop(self, state: SessionStore, server: ClientServer, *, is_dead: bool) -> None:
         """End a channel. A server that is alive will attach its clients again."""
         del self._servers[server.subject]
         self._reset(server.subject)
+        if self._interest is not None and server.subject in self._indirect:
+            self._indirect.remove(server.subject)
+            self._interest.count(b">", -1)
 
         def detach(cid: int) -> None:
             if (attachment := server.attachments.get(cid)) is not None:

@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger
 
+from pubsub.auth.permissions import predicates, subjects_of
 from pubsub.config.options import MqttOptions
 from pubsub.connection.deadlines import Deadlines
 from pubsub.mqtt.channel import BY_FILTERS, FOREVER, SILENCE, Attach, WillMessage
@@ -39,12 +40,14 @@ from pubsub.mqtt.store.readings import Readings
 from pubsub.mqtt.store.records import Records, new_name
 from pubsub.mqtt.store.state import Attachment, ClientServer, Group, Queue, StoredSession
 from pubsub.mqtt.store.wills import Wills
-from pubsub.router.subjects import is_publishable, is_valid
+from pubsub.router.subjects import is_publishable, is_valid, overlaps
 from pubsub.steps import for_each
 from pubsub.values.digests import short_hash
+from pubsub.values.identity import Permissions
 from pubsub.wire.mqtt.headers import qos_of
 from pubsub.wire.mqtt.packets import RETAIN
 from pubsub.wire.mqtt.reasons import Reason
+from pubsub.wire.mqtt.topics import Filter
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext
@@ -263,6 +266,7 @@ class SessionStore:
         for key in session.filters:
             if key[1]:
                 self.groups[key].free.pop(session, None)
+                self.groups[key].restricted.pop(session, None)
         self.queues.take_back(session)
         self._leave(session, expiry, with_will, grace)
 
@@ -391,12 +395,16 @@ class SessionStore:
         group = self.groups[key]
         group.members -= 1
         group.free.pop(session, None)
+        group.restricted.pop(session, None)
+        if group.parked:
+            # they may have waited for this member
+            self.queues.ready[group] = None
         if session.attachment is not None:
             session.attachment.groups.pop(group, None)
         if not group.members:
             del self.groups[key]
             self.queues.index.remove(key[0], group)
-            self._discard(group, group.returned)
+            self._discard(group, [*group.returned, *group.parked])
 
     # the notes of a server
 
@@ -429,6 +437,22 @@ class SessionStore:
 
     # the other operations of a connection
 
+    def denied(self, attachment: Attachment, entries: Sequence[str]) -> None:
+        """Replace the subjects that the client may not read."""
+        if attachment.denied != (denied := tuple(entries)):
+            attachment.denied = denied
+            for key in attachment.session.filters:
+                if key[1]:
+                    self._restrict(attachment, self.groups[key])
+
+    def _restrict(self, attachment: Attachment, group: Group) -> None:
+        group.restricted.pop(attachment.session, None)
+        may_read = predicates(Permissions(subscribe_deny=attachment.denied)).deliver
+        wanted, denied = Filter(*group.key).subjects, subjects_of(attachment.denied)
+        if may_read is not None and any(overlaps(a, b) for a in wanted for b in denied):
+            group.restricted[attachment.session] = may_read
+        self.queues.ready[group] = None
+
     def start(self, attachment: Attachment) -> None:
         """Begin to send: the client has its CONNACK, and forbidden filters are removed."""
         attachment.started = True
@@ -454,6 +478,8 @@ class SessionStore:
                 self.records.changed[session] = None
             if not (known and queue):
                 self.index(session, key)
+            if queue and attachment.denied:
+                self._restrict(attachment, self.groups[key])
             if queue:
                 attachment.groups[self.groups[key]] = self.queues.ready[session] = None
 

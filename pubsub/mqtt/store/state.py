@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections import deque
+from collections.abc import Callable
 from math import inf
 from types import MappingProxyType
 from typing import TYPE_CHECKING, TypeAlias, cast
@@ -170,7 +171,17 @@ class StoredSession(Queue):
 class Group(Queue):
     """A shared subscription."""
 
-    __slots__ = ("floor", "free", "key", "members", "returned", "unsettled")
+    __slots__ = (
+        "floor",
+        "free",
+        "key",
+        "members",
+        "parked",
+        "passed",
+        "restricted",
+        "returned",
+        "unsettled",
+    )
 
     def __init__(self, name: bytes, key: tuple[bytes, bytes], cursor: int) -> None:
         super().__init__(name, cursor)
@@ -184,6 +195,12 @@ class Group(Queue):
         #: and a heap of those among them that no member has
         self.unsettled: set[int] = set()
         self.returned: list[int] = []
+        #: the attached members that may not read all its messages, with the test
+        self.restricted: dict[StoredSession, Callable[[bytes, bytes], bool]] = {}
+        #: the subjects of the unsettled messages that wait for a member that may read them, and
+        #: the tests that none of these passes
+        self.parked: dict[int, bytes] = {}
+        self.passed: set[Callable[[bytes, bytes], bool]] = set()
 
 
 class ClientServer:
@@ -209,6 +226,7 @@ class Attachment:
 
     __slots__ = (
         "cid",
+        "denied",
         "groups",
         "last_id",
         "repeats",
@@ -233,6 +251,8 @@ class Attachment:
         for packet_id, flight in session.flights.items():
             self.room, self.last_id = self.room - flight[3], packet_id
         self.started = False
+        #: the deny list of its user, if it has shared subscriptions
+        self.denied: tuple[str, ...] = ()
         #: the packet ids of an earlier connection that were not sent again yet, the next one last
         self.repeats: list[int] = []
         #: the groups that have found it without room

@@ -219,7 +219,9 @@ def test_permissions_of_the_user_are_sent_and_enforced(world: World) -> None:
     assert wire.send(b"LMSG in.not 1\r\n2\r\n") == (
         b"-ERR 'Permissions Violation for Publish to \"in.not\"'\r\n"
     )
-    assert wire.closed
+    wire.send(b"LMSG in.x 1\r\n3\r\n")
+    assert client.received[1:] == [(b"in.x", b"3")]
+    assert server.table.forbidden == 2, "out.not and in.not"
 
 
 def test_reconnected_server_replaces_its_old_connection(world: World) -> None:

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import cProfile
+from random import Random
 from typing import Any
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.internet.task import Clock
@@ -56,7 +59,7 @@ class Propagation(LeafPropagation):
     def __init__(self, *fixed: bytes) -> None:
         self.interest = LocalInterest()
         self.subjects = fixed
-        super().__init__(self.interest, lambda account: self.subjects)
+        super().__init__(self.interest, lambda account, leaf: self.subjects)
 
 
 def change(
@@ -234,6 +237,49 @@ def test_sum_of_the_sent_lines_equals_the_interest_sent_to_a_new_leaf_node(
     propagation.join(fresh, "A")
     truth = {b" ".join(w[1:3]): w[3] if len(w) == 4 else b"" for w in map(bytes.split, fresh.lines)}
     assert known == truth
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_each_of_many_links_knows_the_interest_of_all_others(seed: int) -> None:
+    random, propagation = Random(seed), Propagation()
+    leafs = [Leaf(cluster=name) for name in ("", "", "C", "C", "D", "E", "F")]
+    leafs += [Leaf(isolated=True, cluster="G"), Leaf(spoke=True, cluster="H")]
+    sources = [(CLIENT, b""), (ROUTE, b""), (ROUTE, b"C"), (ROUTE, b"_")]
+    # the shadow of an import has no origin
+    sources += [(leaf.link, origin) for leaf in leafs for origin in (leaf.remote_cluster, b"")]
+    known: dict[Leaf, dict[bytes, int]] = {leaf: {} for leaf in leafs}
+    present: list[tuple[Any, bytes, bytes]] = []
+    for leaf in leafs:
+        propagation.join(leaf, "A")
+    for _ in range(100):
+        if ends := len(present) > random.randrange(2 + seed):
+            link, origin, queue = present.pop(random.randrange(len(present)))
+        else:
+            present.append((*random.choice(sources), random.choice([b"", b"q"])))
+            link, origin, queue = present[-1]
+        change(propagation, link, b"s", -1 if ends else 1, queue, origin)
+        for leaf in leafs:
+            for line in leaf.announced():
+                count = 0 if line.startswith(b"LS-") else int(line.split()[3]) if queue else 1
+                assert known[leaf].get(queue, 0) != count
+                known[leaf][queue] = count
+            count = propagation.announced(leaf, "A").get((b"s", queue), 0)
+            assert known[leaf].get(queue, 0) == (count if queue else bool(count))
+
+
+@pytest.mark.parametrize(("isolated", "power"), [(True, 1), (False, 2)])
+def test_the_work_for_a_fleet_follows_the_lines_that_it_gets(isolated: bool, power: int) -> None:
+    def calls(sites: int) -> int:
+        propagation = Propagation()
+        with cProfile.Profile() as profile:
+            for number in range(sites):
+                leaf = Leaf(isolated=isolated, cluster=f"site{number}")
+                propagation.join(leaf, "A")
+                for subject, queue in ((b"all", b""), (b"all", b"q"), (b"%d" % number, b"")):
+                    change(propagation, leaf.link, subject, 1, queue, leaf.remote_cluster)
+        return sum(each.callcount for each in profile.getstats())
+
+    assert calls(80) <= 1.1 * 4**power * calls(20)
 
 
 def test_large_account_is_announced_in_steps_until_the_leaf_node_leaves() -> None:

@@ -17,7 +17,8 @@ from pubsub.errors import ClosedState
 from pubsub.interfaces import IAccountMember, ILinkHandler, InternalMessage
 from pubsub.system.message_traces import MessageTracer
 from pubsub.wire.headers import get_header
-from tests.cluster.leafnodes.world import Wire, World, a_hub, connect
+from tests.cluster.leafnodes.test_soliciting import info, second
+from tests.cluster.leafnodes.world import Hub, Wire, World, a_hub, connect
 
 
 def test_protocol_provides_its_interfaces(world: World) -> None:
@@ -191,7 +192,27 @@ def test_leaf_node_may_subscribe_only_where_its_user_may(world: World) -> None:
     assert wire.send(b"LS+ secret\r\n") == (
         b"-ERR 'Permissions Violation for Subscription to \"secret\"'\r\n"
     )
-    assert wire.closed
+    assert world.servers[0].remote_interest() == [(b">", b"")]
+
+
+def test_interest_that_jetstream_filters_is_no_violation(world: World) -> None:
+    wire = Wire(server := a_hub(world))
+    wire.send(connect())
+    assert wire.send(b"LS+ $JS.API.INFO\r\nPING\r\n") == b"PONG\r\n"
+    assert (server.remote_interest(), server.table.forbidden) == ([], 0)
+
+
+@pytest.mark.parametrize("program", ["python", "go1.25"])
+def test_a_hub_gets_no_copies_of_mqtt_for_which_it_would_close(world: World, program: str) -> None:
+    hub, lists = Hub(world, 7422), {"allow": ["a.*"], "deny": ["a.not"]}
+    spoke = world.server("spoke", 'leafnodes { remotes [{url: "127.0.0.1:7422"}] }').start()
+    hub.send(info(go=program) + second(go=program, **{"import": lists, "export": lists}))
+    hub.send(b"LS+ $MQTT.>\r\n")
+    for subject in ("$MQTT.msgs.a.not", "$MQTT.msgs.b", "$MQTT.msgs.a.1"):
+        spoke.client().subscribe(subject)
+        spoke.client().publish(subject, b"")
+    allowed = b"LS+ $MQTT.msgs.a.1\r\nLMSG $MQTT.msgs.a.1 0\r\n\r\n"
+    assert hub.received() == (allowed if program == "python" else b"")
 
 
 def test_loop_subject_sent_back_by_a_leaf_node_closes_the_link(world: World) -> None:

@@ -121,7 +121,7 @@ def _value(row: Option, token: Token, warn: Warn) -> object:
         raise invalid("backend_options must be a block", token)
     if row.name == "domain":
         name = str(value)
-        if not is_domain(name):
+        if name and not is_domain(name):
             raise invalid(f"invalid domain name: {name!r} cannot be a part of $JS subjects", token)
     return value
 
