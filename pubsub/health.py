@@ -209,6 +209,12 @@ HUB_DISCONNECTED = _row(
     "A hub of this leaf node is not connected.",
     "Check the hub, the network, and the URL and credentials of the remote.",
 )
+COPYING_BLOCKED = _row(
+    "copying_blocked",
+    (),
+    "A message of an origin does not arrive or cannot be stored, or a mirror has diverged.",
+    "Raise the limit that the error names, or create the mirror again.",
+)
 CERTIFICATE_EXPIRED = _row(
     "certificate_expired",
     (),

@@ -1,4 +1,4 @@
-"""Tells when another server has processed all that this one has sent."""
+"""Tells when another server has processed all that this one has sent, or is still at it."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from twisted.internet.defer import Deferred
 
 from pubsub.connection.base import Connection
 from pubsub.connection.keepalive import NEVER
+from pubsub.transport.tcp import input_silence, output_moves
 
 __all__ = ["SynchronizedConnection"]
 
@@ -33,6 +34,19 @@ class SynchronizedConnection(Connection):
         self.unanswered.append(Deferred())
         self.send(b"PING\r\n")
         return self.unanswered[-1]
+
+    def is_transferring(self, seconds: float) -> bool:
+        """Whether data has moved within some seconds, behind which a PING or PONG may wait."""
+        silence = input_silence(self.transport)
+        if silence is not None and silence < seconds:
+            return True
+        is_blocked = self.link is not None and bool(self.link.blocked_since)
+        return is_blocked and output_moves(self.transport, seconds)
+
+    def blocked_too_long(self, limit: float) -> None:
+        """Keep a narrow link, on which the buffers below this connection take long to drain."""
+        if not output_moves(self.transport, limit):
+            super().blocked_too_long(limit)
 
     def _count_keepalive(self) -> None:
         """Keep the answer to a keepalive from passing for that to a later PING."""

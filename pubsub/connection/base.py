@@ -174,6 +174,10 @@ class Connection(Protocol):
         """Return the seconds for which no PING may be sent yet."""
         return 0.0
 
+    def is_transferring(self, seconds: float) -> bool:
+        """Whether the traffic of the last seconds excuses missing PONGs."""
+        return False
+
     def describe_fault(self, fault: ClientFault) -> tuple[LogLevel, str]:
         """The log line for an error of the peer."""
         return LogLevel.error, fault.detail or fault.wire

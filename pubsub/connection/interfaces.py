@@ -89,6 +89,9 @@ class PingedConnection(Protocol):
     def context(self) -> ServerContext:
         """The server of the connection."""
 
+    def is_transferring(self, seconds: float) -> bool:
+        """Whether the traffic of the last seconds excuses missing PONGs."""
+
     def ping_options(self) -> tuple[float, int]:
         """``ping_interval`` and ``ping_max`` for this kind."""
 

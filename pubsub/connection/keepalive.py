@@ -63,7 +63,9 @@ def _ping_due(connection: PingedConnection) -> None:
     connection.debug(f"{connection.kind.name} Ping Timer")
     if not _is_active(connection):
         _, most = connection.ping_options()
-        if connection.pings_out + 1 > most:
+        if connection.pings_out + 1 > most and not connection.is_transferring(
+            interval_of(connection)
+        ):
             connection.fault(StaleConnection())
             return
         send_ping(connection)

@@ -25,6 +25,7 @@ from pubsub.jetstream.host import HostedStream
 from pubsub.jetstream.interest import InterestObservers
 from pubsub.jetstream.interfaces import IStreamAccount
 from pubsub.jetstream.limits import API_LEVEL
+from pubsub.jetstream.origins.held import BlockedOrigins
 from pubsub.jetstream.origins.stream import StreamOrigins
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.stream import Stream
@@ -118,8 +119,7 @@ class JetStreamAccount:
         self.namesakes = Namesakes(domain)
         self.limits = limits
         self.server_limits = server_limits
-        self.client = client
-        self.now = now
+        self.client, self.now = client, now
         self._hook = hook
         self.slices, self.faults = slices, faults
         self.clock, self.clock_watch = clock, clock_watch
@@ -142,6 +142,7 @@ class JetStreamAccount:
         #: push consumers by their deliver subject, and the readers of mirrors and sources by the
         #: subject of their requests
         self.interest = InterestObservers(slices)
+        self.blocked_origins = BlockedOrigins()
         self.create_service: CreateService = lambda account, hosted: None
         #: the streams that have had a service
         self.serviced: set[str] = set()
@@ -280,7 +281,7 @@ class JetStreamAccount:
         stream = Stream(config, store, self, self.client, self.clock, self.now)
         make_sink = partial(MessageSink, self._router, self.name, self.clock, self.slices)
         sink = make_sink(stream.context.notices.paced(stream.receive), stream.traces.watch)
-        origins = StreamOrigins(stream, self.client, make_sink, self.interest)
+        origins = StreamOrigins(stream, self.client, make_sink, self.interest, self.blocked_origins)
         hosted = HostedStream(stream, self.client, sink, self._inbox, self.advisories, origins)
         assert config.name not in self.streams
         hosted.counts = self.consumer_counts

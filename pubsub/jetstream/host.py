@@ -105,6 +105,7 @@ class HostedStream:
         #: set before the stream starts, if it is one of the server's own
         self.service: IStreamService | None = None
         origins.on_caught_up = self._caught_up
+        origins.on_diverged = partial(_leave, client, self._mirror_sids)
         stream.describe_origins = origins.describe
         stream.on_lost = self._revert
         stream.bound_waiting(sink.collect)

@@ -241,6 +241,7 @@ class JetStream:
         problems += self.disk.problems()
         problems += self.singles.problems()
         for account in self.accounts.values():
+            problems += account.blocked_origins.problems(account.name)
             for hosted in filter(None, map(account.streams.get, account.serviced | account.failed)):
                 text = hosted.service.problem if hosted.service is not None else ""
                 condition = STORE_FAULT if hosted.stream.problem and not text else PART_FAILED

@@ -18,6 +18,7 @@ import contextlib
 import errno
 import os
 import socket
+import struct
 import sys
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, cast
@@ -49,6 +50,7 @@ __all__ = [
     "AcceptedConnection",
     "input_silence",
     "listen_tcp",
+    "output_moves",
     "peer_state",
     "probe_after",
     "read_to_end",
@@ -70,6 +72,8 @@ _LONGEST_IDLE = 32767
 _RTT_AT = 68
 #: the same for ``tcpi_last_data_recv``; and the value of ``tcpi_state``, its first byte
 _LAST_DATA_AT, _ESTABLISHED = 52, 1
+#: ``tcpi_last_data_sent``, ``tcpi_last_ack_recv`` and ``tcpi_bytes_acked``
+_OUTPUT = struct.Struct("=44xI8xI60xQ")
 
 
 def watch(connection: socket.socket, unacknowledged: float) -> None:
@@ -115,6 +119,13 @@ def input_silence(transport: Any) -> float | None:
     return peer_state(transport)[0] if _tcp_info(transport) else None
 
 
+def output_moves(transport: Any, seconds: float) -> bool:
+    """Whether the kernel has both sent data and received an acknowledgement within some seconds."""
+    info = _tcp_info(transport, _OUTPUT.size)
+    sent, acknowledged, total = _OUTPUT.unpack(info.ljust(_OUTPUT.size, b"\0"))
+    return bool(total and max(sent, acknowledged) < seconds * 1000)
+
+
 def round_trip(transport: Any) -> float:
     """Return the round trip that the kernel has measured, in seconds; 0.0 if it is unknown.
 
@@ -132,7 +143,7 @@ def read_to_end(transport: Any) -> None:
         transport.reads_to_end = True
 
 
-def _tcp_info(transport: Any) -> bytes:
+def _tcp_info(transport: Any, size: int = _RTT_AT + 4) -> bytes:
     option = getattr(socket, "TCP_INFO", None)
     while isinstance(transport, TransportLayer):
         transport = transport.below
@@ -140,7 +151,7 @@ def _tcp_info(transport: Any) -> bytes:
     if option is None or handle is None or not sys.platform.startswith("linux"):
         return b""
     try:
-        return bytes(handle().getsockopt(socket.IPPROTO_TCP, option, _RTT_AT + 4))
+        return bytes(handle().getsockopt(socket.IPPROTO_TCP, option, size))
     except (AttributeError, OSError):
         # it is closed, or is no TCP socket
         return b""

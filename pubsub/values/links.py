@@ -14,6 +14,7 @@ __all__ = [
     "BATCHED",
     "CALLED_BACK",
     "COUNTED",
+    "HEADER_ROOM",
     "LIMITED",
     "LONGEST_CACHED",
     "MQTT",
@@ -148,6 +149,11 @@ class LinkOptions:
     max_subscriptions: int = 0
 
 
+#: The bytes by which the headers of a message on a leaf node link may exceed ``max_payload``, as
+#: servers add some to valid messages. A stream stores no larger header block.
+HEADER_ROOM = 64 * 1024
+
+
 @dataclass(frozen=True)
 class ServerPeer:
     """Describes the server at the other end of a ROUTE, GATEWAY or LEAF link.
@@ -188,6 +194,11 @@ class ServerPeer:
     #: route: the other end is another worker of this server, which has no other routes. So messages
     #: are forwarded between it and the other servers of the cluster.
     worker: bool = False
+    #: leaf: the largest message that the other server accepts, -1 for any. For a larger one, the
+    #: router calls ``message_too_large(subject, size)`` of the link's handler instead of sending it
+    max_payload: int = -1
+    #: leaf: the bytes by which headers may exceed that limit
+    header_room: int = 0
 
 
 class GatewayNames(NamedTuple):

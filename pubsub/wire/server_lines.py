@@ -369,7 +369,7 @@ class GatewayInfo(_Info):
 class LeafInfo(_Info):
     """INFO of the server that a leaf node has connected to."""
 
-    UNREAD = "git_commit host port auth_required tls_verify max_payload ip acc_is_sys api_lvl"
+    UNREAD = "git_commit host port auth_required tls_verify ip acc_is_sys api_lvl"
 
     ip: str = _text("ip", "``host:port`` of the server for leaf nodes.")
     cid: int = _number("client_id", "Id of the connection. Routes and gateways have none.")
@@ -402,6 +402,9 @@ class LeafInfo(_Info):
         "acc_is_sys", "``remote_account`` is the system account.", since="2.12"
     )
     api_lvl: int = _number("api_lvl", "Version of the API of JetStream.", since="2.12")
+    header_room: int = _number(
+        "header_room", "Bytes by which headers may exceed ``max_payload``; not from nats-server."
+    )
 
 
 # CONNECT
@@ -480,3 +483,7 @@ class LeafConnect(ServerLine):
     protocol: int = _number("protocol", "Version of the protocol.", since="2.11")
     gateway: str = _text("gateway", "Only gateways send it: the port is wrong.")
     lang: str = _text("lang", "Only clients send it: the port is wrong.")
+    max_payload: int = _number("max_payload", "Largest message in bytes; not from nats-server.")
+    header_room: int = _number(
+        "header_room", "Bytes by which headers may exceed ``max_payload``; not from nats-server."
+    )

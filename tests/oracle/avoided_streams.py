@@ -135,6 +135,21 @@ def new_source_for_a_reader(s: Situation) -> object:
 
 
 @RULES.add
+def new_source_with_a_backlog(s: Situation) -> object:
+    """nats-server skips what is older than the last message, if the stream has removed some."""
+    new = [origin for origin in origins(s.fields) if origin not in origins(s.config)]
+    has_removed = s.stream["state"].get("first_seq", 0) > 1
+    return s.request == "STREAM.UPDATE" and any(has_removed or "opt_start_time" in e for e in new)
+
+
+@RULES.add
+def external_origin_of_a_full_stream(s: Situation) -> object:
+    """This server holds the messages in flight, even if the origin removes them meanwhile."""
+    is_external = any("external" in origin for origin in origins(s.fields))
+    return is_external and s.fields.get("discard") == "new"
+
+
+@RULES.add
 def interest_with_unselected_messages(s: Situation) -> object:
     """At a change to ``interest``, nats-server examines only messages that a consumer selects. It
     removes the others by chance: at a restart, or when a consumer is deleted."""

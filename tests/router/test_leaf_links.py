@@ -82,12 +82,12 @@ def test_messages_are_published_in_the_account_of_the_link(
     assert world.calls() == []
 
 
-@pytest.mark.parametrize("line", [b"LMSG a 11\r\n", b"HMSG a 4 11\r\n", b"LMSG a | q 11\r\n"])
+@pytest.mark.parametrize("line", [b"LMSG a 11\r\n", b"HMSG a 4 15\r\n", b"LMSG a | q 11\r\n"])
 def test_max_payload_applies(backend: IRouterBackend, line: bytes) -> None:
     options = replace(QUIET, max_payload=10)
     world = play(backend, line, options=options, kind=LEAF)
     assert world.output("a") == b"-ERR 'Maximum Payload Violation'\r\n"
-    assert [fault.detail for fault in world.peers["a"].faults] == ["11 vs 10"]
+    assert [fault.detail for fault in world.peers["a"].faults] == [f"{int(line.split()[-1])} vs 10"]
     unlimited = play(
         backend, line + b"12345678901\r\n", listen, replace(options, max_payload=-1), kind=LEAF
     )

@@ -193,9 +193,11 @@ class _End:
         return self
 
     def getsockopt(self, level: int, option: int, size: int) -> bytes:
-        """``TCP_INFO``, with the state and the milliseconds since data has arrived."""
+        """``TCP_INFO``, with the state and the milliseconds since data has arrived at each end."""
         silence = int((self._network.scheduler.now - self._last_data) * 1000)
-        return struct.pack("B51xI", 1 if self._is_established else 8, silence).ljust(size, b"\0")
+        sent = int((self._network.scheduler.now - self.peer._last_data) * 1000)
+        state = 1 if self._is_established else 8
+        return struct.pack("=B43xI4xII60xQ", state, sent, silence, sent, 1)[:size]
 
     def write(self, data: bytes) -> None:
         if data and self.connected and not self.disconnecting:

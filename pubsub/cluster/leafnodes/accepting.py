@@ -28,10 +28,12 @@ from pubsub.connection.handshake import Preamble, PreambleSettings
 from pubsub.errors import AuthorizationViolation, ClientFault, ClosedState, MalformedArguments
 from pubsub.interfaces import GLOBAL_ACCOUNT, ConnectionAttempt, PeerKind
 from pubsub.transport.admission import time_lost
+from pubsub.transport.tcp import input_silence
 from pubsub.values.account_hashes import expand_denied
 from pubsub.values.clusters import cluster_name_fault
 from pubsub.values.compression import NOT_SUPPORTED
 from pubsub.values.connection_type import ConnectionType
+from pubsub.values.links import HEADER_ROOM
 from pubsub.wire.connect import ConnectError
 from pubsub.wire.info import new_nonce
 from pubsub.wire.server_lines import TRACING_PROTOCOL, LeafConnect, LeafInfo, Lists
@@ -47,6 +49,8 @@ __all__ = ["AcceptedLeaf", "permission_lists"]
 
 #: The maximum size of input before CONNECT.
 LONGEST_CONNECT = 256 * 1024
+#: How often input prolongs the TLS handshake, which has up to three round trips with INFO.
+_PROLONGATIONS = 3
 _VERSION = re.compile(r"v?(\d+)\.(\d+)\.(\d+)")
 
 
@@ -56,6 +60,7 @@ class AcceptedLeaf(LeafProtocol):
     connection_type = ConnectionType.LEAFNODE
     #: its key in ``table.named``
     _name: tuple[str, ...] = ()
+    _prolongations = 0
 
     # INFO and TLS
 
@@ -74,9 +79,17 @@ class AcceptedLeaf(LeafProtocol):
             pinned_certs=tls.pinned_certs,
             peer=self.address(),
         )
-        lost = partial(time_lost, self.transport)
+        lost = partial(self._more_time, tls.timeout)
         self.preamble = Preamble(settings, self, self.context.client.deadlines, time_lost=lost)
         self.preamble.start()
+
+    def _more_time(self, timeout: float) -> float:
+        """The seconds by which to prolong the handshake: its timeout counts from the last input."""
+        lost, silence = time_lost(self.transport), input_silence(self.transport)
+        if lost or silence is None or not self._prolongations:
+            return lost
+        self._prolongations -= 1
+        return max(timeout - silence, 0.0)
 
     def tls_options(self) -> TlsOptions | None:
         """``leafnodes { tls }``."""
@@ -90,6 +103,7 @@ class AcceptedLeaf(LeafProtocol):
 
     def start_tls(self, pending: bytes) -> None:
         """Start TLS (IPreambleDriver)."""
+        self._prolongations = _PROLONGATIONS
         self.context.serve_tls(self.transport, self, pending)
 
     def peer_known(self, host: str, port: int) -> None:
@@ -155,6 +169,8 @@ class AcceptedLeaf(LeafProtocol):
             return
         if wanted:
             self.compress()
+            # CONNECT takes another round trip
+            self.await_step(self.context.leafnodes.timeout)
             self.send_info(None, False)
         if rest:
             self.dataReceived(rest)
@@ -179,7 +195,8 @@ class AcceptedLeaf(LeafProtocol):
             tls_required=tls is not None,
             tls_verify=tls is not None and tls.verify,
             jetstream=jetstream.enabled,
-            max_payload=options.max_payload,
+            max_payload=self.announce_limit(),
+            header_room=HEADER_ROOM,
             ip=urls[0] if urls else "",
             cid=self.cid,
             cluster=context.cluster_name(),
@@ -229,7 +246,7 @@ class AcceptedLeaf(LeafProtocol):
         authenticate(self, self._decided)
 
     def info_received(self, argument: bytes) -> None:
-        """Check a later INFO, of which nothing is used."""
+        """Check a later INFO, of which only ``max_payload`` is used."""
         self.checked_info(argument)
 
     def _start_over(self) -> None:
@@ -326,6 +343,9 @@ class AcceptedLeaf(LeafProtocol):
         self.isolated = self.isolated or connect.isolate
         self.spoke = connect.is_hub
         self.remote_jetstream, self.remote_domain = connect.jetstream, connect.domain
+        self.learn_limit(connect)
+        # the second INFO has the limit of the user
+        self.announce_limit()
         user = self._user_permissions(context.client.accounts.find(self.account))
         denied = context.denied(self.account, connect.domain)
         refused = expand_denied(connect.deny_pub, connect.remote_account, self.account)

@@ -37,6 +37,11 @@ class Remote(Protocol):
     url: LeafUrl
     #: seconds to wait before the next attempt, 0.0 for the usual delay
     delay: float
+    #: the factor for the timeouts of an attempt
+    patience: int
+
+    def timed_out(self) -> None:
+        """Give the next attempts more time."""
 
     def certificate_names(self) -> tuple[str, ...]:
         """Return the names that the hub's certificate may contain."""

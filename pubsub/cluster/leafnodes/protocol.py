@@ -50,8 +50,10 @@ from pubsub.interfaces import GLOBAL_ACCOUNT, IAccountMember, Identity, ILink, S
 from pubsub.router.long_lines import LINE_FACTOR
 from pubsub.router.reserved import ALL_MESSAGES, COPIES
 from pubsub.transport.tcp import probe_after
+from pubsub.values.accounts import LARGEST_LIMIT
 from pubsub.values.clusters import cluster_name_fault
 from pubsub.values.compression import OFF, CompressionOptions
+from pubsub.values.links import HEADER_ROOM
 from pubsub.wire.connect import DEFAULT_CONNECT, ConnectOptions
 from pubsub.wire.server_lines import LeafConnect, LeafInfo
 
@@ -86,6 +88,7 @@ class LeafProtocol(CompressibleConnection, SynchronizedConnection):
     :ivar account: the account on this server, ``""`` before it is known.
     :ivar linked: the link is registered in its account.
     :ivar refused_by_peer: the other end has sent an error.
+    :ivar oversized: the number of messages, in either direction, that were dropped for their size.
     :ivar first_input: the part of the first line that was read, ``None`` after that line.
     """
 
@@ -124,6 +127,10 @@ class LeafProtocol(CompressibleConnection, SynchronizedConnection):
         self.refused_by_peer = False
         self.first_input: bytes | None = b""
         self._round_trip = 0.0
+        self.oversized = 0
+        #: ``max_payload`` and ``header_room`` of the other end, and the limit that it was told
+        self._peer_limit: tuple[int, int] | None = None
+        self._announced_limit: int | None = None
         self.authenticating: Deferred[Any] | None = None
 
     # methods that each end defines
@@ -201,7 +208,15 @@ class LeafProtocol(CompressibleConnection, SynchronizedConnection):
         # a hub that this server has connected to is not one of its users
         self.max_subscriptions = subscriptions if self.remote is None else -1
         link.options = link_options(False, False, False, self.headers, False, payload, 0)
+        # a nats-server that connects does not tell its limit, and closes the link if it is exceeded
+        most, room = self._peer_limit or (max(options.max_payload, -1), 0)
+        if room and self.linked and self._announced_limit not in (None, payload):
+            self.send(
+                LeafInfo(max_payload=self.announce_limit(), header_room=HEADER_ROOM).to_bytes()
+            )
         link.peer = ServerPeer(
+            max_payload=most,
+            header_room=room,
             account=self.account or GLOBAL_ACCOUNT,
             headers=self.headers,
             tracing=self.tracing,
@@ -216,6 +231,33 @@ class LeafProtocol(CompressibleConnection, SynchronizedConnection):
             reporting_deliver(self), self.account or GLOBAL_ACCOUNT
         )
         link.set_permissions(permissions.receive, None, deliver, permissions.responses)
+
+    # the size of messages
+
+    def announce_limit(self) -> int:
+        """Return ``max_payload`` for an INFO or CONNECT."""
+        account = self.context.client.accounts.find(self.account)
+        self._announced_limit, _ = connection_limits(self.identity, account, self.context.options)
+        return self._announced_limit
+
+    def learn_limit(self, line: LeafInfo | LeafConnect) -> None:
+        """Send no larger messages than the other end accepts."""
+        if line.max_payload or line.header_room:
+            most = min(max(line.max_payload, -1), LARGEST_LIMIT)
+            before, self._peer_limit = self._peer_limit, (most, max(line.header_room, 0))
+            if self.linked and self.link is not None and before != self._peer_limit:
+                self.configure_link(self.link)
+
+    def message_too_large(self, subject: bytes, size: int) -> None:
+        """Log and count a message that the router has not sent."""
+        assert self.link is not None
+        self.oversized += 1
+        where = "there" if self._peer_limit else "on both servers"
+        self.log(
+            LogLevel.error,
+            f"Dropped a message on {go_quote(subject[:100])} for {self.remote_server}: maximum"
+            f" payload exceeded: {size} vs {self.link.peer.max_payload}; raise max_payload {where}",
+        )
 
     # errors
 
@@ -235,6 +277,7 @@ class LeafProtocol(CompressibleConnection, SynchronizedConnection):
         if isinstance(fault, AuthorizationViolation):
             text = fault.detail or "authentication error"
         elif isinstance(fault, LeafPayloadViolation):
+            self.oversized += 1
             text = f"Dropped a message: maximum payload exceeded: {text}"
         elif isinstance(fault, SlowConsumer):
             most = self.context.options.max_pending
@@ -265,6 +308,7 @@ class LeafProtocol(CompressibleConnection, SynchronizedConnection):
         if text := cluster_name_fault(info.cluster):
             self.refuse(text)
             return None
+        self.learn_limit(info)
         return info
 
     def error_received(self, argument: bytes) -> None:

@@ -113,6 +113,8 @@ def check_links(table: LeafTable, old: Options) -> None:
             continue
         if leaf.remote is None and old.leafnodes.compression != new.leafnodes.compression:
             leaf.compression_changed()
+        if old.max_payload != new.max_payload and leaf.closed_state is None:
+            leaf.configure_link(leaf.link)
         if streams_changed:
             # The new link denies other subjects: each JetStream answers only its own requests.
             leaf.close(ClosedState.CLIENT_CLOSED)

@@ -37,6 +37,8 @@ __all__ = ["LeafRemote"]
 
 #: How often the delay doubles while a hub refuses: 2, 4, 8 times ``reconnect``.
 _MOST_DOUBLINGS = 3
+#: The largest factor for timeouts. With the defaults, it allows for a satellite link.
+_MOST_PATIENCE = 4
 
 
 class LeafRemote:
@@ -52,6 +54,8 @@ class LeafRemote:
     def __init__(self, table: LeafTable, options: LeafRemoteOptions) -> None:
         self.options = options
         self.delay = 0.0
+        #: the factor for the timeouts of an attempt: nothing shows progress within one round trip
+        self.patience = 1
         self.leaf: HubLink | None = None
         self._table = table
         self._context = context = table.context
@@ -128,6 +132,15 @@ class LeafRemote:
         """Reset the delays after the hub has accepted the link."""
         self._ever = True
         self._attempts = self._refusals = 0
+        if self._context.client.clock.seconds() - self._started < self.options.first_info_timeout:
+            self.patience = 1
+
+    def timed_out(self) -> None:
+        """Give the next attempts more time."""
+        self.patience = min(2 * self.patience, _MOST_PATIENCE)
+
+    def _dial_timeout(self) -> float:
+        return self.patience * (self.options.dial_timeout or self._context.leafnodes.dial_timeout)
 
     def lost(self, leaf: HubLink) -> None:
         """Plan the next attempt after a connection was lost, whether or not the hub had accepted
@@ -173,8 +186,7 @@ class LeafRemote:
             self._log.debug(
                 "Trying to connect as leafnode to remote server on {url}", url=self.url.address
             )
-        timeout = self.options.dial_timeout or context.leafnodes.dial_timeout
-        connecting = self._connect(timeout)
+        connecting = self._connect(self._dial_timeout())
         self._connecting = connecting
         connecting.addCallbacks(self._connected, self._failed)
 
@@ -206,6 +218,8 @@ class LeafRemote:
             return
         self._connecting = None
         self._attempts += 1
+        if self._context.client.clock.seconds() >= self._started + self._dial_timeout():
+            self.timed_out()
         self._report(failure)
         self._wait(self._soon())
 

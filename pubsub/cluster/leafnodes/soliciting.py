@@ -28,9 +28,12 @@ from pubsub.errors import (
 from pubsub.interfaces import GLOBAL_ACCOUNT, Identity
 from pubsub.values.account_hashes import expand_denied
 from pubsub.values.clusters import cluster_name_fault
+from pubsub.values.links import HEADER_ROOM
 from pubsub.wire.server_lines import TRACING_PROTOCOL, LeafConnect, LeafInfo
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from pubsub.cluster.leafnodes.interfaces import Remote
     from pubsub.cluster.leafnodes.table import LeafTable
     from pubsub.values.compression import CompressionOptions
@@ -98,7 +101,16 @@ class SolicitedLeaf(LeafProtocol):
         if tls is not None and tls.handshake_first is not False:
             self._start_tls(tls)
         else:
-            self.await_step(self.remote.options.first_info_timeout, _too_late)
+            self._await_hub(self.remote.options.first_info_timeout, _too_late)
+
+    def _await_hub(self, seconds: float, too_late: Callable[[SolicitedLeaf], None]) -> None:
+        """Wait for a step of the handshake; longer after attempts that have timed out."""
+
+        def late(leaf: SolicitedLeaf) -> None:
+            leaf.remote.timed_out()
+            too_late(leaf)
+
+        self.await_step(seconds * self.remote.patience, late)
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         """Notify the remote after the transport was closed by either side."""
@@ -173,6 +185,7 @@ class SolicitedLeaf(LeafProtocol):
             # another INFO follows
             return
         self.nonce = info.nonce
+        self.learn_limit(info)
         self.headers = info.headers and not self.context.options.no_header_support
         self.tracing = info.proto >= TRACING_PROTOCOL
         self.remote_server = info.server_name or info.server_id
@@ -213,7 +226,7 @@ class SolicitedLeaf(LeafProtocol):
         self.transport.write(answer.to_bytes())
         rest, self.first_input = self.first_input or b"", b""
         self.compress()
-        self.await_step(self.remote.options.first_info_timeout, _too_late)
+        self._await_hub(self.remote.options.first_info_timeout, _too_late)
         if rest:
             self.dataReceived(rest)
         return True
@@ -231,7 +244,7 @@ class SolicitedLeaf(LeafProtocol):
         return options.tls
 
     def _start_tls(self, options: TlsOptions) -> None:
-        self.await_step(options.timeout or 2.0, _tls_too_late)
+        self._await_hub(options.timeout or 2.0, _tls_too_late)
         self.debug("Starting TLS leafnode client handshake")
         try:
             names = self.remote.certificate_names()
@@ -252,7 +265,7 @@ class SolicitedLeaf(LeafProtocol):
         if self.info is not None:
             self._first_info_received(self.info)
         else:
-            self.await_step(self.remote.options.first_info_timeout, _too_late)
+            self._await_hub(self.remote.options.first_info_timeout, _too_late)
 
     # CONNECT, and the INFO that answers it
 
@@ -281,11 +294,13 @@ class SolicitedLeaf(LeafProtocol):
             compress_mode=self.compression,
             remote_account=self.account,
             protocol=TRACING_PROTOCOL,
+            max_payload=self.announce_limit(),
+            header_room=HEADER_ROOM,
             **fields,
         )
         self.send(self.leaf_connect.to_bytes())
         self.debug("Remote leafnode connect msg sent")
-        self.await_step(CONNECT_TIMEOUT, _no_answer)
+        self._await_hub(CONNECT_TIMEOUT, _no_answer)
         if not info.info_on_connect:
             self._finish()
 

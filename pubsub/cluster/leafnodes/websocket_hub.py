@@ -54,10 +54,10 @@ def connect_websocket(
         refuses the request.
     """
     options = remote.options
-    total = timeout + options.first_info_timeout
+    total = timeout + options.first_info_timeout * remote.patience
     tls = options.tls or (TlsOptions() if options.needs_tls else None)
     if tls is not None:
-        total += tls.timeout
+        total += tls.timeout * remote.patience
     return open_link(lambda: _Request(table, remote, tls), connect, total, table.context.deadlines)
 
 

@@ -101,6 +101,9 @@ def _make(
     if config.direct or config.sourcing:
         request.check_identity(hosted)
         config = _for_sources(config, hosted)
+        shared = yield from request.check_position(hosted)
+        if shared is not None and config.opt_start_seq:
+            config = config.changed(opt_start_seq=shared + 1)
     is_continued = known is not None and config.sourcing and bool(config.durable_name)
     if known is not None and is_continued:
         before = known.config
@@ -264,8 +267,9 @@ def _unpin(request: ApiRequest) -> Answer:
 
 def _reset(request: ApiRequest) -> Steps[dict[str, Any]]:
     consumer = _consumer(request)
-    if get_header(request.headers, IDENTITY) is not None:
-        request.add_identity(request.stream())
+    if get_header(request.headers, IDENTITY) is not None and request.add_identity(request.stream()):
+        yield from request.check_position(request.stream())
+        consumer = _consumer(request)
     seq = yield from consumer.reset(request.read(_ResetRequest).seq)
     yield from _count(consumer)
     return {**_shown(consumer), "reset_seq": seq}

@@ -12,6 +12,7 @@ from twisted.logger import Logger
 
 from pubsub.jetstream.consumers.dead_letters import SUBJECT
 from pubsub.jetstream.consumers.key_rule import LIMIT, TOKENS
+from pubsub.jetstream.origins.heartbeats import IDLE_HEARTBEAT
 from pubsub.jetstream.streams.config import READS
 
 if TYPE_CHECKING:
@@ -31,7 +32,9 @@ def warn_of_unknown_keys(
     stream: StreamContext, metadata: Mapping[str, str], consumer: str = ""
 ) -> None:
     """Log the keys with our prefix that mean nothing for a stream, or for a consumer of it."""
-    known = _OF_CONSUMERS if consumer else (READS,) * stream.config.has_local_reads
+    known = (
+        _OF_CONSUMERS if consumer else (IDLE_HEARTBEAT,) + (READS,) * stream.config.has_local_reads
+    )
     unknown = [key for key in metadata if key.startswith(_PREFIX) and key not in known]
     account, name = stream.account, stream.config.name
     # not ``may_log``: these lines must not use up those for the errors of the stream
@@ -39,7 +42,8 @@ def warn_of_unknown_keys(
         _log.warn(
             "{kind} {name} has metadata without effect: {keys}{more}. "
             "This server knows only {reads}: local, for streams with allow_direct, "
-            "and these keys for consumers: {known}",
+            "{idle} for mirrors and sources, and these keys for consumers: {known}",
+            idle=IDLE_HEARTBEAT,
             reads=READS,
             kind="Consumer" if consumer else "Stream",
             name=" > ".join(filter(None, (account.name, name, consumer))),

@@ -18,6 +18,8 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField, JsonFields, is_empty
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.origins.identity import IDENTITY, SHARED, identity_at, shared_with
+from pubsub.jetstream.origins.rollback import AGREED, POSITION
+from pubsub.jetstream.streams.fetching import retrying
 from pubsub.jetstream.streams.headers import REQUIRED_API_LEVEL, add_headers
 from pubsub.wire.headers import get_header
 from pubsub.wire.json_pieces import go_json_pieces
@@ -256,6 +258,17 @@ class ApiRequest:
             self.error_headers = add_headers(b"", fields)
         self.answer_headers = add_headers(b"", fields)
         return not is_other
+
+    def check_position(self, hosted: HostedStream) -> Steps[int | None]:
+        """Add to the answer up to where the requester's copies agree with a stream. Return that
+        sequence if the stream was rolled back to it."""
+        header = get_header(self.headers, POSITION) or b""
+        found = yield from retrying(hosted.origins.rollbacks.compare, header)
+        if found is None:
+            return None
+        position, shared = found
+        self.answer_headers = add_headers(self.answer_headers, [(AGREED, b"%d" % shared)])
+        return shared if shared < position else None
 
 
 def _ignore(name: str) -> None:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from pubsub.jetstream.compiled import Run
 from pubsub.jetstream.consumers.config import ACK_FLOW_CONTROL, ConsumerConfig
+from pubsub.jetstream.origins.heartbeats import PASSED_HEARTBEAT, idle_heartbeat
 from pubsub.jetstream.status import LAST_CONSUMER, LAST_STREAM, status
 from pubsub.jetstream.streams.headers import read_number
 from pubsub.wire.headers import get_header
@@ -22,6 +23,9 @@ _SECOND = 1_000_000_000
 #: JsFlowControlMaxPending, and a sixteenth of it.
 _LARGEST_WINDOW = 32 * 1024 * 1024
 _FIRST_WINDOW = _LARGEST_WINDOW // 16
+#: For a mirror or source, the window shrinks as far as this while answers take so many seconds. On
+#: a narrow link, all other traffic waits behind the window.
+_SMALLEST_WINDOW, _SLOW = _FIRST_WINDOW // 8, 4.0
 #: Seconds of unused ``rate_limit_bps`` that a consumer may catch up on.
 _BURST = 1.0
 #: Seconds after the last message until the client is asked to acknowledge all messages so far, with
@@ -70,7 +74,10 @@ class PushSubject:
         self._credit = 0.0
         self._credited = seconds()
         self.last_active = seconds()
-        self._beat = seconds()
+        self._beat = self._asked = seconds()
+        #: seconds between heartbeats after the first one, if they differ; and whether it was sent
+        self._rare = idle_heartbeat(config.metadata, PASSED_HEARTBEAT)
+        self._is_idle = False
 
     def configure(self, config: ConsumerConfig) -> None:
         """Apply a new configuration."""
@@ -79,6 +86,7 @@ class PushSubject:
             self.active, self.last_active = False, self._seconds()
         self.config = config
         self._subject = config.deliver_subject.encode()
+        self._rare = idle_heartbeat(config.metadata, PASSED_HEARTBEAT)
         self.check_interest()
 
     def check_interest(self) -> bool:
@@ -88,7 +96,9 @@ class PushSubject:
             # a new subscriber did not get the last flow control request
             self._unanswered = self._covered = 0
             self._control_reply = b""
-            self._beat = self._seconds()
+            self._beat, self._is_idle = self._seconds(), False
+            if self.config.is_for_copies:
+                self._credit = 0.0
         if self.active and not active:
             self.last_active = self._seconds()
         self.active = active
@@ -128,7 +138,7 @@ class PushSubject:
 
     def sent(self, size: int) -> None:
         """Record the delivery of a message."""
-        self._beat = self._seconds()
+        self._beat, self._is_idle = self._seconds(), False
         if self.config.rate_limit_bps:
             self._credit -= size * 8
         if self.config.flow_control:
@@ -146,8 +156,8 @@ class PushSubject:
         """Send a flow control request: the client answers when it has read all earlier messages."""
         if self._control_reply:
             return
-        self._covered = self._unanswered
         self._control_reply = self._answers.new_control()
+        self._covered, self._asked = self._unanswered, self._seconds()
         headers = status(100, "FlowControl Request")
         self._outlet.publish(self._subject, b"", self._control_reply, headers)
 
@@ -155,9 +165,15 @@ class PushSubject:
         """Handle a flow control answer; return whether it answers the last request."""
         if subject != self._control_reply:
             return False
-        self._window = min(2 * self._window, _LARGEST_WINDOW)
+        if self.config.is_for_copies and self._seconds() - self._asked > _SLOW:
+            self._window = max(self._window // 2, _SMALLEST_WINDOW)
+        elif not self.config.is_for_copies or self._covered > self._window // 4:
+            self._window = min(2 * self._window, _LARGEST_WINDOW)
         self._unanswered = max(0, self._unanswered - self._covered)
         self._control_reply, self._covered = b"", 0
+        if self._unanswered > self._window:
+            # no message can follow that would cause the request
+            self.request_flow_control()
         return True
 
     # heartbeats
@@ -173,7 +189,7 @@ class PushSubject:
         """When :meth:`tick` has something to do; ``None`` for never."""
         if not self.config.idle_heartbeat or not self.active:
             return None
-        seconds = self.config.idle_heartbeat / _SECOND
+        seconds = (self._is_idle and self._rare) or self.config.idle_heartbeat / _SECOND
         return self._beat + (min(seconds, _SILENCE) if self._has_to_ask else seconds)
 
     def tick(self) -> None:
@@ -185,6 +201,7 @@ class PushSubject:
         is_idle = self._beat + self.config.idle_heartbeat / _SECOND <= now
         self._beat = now
         if is_idle:
+            self._is_idle = True
             self._send_heartbeat()
         if self._has_to_ask:
             self.request_flow_control()

@@ -164,13 +164,15 @@ cdef class CompiledCopies:
         :param seq: the origin's sequence up to which everything is copied.
         :param now: nanoseconds since 1970, the time of messages from a source.
         :param end: when to stop, in seconds of the reactor's clock.
-        :return: the new consumer sequence, the new sequence, and the number of messages that the
-            origin had after the last one.
+        :return: the new consumer sequence, the new sequence, the number of messages that the
+            origin had after the last one, and the sequence and time of the one with the latest time.
         """
         cdef const char* data
         cdef Entry* entry
         cdef Delivery delivery
         cdef uint64_t pending = 0
+        cdef uint64_t latest = 0
+        cdef uint64_t time = 0
         cdef int stored = 0
         seconds = self.stream.clock.seconds
         self.load_limits()
@@ -191,6 +193,8 @@ cdef class CompiledCopies:
                 consumer_seq += 1
                 seq = delivery.numbers[1]
                 pending = delivery.numbers[4]
+                if delivery.numbers[3] >= time:
+                    latest, time = seq, delivery.numbers[3]
                 stored += 1
                 if self.full and self.max_msgs_per_subject >= 0:
                     # the order of both limits determines which messages to remove
@@ -199,7 +203,7 @@ cdef class CompiledCopies:
                     break
         finally:
             self.end_run()
-        return consumer_seq, seq, pending
+        return consumer_seq, seq, pending, latest, time
 
     cdef int load_limits(self) except -1:
         """Read the limits, which may have changed since the last batch."""

@@ -20,6 +20,8 @@ class ICopier(Interface):
 
     seq = Attribute("int: the origin's sequence up to which everything is copied")
     identity = Attribute("str: the last known identity of the origin, '' if it is unknown")
+    landmark = Attribute("Landmark: a copied message, after whose time no earlier one was stored")
+    source = Attribute("StreamSource: the configuration")
     obstacle = Attribute("str: why messages of the origin are passed over, '' if none are")
 
     def start() -> OriginStart:

@@ -11,6 +11,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.limits import MAX_SEQ
 from pubsub.jetstream.origins.interfaces import ICopier
 from pubsub.jetstream.origins.requests import OriginStart
+from pubsub.jetstream.origins.rollback import NO_LANDMARK, Landmark
 from pubsub.jetstream.origins.runs import CopiedRun, CopyRuns
 from pubsub.jetstream.origins.transforms import OriginTransforms
 from pubsub.jetstream.streams.timeline import Setback
@@ -57,13 +58,21 @@ class MirrorCopier:
         return self._position.identity
 
     @property
+    def landmark(self) -> Landmark:
+        """The last message, if the mirror still has it, and its times are in order."""
+        store = self._stream.store
+        if self._stream.timeline.setbacks or self.obstacle or not store.subject_of(self.seq):
+            return NO_LANDMARK
+        return Landmark(self.seq, store.last_time)
+
+    @property
     def obstacle(self) -> str:
-        """Why messages of the origin are passed over."""
-        if not 0 < self._position.seq == self.seq:
+        """Why the mirror differs from its origin. Later messages do not change that."""
+        if not self._position.seq:
             return ""
         return (
-            f"the origin was replaced, and its new messages up to sequence {self.seq} are not"
-            " copied: create the mirror again"
+            "the mirror has diverged: the origin was replaced, and its new messages up to sequence"
+            f" {self._position.seq} are not copied: create the mirror again"
         )
 
     def start(self) -> OriginStart:
@@ -112,3 +121,4 @@ class MirrorCopier:
         self._position.identity = ""
         if self.seq > max(shared, self.source.opt_start_seq - 1):
             self._position.seq = self.seq
+            self._position.commit(self._stream.commits)

@@ -6,6 +6,8 @@ the stream's store also has the position of each source, in the form of a consum
 positions, but keep the messages; so a start reads the messages after the oldest position. The
 position of a silent source is stored again from time to time, so that these are few.
 
+The position of a removed source stays, so that the source continues there if it is added again.
+
 A mirror has such a record for the identity of its origin.
 """
 
@@ -28,12 +30,14 @@ if TYPE_CHECKING:
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IConsumerStore, IStreamStore
 
-__all__ = ["StoredPosition", "recall_positions"]
+__all__ = ["StoredPosition", "prune_positions", "recall_positions"]
 
 _LENGTH = 16
 #: The number of sequences at the end of a stream that are searched for a new source, and how many
 #: of them together.
 _MOST, _TOGETHER = 1_000_000, 4096
+#: The number of removed sources whose positions stay: the sites of a large fleet.
+_FORMER = 1024
 
 
 class CopiedMessage(NamedTuple):
@@ -53,6 +57,7 @@ class StoredPosition:
     :ivar identity: the identity of the origin, ``""`` if it is unknown.
     :ivar since: the time before which messages of the origin are not copied, as they may have been
         copied before the stream had a position; in nanoseconds since 1970.
+    :ivar landmark: see :mod:`~pubsub.jetstream.origins.rollback`; stored if ``stores_landmark``.
     :ivar is_known: whether the store had the position.
     :ivar last: the last sequence of this stream when the position was stored.
     """
@@ -70,11 +75,15 @@ class StoredPosition:
         self.is_known = known is not None
         self._record: IConsumerStore | None = None
         self.seq, self.last, self.identity, self.since = 0, 0, "", 0
+        self.landmark, self.stores_landmark = (0, 0), False
         if known is not None:
             record, self._record = known
             fields = decode_object(record)
             self.identity, since = str(fields.get("identity", "")), fields.get("since")
             self.since = since if type(since) is int and 0 < since < 2**63 else 0
+            match fields.get("landmark"):
+                case [int(seq), int(time)] if 0 < seq < 2**63 and 0 < time < 2**63:
+                    self.landmark = seq, time
             self.seq, self.last = self._record.progress().delivered
         #: the last stored position, and the last durable one
         self._stored = self._durable = self.seq, self.identity
@@ -89,10 +98,11 @@ class StoredPosition:
         before, self._stored = self._stored, (self.seq, self.identity)
         if self._record is not None and before == self._stored:
             return False
-        if self._record is None or before[1] != self.identity:
-            description = go_json(
-                {"source": self.index, "identity": self.identity, "since": self.since}
-            )
+        if self._record is None or before[1] != self.identity or self.stores_landmark:
+            fields = {"source": self.index, "identity": self.identity, "since": self.since}
+            if self.stores_landmark:
+                fields["landmark"] = [*self.landmark]
+            description = go_json(fields)
             if self._record is None:
                 self._record = OwnRecord.SOURCE.add(self._store, description, self._key)
             else:
@@ -135,6 +145,8 @@ class StoredPosition:
 
         The store may have kept the later position, so the next commit has to replace it.
         """
+        if (self.seq, self.identity) != self._durable:
+            self.landmark = 0, 0
         self.seq, self.identity = self._durable
         self._under_way.clear()
         if not OwnRecord.SOURCE.get(self._store, self._key):
@@ -146,6 +158,20 @@ class StoredPosition:
         """Delete the position, as the stream does not have this source any more."""
         if self._record is not None:
             self._record.destroy()
+
+
+def prune_positions(store: IStreamStore, indexes: Iterable[str]) -> None:
+    """Delete the oldest positions of removed sources, if these are many.
+
+    :param indexes: the names of the present sources.
+    """
+    records = OwnRecord.SOURCE.each(store)
+    if len(records) > _FORMER:
+        for index in indexes:
+            records.pop(short_hash(index, _LENGTH).decode(), None)
+        former = sorted(records.values(), key=lambda each: each.kept.progress().delivered[1])
+        for each in former[:-_FORMER]:
+            each.kept.destroy()
 
 
 def recall_positions(store: IStreamStore, positions: Iterable[StoredPosition]) -> Steps[None]:
@@ -191,3 +217,4 @@ def _complete(positions: Mapping[str, StoredPosition], found: Mapping[str, Copie
         last = found.get(index)
         if last is not None and last.seq > position.last:
             position.seq, position.identity = last.origin_seq, last.identity
+            position.landmark = 0, 0

@@ -4,9 +4,9 @@ Theory of operation. The origin can be a stream of this server, of another accou
 behind a leaf node: requests and messages reach it through subjects. The reader has one of these
 states::
 
-    WAITING ──(time)──▶ REQUESTING ──(answer)──▶ READING
-       ▲                     │                      │
-       └──(error, no answer)─┴──(gap, 10 s silence)─┘
+    WAITING ──(time)──▶ REQUESTING ──(answer)──▶ READING ◀──(room, or none)──▶ HOLDING
+       ▲                     │                      │                             │
+       └──(error, no answer)─┴───(gap, silence)─────┴──────(room after a gap)─────┘
 
 The consumer is created again whenever a message may be missing. It begins after the last message
 that was copied, so each message is copied once. In state READING, the origin sends heartbeats, each
@@ -17,9 +17,23 @@ The subject of the requests has subscribers while the origin's server is connect
 through other servers. When they return after an interruption, the reader creates the consumer
 again at once: the origin may have been started again, and then has no consumer.
 
+On a narrow link, silence may be a long transfer, also of other traffic or to another server of this
+cluster. So the reader first sends a *probe*: an invalid request, whose refusal queues behind the
+deliveries. The consumer is gone only if the refusal arrives before any of them.
+
+While the stream refuses a message of an external origin, the reader is HOLDING what arrives, flow
+control requests included, so that the origin stops and nothing crosses the link twice.
+
+An origin may have been rolled back (:mod:`~pubsub.jetstream.origins.rollback`). If it does not
+check that itself, the sign is a delivery with a copied sequence and a time after the landmark. A
+consumer with acknowledgements repeats such sequences anyway; otherwise the reader requests a second
+consumer that begins at that time, and reads the one that begins earlier.
+
 Whatever keeps messages from being copied is the reader's ``error``, which the stream's info shows,
 and the log once. That of a request ends with the next consumer; one that a new consumer may have
 again ends only when a message is copied, or a heartbeat shows that none is missing.
+
+This is one file because it is one state machine.
 """
 
 from __future__ import annotations
@@ -34,17 +48,18 @@ from typing import TYPE_CHECKING, Any
 from twisted.logger import Logger
 
 from pubsub.jetstream import errors
-from pubsub.jetstream.consumers.config import ACK_FLOW_CONTROL
+from pubsub.jetstream.consumers.config import ACK_FLOW_CONTROL, ACK_NONE
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.limits import MAX_SEQ
+from pubsub.jetstream.origins.held import BlockedOrigins, HeldMessages
 from pubsub.jetstream.origins.identity import SHARED
-from pubsub.jetstream.origins.names import read_delivered
-from pubsub.jetstream.origins.requests import LEVELS, ConsumerAnswer
+from pubsub.jetstream.origins.names import Delivered, read_delivered
+from pubsub.jetstream.origins.requests import LEVELS, ConsumerAnswer, OriginStart
 from pubsub.jetstream.status import LAST_CONSUMER, LAST_STREAM
 from pubsub.jetstream.streams.fetching import NotCached, arrival
 from pubsub.jetstream.streams.headers import add_headers, read_number
 from pubsub.router.subjects import is_publishable
-from pubsub.steps import complete
+from pubsub.steps import TURN, complete
 from pubsub.store_interfaces import StoreFailed
 from pubsub.wire.headers import get_header
 
@@ -73,6 +88,14 @@ _ANSWER, _RESET = 30.0, 5.0
 _ELECTION = 2.0
 #: Minimum seconds between two requests; more for each failure in a row, up to a maximum.
 _PAUSE, _MORE, _LONGEST = 2.0, 10.0, 120.0
+#: The longest pause while a message does not arrive, if each attempt costs a window of traffic.
+_LONGEST_COSTLY = 900.0
+#: How often the silence doubles for consumers that have sent nothing.
+_DOUBLINGS = 4
+#: Seconds between two attempts to store a held message.
+_ROOM = 0.5
+#: Minimum seconds between two log lines about removed messages, which are usual in a bucket.
+_REMINDER = 60.0
 #: Each delay is longer by a random time in this range, so that many streams do not begin together.
 _JITTER = 0.1, 0.2
 #: The number of heartbeats after which a missing flow control answer is an error.
@@ -83,6 +106,8 @@ _FEW = 10
 #: The number of messages that get a commit of their own, which costs as much as copying them.
 _LARGE = 128
 
+#: invalid JSON, which each server refuses without any effect
+_PROBE = b"probe"
 _CONTROL = b"NATS/1.0 100 "
 _NO_RESPONDERS = b"NATS/1.0 503"
 _FLOW_CONTROL = b"$JS.FC."
@@ -96,6 +121,7 @@ class _State(enum.Enum):
     WAITING = enum.auto()
     REQUESTING = enum.auto()
     READING = enum.auto()
+    HOLDING = enum.auto()
     CLOSED = enum.auto()
 
 
@@ -108,6 +134,9 @@ class OriginReader:
     :param required: the error if the given consumer has another ack policy than ``flow_control``.
     :param caught_up: called while the origin has only few messages that were not copied.
     :param interest: notifies the reader of subscriptions to the subject of its requests.
+    :param blocked: shared by the readers of the account.
+    :param diverged: called when a mirror turns out to differ from its origin.
+    :ivar missed: the number of sequences that the origin has removed before they were copied.
     :ivar lag: the number of messages that the origin had after the last one.
     :ivar error: why messages are not copied, ``None`` if they are.
     """
@@ -124,19 +153,27 @@ class OriginReader:
         required: Problem,
         caught_up: Callable[[], object],
         interest: InterestObservers,
+        blocked: BlockedOrigins,
+        diverged: Callable[[], object],
     ) -> None:
         self._stream = stream
         self._requests = requests
         self._copier = copier
         self._client = client
         self._required = required
-        self._caught_up = caught_up
+        self._caught_up, self._diverged = caught_up, diverged
+        self._blocked, self._held = blocked, HeldMessages(blocked)
+        source = copier.source
+        self._is_external = source.external is not None
+        filters = {source.filter_subject, *(each.src for each in source.subject_transforms)}
+        self._wants_all = filters <= {"", ">"} and not requests.is_given
         self._seconds: Callable[[], float] = stream.clock.seconds
         self._sink = make_sink(stream.notices.paced(self.receive))
         self._state = _State.WAITING
         self._timer: IDelayedCall | None = None
         #: the subscription for the answer to the request
-        self._inbox = b""
+        self._inbox = self._probe_reply = b""
+        self._requested_name = ""
         self._level = LEVELS[0]
         self._failures = 0
         #: the requests in a row that were repeated early
@@ -147,6 +184,18 @@ class OriginReader:
         self._heard: float | None = None
         #: seconds without any message after which the consumer is created again
         self._silence = _SILENCE
+        #: since when a message is due in spite of rare heartbeats, and since when it is probed
+        self._doubted: float | None = None
+        self._probed: float | None = None
+        #: the consumers in a row that were silent; those that were given up, and at which position
+        self._timeouts, self._setbacks, self._stuck_at = 0, 0, -1
+        #: whether the origin checks positions, and so also knows rare heartbeats
+        self._is_checked = False
+        #: whether messages after the held ones were dropped, and whether a mirror has passed some
+        self._is_cut = self._has_passed = False
+        #: whether the consumer has acknowledgements, and whether it ends after the next one
+        self._acknowledges = self._has_gap = False
+        self.missed, self._missed_logged, self._reminded = 0, 0, -_REMINDER
         self._consumer = b""
         #: the last delivery of the consumer: consumer sequence, and stream sequence
         self._delivered = (0, 0)
@@ -159,6 +208,7 @@ class OriginReader:
         self._deliver_subject = ""
         self._interest = interest
         interest.add(requests.subject, self)
+        self._block(copier.obstacle)
         self._wait()
 
     @property
@@ -168,19 +218,31 @@ class OriginReader:
             return -1
         return round((self._seconds() - self._heard) * 1_000_000_000)
 
-    def _report(self, error: ApiError | None, lasting: bool = False) -> None:
-        """Set or end the error, and log a change."""
+    def _report(self, error: ApiError | None, lasting: bool = False, blocks: bool = False) -> None:
+        """Set or end the error, and log a change.
+
+        :param blocks: the error is a warning of ``/healthz``.
+        """
         self.error, self._is_lasting = error, lasting
         text = error.text if error is not None else ""
+        self._block(self._copier.obstacle or (text if blocks else ""))
         if text != self._logged and self._log_line(
             f"cannot be copied: {text}" if text else "is copied again", warning=bool(text)
         ):
             self._logged = text
 
-    def _log_line(self, text: str, warning: bool = True) -> bool:
+    def _block(self, reason: str) -> None:
+        if reason:
+            name = self._stream.config.name
+            text = f"Stream {name} cannot copy its origin {self._requests.origin}: {reason}"
+            self._blocked.reasons[self] = name, text
+        else:
+            self._blocked.reasons.pop(self, None)
+
+    def _log_line(self, text: str, warning: bool = True, always: bool = False) -> bool:
         """Log something about the origin, unless the stream has logged too much."""
         stream = self._stream
-        if warning and not stream.may_log():
+        if warning and not always and not stream.may_log():
             return False
         (self._log.warn if warning else self._log.info)(
             "Stream {account} > {stream}: its origin {origin} {text}",
@@ -193,9 +255,9 @@ class OriginReader:
 
     # requesting a consumer
 
-    def _wait(self) -> None:
+    def _wait(self, pause: float = 0.0) -> None:
         """Schedule the next request."""
-        delay = random.uniform(*_JITTER)
+        delay = pause + random.uniform(*_JITTER)
         if self._requested is not None:
             delay += max(0.0, self._requested + _PAUSE - self._seconds())
             delay += min(_MORE * self._failures, _LONGEST)
@@ -209,17 +271,45 @@ class OriginReader:
 
     def retry(self) -> None:
         """Create the consumer again, as messages may be missing."""
-        if self._state == _State.READING:
+        if self._state == _State.HOLDING:
+            self._cut()
+        elif self._state == _State.READING:
             self._leave()
             self._wait()
 
+    def _back_off(self, longest: float = _LONGEST) -> None:
+        """Give up a consumer. The next one sends its window again, so the pauses grow."""
+        pause = min(_PAUSE * (2 ** min(self._setbacks, 16) - 1), longest)
+        self._setbacks += 1
+        self._leave()
+        self._wait(pause if self._is_external else 0.0)
+
+    def _is_stuck(self) -> bool:
+        """Whether nothing was copied since the last call."""
+        before, self._stuck_at = self._stuck_at, self._copier.seq
+        if before != self._stuck_at:
+            self._setbacks = 0
+        return before == self._stuck_at
+
     def restart(self) -> None:
         """Read again, as the store has lost changes."""
-        if self._state in (_State.REQUESTING, _State.READING):
-            self._report(self._requests.error("the store cannot write"), lasting=True)
+        if self._state == _State.WAITING:
             # an answer that is under way is about a position that is lost
-            self._leave()
+            self._end_inbox()
+        elif self._state != _State.CLOSED:
+            self._report(self._requests.error("the store cannot write"), lasting=True)
+            self._is_stuck()
+            self._back_off()
+
+    def configured(self, heartbeat: float) -> None:
+        """The stream was updated, which also lets an operator end a pause."""
+        if self._state == _State.WAITING and self._setbacks:
             self._wait()
+        if heartbeat != self._requests.heartbeat:
+            self._requests.heartbeat = heartbeat
+            if self._state != _State.READING and self._inbox and not self._held:
+                self._request()
+            self.retry()
 
     def interest_changed(self, change: int) -> None:
         """Create the consumer again if the origin's server was disconnected, and is back.
@@ -229,8 +319,15 @@ class OriginReader:
         """
         if self._state == _State.CLOSED:
             return
+        if change and self._requests.heartbeat and self._doubted is None:
+            # a new connection may come before the end of the old one
+            self._doubted = self._seconds()
+            if self._state == _State.READING:
+                self._check_silence()
         if change < 0:
             self._interrupted = True
+        elif self._interrupted and self._state == _State.HOLDING:
+            self._cut()
         elif self._interrupted or (self._failures and self._state == _State.WAITING):
             self._interrupted = False
             self._failures = 0
@@ -240,7 +337,11 @@ class OriginReader:
     def _leave(self) -> None:
         """End the subscriptions."""
         self._consumer = b""
+        self._held.clear()
         complete(self._sink.listen(()))
+        self._end_inbox()
+
+    def _end_inbox(self) -> None:
         if self._inbox:
             self._client.unsubscribe(self._inbox)
             self._inbox = b""
@@ -256,15 +357,27 @@ class OriginReader:
         timer = self._timer
         self._stream.account.slices.call(call)
 
-    def _request(self) -> None:
+    def _position(self) -> int:
+        """The sequence that the origin must have reached; 0 if that is unknown."""
+        copier = self._copier
+        is_reached = copier.identity and copier.seq >= copier.source.opt_start_seq
+        # a migration lets a stream be ahead of its local origin for a moment
+        seq: int = copier.seq if self._is_external else copier.landmark.seq
+        return seq if is_reached and not copier.obstacle else 0
+
+    def _request(self, first: ConsumerAnswer | None = None) -> None:
+        """Request a consumer; after a ``first`` one, that which begins after the landmark."""
         self._leave()
         self._requested = self._seconds()
         self._interrupted = False
+        landmark = self._copier.landmark
+        start = self._copier.start() if first is None else OriginStart(time=landmark.time + 1)
         subject, headers, payload, consumer = self._requests.next(
-            self._level, self._copier.start(), self._copier.identity
+            self._level, start, self._copier.identity, b"%d %d %d" % (self._position(), *landmark)
         )
+        self._requested_name = consumer
         reply = self._requests.reply_subject(self._stream.account, consumer)
-        self._inbox = self._client.subscribe(reply, self._answered)
+        self._inbox = self._client.subscribe(reply, partial(self._answered, first))
         wait = _RESET if self._requests.is_given else _ANSWER
         early = _ELECTION * 2**self._repeated
         if self._stream.account.cluster is not None and early < wait:
@@ -295,7 +408,6 @@ class OriginReader:
         if self._repeated:
             self._report(self._unreached("no answer to"))
         self._repeated += 1
-        self._leave()
         self._wait()
 
     def _unanswered(self) -> None:
@@ -305,18 +417,20 @@ class OriginReader:
         self._failures += 1
         self._report(error)
         self._level = LEVELS[0]
-        self._leave()
         self._wait()
 
-    def _answered(self, message: InternalMessage) -> None:
-        if self._state != _State.REQUESTING:
+    def _answered(self, first: ConsumerAnswer | None, message: InternalMessage) -> None:
+        """Accept an answer until the next request is sent: it may queue behind other traffic."""
+        if self._state not in (_State.REQUESTING, _State.WAITING):
             return
-        self._client.unsubscribe(self._inbox)
-        self._inbox, self._repeated = b"", 0
+        self._end_inbox()
+        self._repeated = 0
+        self._requests.latency = self._seconds() - (self._requested or self._seconds())
+        self._enter(_State.REQUESTING, _ANSWER, self._unanswered)
         # the origin answers all requests at once that have waited for the same commit
-        self._in_turn(partial(self._take_answer, message))
+        self._in_turn(partial(self._take_answer, message, first))
 
-    def _take_answer(self, message: InternalMessage) -> None:
+    def _take_answer(self, message: InternalMessage, first: ConsumerAnswer | None) -> None:
         if message.headers.startswith(_NO_RESPONDERS):
             self._failed(self._unreached("no responders for"))
             return
@@ -335,17 +449,29 @@ class OriginReader:
                     return
             if answer.identity and self._copier.identity not in ("", answer.identity):
                 self._replace_origin(shared)
+            elif answer.agreed is not None:
+                if answer.agreed < self._position():
+                    self._replace_origin(answer.agreed, rolled_back=True)
+            elif first is not None:
+                answer = answer if answer.delivered < self._copier.landmark.seq else first
+            elif self._is_external and self._copier.landmark.seq and answer.ack_policy == ACK_NONE:
+                self._request(answer)
+                return
             self._read(answer)
         except ApiError as error:
             self._refused(error, shared)
 
-    def _replace_origin(self, shared: int) -> None:
-        """The origin has another identity."""
-        how = f"restored up to sequence {shared}" if shared else "created again"
-        self._log_line(f"was {how}; it had been copied up to sequence {self._copier.seq}")
+    def _replace_origin(self, shared: int, rolled_back: bool = False) -> None:
+        """The origin has another identity, or uses sequences again."""
+        how = f"restored up to sequence {shared}" if shared or rolled_back else "created again"
+        self._log_line(
+            f"was {how}; it had been copied up to sequence {self._copier.seq}", always=True
+        )
         self._copier.forget_origin(shared)
-        if self._copier.obstacle:
-            self._log_line(f"cannot be copied: {self._copier.obstacle}")
+        if obstacle := self._copier.obstacle:
+            self._log_line(f"cannot be copied: {obstacle}")
+            self._block(obstacle)
+            self._diverged()
 
     def _refused(self, error: ApiError, shared: int) -> None:
         if error.problem.number == errors.CONSUMER_STREAM_IDENTITY_MISMATCH.number:
@@ -368,7 +494,13 @@ class OriginReader:
         if 0 < copied < answer.delivered:
             # the origin has removed them, or its consumer is ahead of a stream that was restored
             skipped = f"{copied + 1} to {answer.delivered}"
-            self._log_line(f"does not deliver the sequences {skipped} any more")
+            self._log_line(f"does not deliver the sequences {skipped} any more", always=True)
+            if self._wants_all:
+                self.missed += answer.delivered - copied
+                self._missed_logged += answer.delivered - copied
+        self._is_checked = answer.agreed is not None
+        self._acknowledges = answer.ack_policy == ACK_FLOW_CONTROL
+        self._is_cut = self._has_gap = self._has_passed = False
         self._consumer = answer.consumer
         self._delivered = 0, answer.delivered
         self._stalled = b"", 0
@@ -376,17 +508,69 @@ class OriginReader:
         self._deliver_subject = subject.decode()
         if not self._is_lasting:
             self._report(None)
-        self._heard = self._seconds()
+        elif self._is_external and self._setbacks:
+            self.lag = answer.pending
+        self._heard = self._doubted = self._seconds()
+        self._probed = None
         self._silence = max(_SILENCE, _MISSING * answer.heartbeat)
-        self._enter(_State.READING, self._silence, self._check_silence)
-        if answer.pending < _FEW:
+        self._check_silence()
+        if answer.pending < _FEW and not self._copier.obstacle:
             self._caught_up()
         # the origin begins to deliver when it learns of this subscription
         complete(self._sink.listen([subject]))
 
+    # silence
+
     def _check_silence(self) -> None:
-        silence = self._seconds() - (self._heard or 0.0)
-        if silence >= self._silence:
+        since = self._doubted
+        if since is None:
+            is_rare = self._is_checked and not self._requests.is_given
+            since = (self._heard or 0.0) + (2 * self._requests.heartbeat if is_rare else 0)
+        left = since + self._silence * 2**self._timeouts - self._seconds()
+        if left > 0:
+            self._enter(_State.READING, left, self._check_silence)
+        elif self._is_external:
+            self._probe()
+        else:
+            self._give_up()
+
+    def _probe(self) -> None:
+        """Find out whether deliveries are in flight. The probe needs no further permission."""
+        now = self._seconds()
+        if self._probed is None:
+            # the answer to an earlier probe is ahead of later deliveries
+            self._end_inbox()
+            self._probed = now
+            self._probe_reply = self._requests.reply_subject(
+                self._stream.account, self._requested_name
+            )
+            self._inbox = self._client.subscribe(self._probe_reply, self._probe_answered)
+        elif now - self._probed >= _ANSWER:
+            text = "no message, heartbeat or answer: the link is congested or down"
+            self._report(self._requests.error(text), lasting=True)
+        self._enter(
+            _State.READING, min(max(now - self._probed, _ELECTION), _SILENCE), self._check_silence
+        )
+        if not self._client.publish(self._requests.subject.encode(), _PROBE, self._probe_reply):
+            self._give_up()
+
+    def _probe_answered(self, message: InternalMessage) -> None:
+        def conclude() -> None:
+            if self._probed is not None and not self._sink.has_backlog:
+                self._give_up()
+            else:
+                self._enter(_State.READING, _PAUSE, self._check_silence)
+
+        if self._state == _State.READING:
+            # earlier deliveries reach the reader at the end of the turn
+            self._enter(_State.READING, 0.0, conclude)
+
+    def _give_up(self) -> None:
+        """Replace a consumer that has fallen silent."""
+        has_sent = self._doubted != self._heard
+        self._timeouts = 0 if has_sent else min(self._timeouts + 1, _DOUBLINGS)
+        # otherwise, the next rare heartbeat is not due yet
+        if self._doubted is None or not has_sent:
             # without the random end, so that the text stays the same
             subject = (
                 self._requests.deliver_subject or f"{self._deliver_subject.rpartition('.')[0]}.*"
@@ -395,9 +579,7 @@ class OriginReader:
                 f"no message or heartbeat on {subject}: check that imports and permissions allow it"
             )
             self._report(self._requests.error(text), lasting=True)
-            self.retry()
-        else:
-            self._enter(_State.READING, self._silence - silence, self._check_silence)
+        self.retry()
 
     # receiving messages
 
@@ -407,12 +589,15 @@ class OriginReader:
         :param end: when to stop, in seconds of the reactor's clock.
         """
         stream = self._stream
+        if self._state == _State.HOLDING:
+            self._hold(batch, end)
+            return None
         if self._state != _State.READING:
             # of an earlier consumer, or for a stream that is closed now
             while batch and self._seconds() < end:
                 batch.popleft()
             return None
-        self._heard = self._seconds()
+        self._heard, self._doubted, self._probed, self._timeouts = self._seconds(), None, None, 0
         needs_ids = stream.ids.is_unprepared and (stream.config.sources or stream.ids.are_due)
         if needs_ids and (reading := stream.ids.prepare_soon()) is not None:
             return reading
@@ -449,17 +634,21 @@ class OriginReader:
         except StoreFailed:
             if self._state == _State.READING:
                 self._not_copied(self._copier.seq + 1, ApiError(errors.MESSAGE_COUNTER_BROKEN))
+                self.retry()
             return
         while batch and self._state == _State.READING:
             yield from self.receive(batch, self._seconds()) or ()
 
     def _take_run(self, batch: Batch, end: float) -> bool:
         """Copy ordinary messages; return whether the batch is empty now."""
-        before, _ = self._delivered
+        before, seq = self._delivered[0], self._copier.seq
+        if not seq:
+            # the sequences before the first message are not missing
+            return False
         run = self._copier.copy_run(batch, self._consumer, before, end)
         if run.consumer_seq != before:
             self._delivered = run.consumer_seq, run.seq
-            self._copied(run.pending)
+            self._copied(run.pending, run.seq - seq - (run.consumer_seq - before))
         return not batch
 
     def _take(self, subject: bytes, reply: bytes, headers: bytes, payload: bytes) -> None:
@@ -471,37 +660,129 @@ class OriginReader:
             # of an earlier consumer
             return
         consumer_seq, seq = self._delivered
-        if delivered.seq <= self._copier.seq:
+        if delivered.seq <= self._copier.seq and not self._is_reused(delivered):
+            self._has_passed = bool(self._copier.obstacle)
             # a consumer with acknowledgements begins with the first message that has none
             if delivered.consumer_seq == consumer_seq + 1 and delivered.seq > seq:
                 self._delivered = delivered.consumer_seq, delivered.seq
             return
         if delivered.consumer_seq != consumer_seq + 1:
-            self.retry()
+            self._lost()
             return
+        seq = self._copier.seq
         try:
             self._copier.copy(delivered, subject, headers, payload)
         except ApiError as error:
             self._not_copied(delivered.seq, error)
+            if self._is_external and self._lacks_room(error, len(headers) + len(payload)):
+                self.lag = max(self.lag, delivered.pending + 1)
+                self._held.put_back((subject, reply, headers, payload))
+                self._enter(_State.HOLDING, _ROOM, partial(self._in_turn, self._store_held))
+            else:
+                self._is_stuck()
+                self._back_off(_LONGEST_COSTLY)
             return
         self._delivered = delivered.consumer_seq, delivered.seq
-        self._copied(delivered.pending)
+        self._copied(delivered.pending, seq and delivered.seq - seq - 1)
 
-    def _copied(self, pending: int) -> None:
+    def _is_reused(self, delivered: Delivered) -> bool:
+        """Whether a delivery shows that its sequence has a new message, which can be copied."""
+        copier = self._copier
+        landmark, identity = copier.landmark, copier.identity
+        if delivered.seq <= landmark.seq and delivered.time > landmark.time:
+            # not the sequence before this one: its delivery may have been lost
+            shared = min(self._delivered[1], delivered.seq - 1)
+            self._replace_origin(shared, rolled_back=True)
+            copier.begin(shared, identity)
+        return bool(delivered.seq > copier.seq)
+
+    def _copied(self, pending: int, missing: int) -> None:
         """Messages were copied.
 
         :param pending: the number of messages that the origin had after them.
+        :param missing: the number of sequences before and between them that had no message.
         """
         self.lag = max(pending - 1, 0)
-        if pending < _FEW:
+        if missing > 0 and self._wants_all:
+            self.missed += missing
+        if pending < _FEW and not self._copier.obstacle:
             self._caught_up()
-        self._flows()
+        if self._state == _State.READING:
+            self._flows()
 
     def _not_copied(self, seq: int, error: ApiError) -> None:
-        """Try again later, since the stream may have room then."""
         problem = error.problem._replace(text="{}")
-        self._report(ApiError(problem, f"message {seq} is not stored: {error.text}"), lasting=True)
-        self.retry()
+        text = f"message {seq} is not stored: {error.text}"
+        self._report(ApiError(problem, text), lasting=True, blocks=True)
+
+    def _lost(self, confirmed: bool = False) -> None:
+        """A delivery is missing. If it is the same one again, a server on the way drops it."""
+        is_again = self._stuck_at == self._copier.seq and self._is_checked and self._is_external
+        if is_again and self._acknowledges and self._delivered[0] and not confirmed:
+            # wait for a flow control request, or each attempt would repeat the messages before it
+            self._has_gap = True
+            return
+        if self._is_stuck():
+            text = (
+                f"the message after sequence {self._copier.seq} does not arrive, probably because"
+                " it exceeds max_payload of a server on the way, as the logs show: raise that"
+                " limit, or delete the message"
+            )
+            self._report(self._requests.error(text), lasting=True, blocks=True)
+            # the rate limit of nats-server lets no large message pass
+            self._requests.trickles = is_again and not self._requests.is_given
+        self._back_off(_LONGEST if self._requests.trickles else _LONGEST_COSTLY)
+
+    # while the stream is full
+
+    def _lacks_room(self, error: ApiError, size: int) -> bool:
+        """Whether waiting helps. Otherwise an operator may delete the message in the origin."""
+        is_full = error.problem.code >= 500 or error.problem == errors.ACCOUNT_RESOURCES_EXCEEDED
+        return is_full and not 0 < self._stream.config.max_bytes < size
+
+    def _hold(self, batch: Batch, end: float) -> None:
+        self._heard, self._doubted, reply = self._seconds(), None, b""
+        while batch:
+            message = batch.popleft()[1:]
+            # heartbeats have no reply subject
+            if (reply := message[1]) and not self._is_cut and not self._held.add(message):
+                self._cut()
+            if self._seconds() >= end:
+                break
+        if delivered := read_delivered(reply):
+            self.lag = max(self.lag, len(self._held) + delivered.pending)
+
+    def _cut(self) -> None:
+        """Receive no more, and request the rest when the held messages are stored."""
+        self._is_cut = True
+        complete(self._sink.listen(()))
+
+    def _store_held(self) -> None:
+        stream, timer, pause = self._stream, self._timer, 0.0
+        before, end = stream.store.last_seq, self._seconds() + TURN / 3
+        # a refusal or a gap sets another timer
+        while self._held and self._timer is timer:
+            message = self._held.take()
+            try:
+                self._take(*message)
+            except NotCached:
+                self._held.put_back(message)
+                pause = _ROOM
+            if pause or self._seconds() >= end:
+                break
+        self._copier.end_batch()
+        if stream.store.last_seq != before:
+            stream.appended()
+            stream.count()
+        if self._timer is not timer or self._state != _State.HOLDING:
+            return
+        if self._held:
+            self._enter(_State.HOLDING, pause, partial(self._in_turn, self._store_held))
+        elif self._is_cut:
+            self._back_off()
+        else:
+            self._check_silence()
+            self._flows()
 
     # heartbeats and flow control
 
@@ -509,19 +790,25 @@ class OriginReader:
         if reply:
             if _is_flow_control(reply):
                 self._confirm(reply)
+                if self._has_gap:
+                    self._lost(confirmed=True)
             return
         last = get_header(headers, LAST_CONSUMER)
         stalled = get_header(headers, b"Nats-Consumer-Stalled")
         if last is not None and 0 < read_number(last) != self._delivered[0]:
-            self.retry()
+            self._lost(confirmed=stalled is not None)
         elif stalled is not None and _is_flow_control(stalled):
             self._stall(stalled)
         else:
+            self._setbacks = 0
             self._flows()
 
     def _confirm(self, request: bytes) -> None:
         """Answer a flow control request when everything up to here is durable."""
-        last = self._delivered[0], self._copier.seq
+        if self._has_passed and self._acknowledges:
+            # a work queue would remove messages that the mirror does not have
+            return
+        last = self._delivered[0], min(self._delivered[1], self._copier.seq)
         fields = zip((LAST_CONSUMER, LAST_STREAM), map(b"%d".__mod__, last), strict=True)
         headers = add_headers(b"", fields)
         # the position of the copier is a change, too
@@ -541,6 +828,16 @@ class OriginReader:
         if self.error is not None:
             self._report(None)
         self._stalled = b"", 0
+        if self.missed > self._missed_logged and self._seconds() >= self._reminded + _REMINDER:
+            count, self._missed_logged = self.missed - self._missed_logged, self.missed
+            self._reminded = self._seconds()
+            # a mirror shows its gaps
+            if self._stream.config.mirror is None:
+                text = f"has removed {count} messages that were not copied, before sequence"
+                self._log_line(f"{text} {self._copier.seq}", always=True)
+        if self._requests.trickles:
+            self._requests.trickles = False
+            self.retry()
 
     def close(self) -> None:
         """Stop reading. The origin deletes the consumer after a while."""
@@ -551,13 +848,14 @@ class OriginReader:
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
         self._interest.remove(self._requests.subject, self)
+        self._block("")
         self._state = _State.CLOSED
 
     def describe(self) -> dict[str, Any]:
         """The fields of the stream's info that depend on the reader."""
         found: dict[str, Any] = {"lag": self.lag, "active": self.active}
         obstacle = self._copier.obstacle
-        error = self.error or (self._requests.error(obstacle) if obstacle else None)
+        error = self._requests.error(obstacle) if obstacle else self.error
         if error is not None:
             found["error"] = error.to_json()
         return found

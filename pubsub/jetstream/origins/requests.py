@@ -21,8 +21,10 @@ from pubsub.jetstream.consumers.config import (
 )
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.names import random_name
+from pubsub.jetstream.origins.heartbeats import PASSED_HEARTBEAT
 from pubsub.jetstream.origins.identity import IDENTITY
-from pubsub.jetstream.streams.headers import add_headers
+from pubsub.jetstream.origins.rollback import AGREED, POSITION
+from pubsub.jetstream.streams.headers import add_headers, read_number
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
@@ -51,6 +53,8 @@ _ACK_WAIT = 22 * 3600 * _SECOND
 _INACTIVE = 10 * _SECOND
 #: The longest time between heartbeats that a consumer with acknowledgements can have.
 _LONGEST_HEARTBEAT = 60 * _SECOND
+#: Bits a second, at which a consumer sends hardly more than its first message.
+_TRICKLE = 8192
 _PREFIX = "$JS.API"
 _DEFAULTS = ConsumerConfig()
 
@@ -98,6 +102,8 @@ class ConsumerAnswer(NamedTuple):
     sourcing: bool
     #: of the origin; ``""`` from an older server
     identity: str
+    #: the sequence up to which the origin has what was copied; ``None`` if it does not check that
+    agreed: int | None = None
 
     @classmethod
     def read(cls, message: InternalMessage) -> ConsumerAnswer:
@@ -120,6 +126,7 @@ class ConsumerAnswer(NamedTuple):
         config, delivered = answer.get("config"), answer.get("delivered")
         if not isinstance(config, Mapping) or not isinstance(delivered, Mapping):
             raise ApiError(errors.INVALID_JSON, "invalid consumer create response")
+        agreed = get_header(message.headers, AGREED)
         return cls(
             str(answer.get("name", "")).encode(),
             str(config.get("deliver_subject", "")),
@@ -130,6 +137,7 @@ class ConsumerAnswer(NamedTuple):
             min(_number(config, "idle_heartbeat"), _LONGEST_HEARTBEAT) / _SECOND,
             config.get("sourcing") is True,
             (get_header(message.headers, IDENTITY) or b"").decode(errors="replace"),
+            None if agreed is None else max(read_number(agreed), 0),
         )
 
 
@@ -154,6 +162,9 @@ class OriginRequests:
     :param requester: identifies the stream that copies, see
         :func:`~pubsub.jetstream.origins.names.consumer_id`.
     :param metadata: describes that stream.
+    :ivar heartbeat: see :mod:`~pubsub.jetstream.origins.heartbeats`; 0.0 for the usual ones.
+    :ivar latency: seconds that the last answer has taken. A consumer has to outlast them.
+    :ivar trickles: whether the consumer only has to show if its first message arrives.
     """
 
     def __init__(
@@ -163,6 +174,8 @@ class OriginRequests:
         self._source = source
         self._metadata = metadata
         self.consumer = f"JS_{kind}_{requester}"
+        self.heartbeat = self.latency = 0.0
+        self.trickles = False
 
     @property
     def subject(self) -> str:
@@ -185,8 +198,10 @@ class OriginRequests:
 
     @property
     def origin(self) -> str:
-        """The name of the origin."""
-        return self._source.name
+        """The name of the origin, with its domain: the sites of a fleet have the same names."""
+        name, external = self._source.name, self._source.external
+        has_domain = external is not None and external.api.startswith("$JS.")
+        return f"{name} at {external.api}" if external and has_domain else name
 
     def error(self, text: str) -> ApiError:
         """An error for the stream's info."""
@@ -222,15 +237,19 @@ class OriginRequests:
         long = scope if account.server_limits.js_api_reply_v2 else ""
         return f"$JSC.R.{long}{random_name()}".encode()
 
-    def next(self, level: int, start: OriginStart, identity: str) -> OriginRequest:
+    def next(
+        self, level: int, start: OriginStart, identity: str, position: bytes = b""
+    ) -> OriginRequest:
         """The request for a new consumer, or to reset the existing one.
 
         :param level: one of :data:`LEVELS`.
         :param identity: the last known identity of the origin.
+        :param position: see :mod:`~pubsub.jetstream.origins.rollback`.
         """
         fields = [(_REQUIRED_LEVEL, b"%d" % level)] if level else []
         if level >= LEVELS[0]:
             fields.append((IDENTITY, identity.encode()))
+            fields += [(POSITION, position)] if position else ()
         headers = add_headers(b"", fields) if fields else b""
         if self._source.consumer is not None:
             return OriginRequest(self._subject(""), headers, b"", self._source.consumer.name)
@@ -242,6 +261,7 @@ class OriginRequests:
         # an older server does not make the name unique
         name = self.consumer if level else f"{self.consumer}_{random_name()}"
         single, several = self._filters()
+        rare = {PASSED_HEARTBEAT: f"{self.heartbeat:g}s"} if self.heartbeat else {}
         return _DEFAULTS.changed(
             name=name,
             deliver_subject=self._deliver_subject(),
@@ -252,10 +272,11 @@ class OriginRequests:
             filter_subjects=several,
             flow_control=True,
             idle_heartbeat=_SECOND,
-            inactive_threshold=_INACTIVE,
+            inactive_threshold=max(_INACTIVE, int(3 * self.latency) * _SECOND),
+            rate_limit_bps=_TRICKLE if self.trickles else 0,
             direct=True,
             sourcing=level > 0,
-            metadata=self._metadata,
+            metadata={**self._metadata, **rare},
             **start.fields(),
         )
 

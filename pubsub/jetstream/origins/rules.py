@@ -15,6 +15,7 @@ from pubsub.errors import BadSubjectTransform
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError, Problem
 from pubsub.jetstream.names import is_valid_name
+from pubsub.jetstream.origins.heartbeats import IDLE_HEARTBEAT, idle_heartbeat
 from pubsub.jetstream.origins.names import given_consumer, index_name
 from pubsub.jetstream.patterns import PatternTree, in_parts
 from pubsub.jetstream.streams.config import StreamConfig, StreamSource, SubjectTransformConfig
@@ -93,6 +94,9 @@ def check_origins(
     """
     if config.mirror is None and not config.sources:
         return config
+    if IDLE_HEARTBEAT in config.metadata and not idle_heartbeat(config.metadata):
+        text = f"{IDLE_HEARTBEAT} must be a duration from 1s to 10m"
+        raise ApiError(errors.STREAM_INVALID_CONFIG, text)
     origins = [*config.sources]
     if config.mirror is not None:
         config = yield from _check_mirror(config, config.mirror, find, pedantic)

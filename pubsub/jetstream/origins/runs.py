@@ -23,6 +23,9 @@ class CopiedRun(NamedTuple):
     seq: int
     #: the number of messages that the origin had after the last one
     pending: int = 0
+    #: the origin's sequence and time of the one with the latest time
+    latest: int = 0
+    time: int = 0
 
 
 class CopyRuns:

@@ -14,6 +14,7 @@ from pubsub.jetstream.limits import MAX_SEQ
 from pubsub.jetstream.origins.interfaces import ICopier
 from pubsub.jetstream.origins.names import index_name, split_source, write_source
 from pubsub.jetstream.origins.requests import OriginStart
+from pubsub.jetstream.origins.rollback import NO_LANDMARK, Landmark
 from pubsub.jetstream.origins.runs import CopiedRun, CopyRuns
 from pubsub.jetstream.origins.transforms import OriginTransforms
 from pubsub.jetstream.streams import headers as h
@@ -34,6 +35,7 @@ class SourceCopier:
     """Stores the messages of one source of a stream.
 
     :param position: where to continue, and where to store the position.
+    :param is_new: the stream cannot have removed any copies of this origin.
     """
 
     _log = Logger()
@@ -47,6 +49,7 @@ class SourceCopier:
         copies: Copies,
         source: StreamSource,
         position: StoredPosition,
+        is_new: bool = False,
     ) -> None:
         self._stream = stream
         self._copies = copies
@@ -55,20 +58,23 @@ class SourceCopier:
         self._index = index_name(source)
         self._transforms = OriginTransforms(source)
         self._runs = CopyRuns(stream, copies, self._transforms)
+        # a local origin is on the same disks, so that the write is not worth its cost
+        position.stores_landmark = source.external is not None
         if not position.is_known:
-            self._begin_position()
+            self._begin_position(is_new)
 
-    def _begin_position(self) -> None:
+    def _begin_position(self, is_new: bool) -> None:
         """Decide where a new source begins, before other messages change the stream."""
         source, position, store = self.source, self._position, self._stream.store
         # Earlier copies may have been among removed messages. nats-server does the same.
-        may_have_copies = store.first_seq > 1 or bool(source.opt_start_time)
+        may_have_copies = not is_new and (store.first_seq > 1 or bool(source.opt_start_time))
         if may_have_copies and not position.seq and not source.opt_start_seq:
             position.since = min(store.last_time, self._stream.stamp())
-        if position.since > source.opt_start_time and self._stream.may_log():
-            self._log.info(
+        if position.since > source.opt_start_time:
+            self._log.warn(
                 "Stream {account} > {stream}: the new source {origin} begins at {time}, the time of"
-                " the stream's last message; opt_start_seq selects earlier ones",
+                " the stream's last message, since the stream may have had the earlier ones;"
+                " opt_start_seq selects them",
                 account=self._stream.account.name,
                 stream=self._stream.config.name,
                 origin=source.name,
@@ -86,6 +92,12 @@ class SourceCopier:
     def identity(self) -> str:
         """The identity of the origin at the last request."""
         return self._position.identity
+
+    @property
+    def landmark(self) -> Landmark:
+        """The copied message with the latest time."""
+        found = Landmark(*self._position.landmark)
+        return found if found.seq <= self.seq else NO_LANDMARK
 
     def start(self) -> OriginStart:
         """The next message; at first the one that the configuration says."""
@@ -117,11 +129,15 @@ class SourceCopier:
             converted = self._transforms.convert(subject)
             self._copies.store(converted, headers, payload, self._stream.stamp())
         self._position.seq = delivered.seq
+        if delivered.time >= self._position.landmark[1]:
+            self._position.landmark = delivered.seq, delivered.time
 
     def copy_run(self, batch: Batch, consumer: bytes, consumer_seq: int, end: float) -> CopiedRun:
         """Store ordinary messages at the beginning of a batch."""
         run = self._runs.copy(batch, consumer, consumer_seq, self.seq, end)
         self._position.seq = run.seq
+        if run.time >= self._position.landmark[1]:
+            self._position.landmark = run.latest, run.time
         return run
 
     def end_batch(self) -> None:
@@ -133,3 +149,4 @@ class SourceCopier:
         position = self._position
         position.seq, position.identity = min(position.seq, shared), ""
         position.since = position.since if shared else 0
+        position.landmark = NO_LANDMARK

@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from twisted.logger import Logger
+
 from pubsub.jetstream import errors
+from pubsub.jetstream.origins.heartbeats import idle_heartbeat
 from pubsub.jetstream.origins.mirror import MirrorCopier
 from pubsub.jetstream.origins.names import consumer_id, index_name
-from pubsub.jetstream.origins.positions import StoredPosition, recall_positions
+from pubsub.jetstream.origins.positions import StoredPosition, prune_positions, recall_positions
 from pubsub.jetstream.origins.reader import OriginReader
 from pubsub.jetstream.origins.requests import OriginRequests
+from pubsub.jetstream.origins.rollback import RollbackCheck
 from pubsub.jetstream.origins.source import SourceCopier
-from pubsub.jetstream.store.server_records import OwnRecord
+from pubsub.jetstream.store.server_records import KeptRecord, OwnRecord
 from pubsub.steps import for_each
 
 if TYPE_CHECKING:
@@ -21,6 +25,7 @@ if TYPE_CHECKING:
 
     from pubsub.interfaces import IInternalClient
     from pubsub.jetstream.interest import InterestObservers
+    from pubsub.jetstream.origins.held import BlockedOrigins
     from pubsub.jetstream.origins.requests import OriginRequest
     from pubsub.jetstream.streams.config import StreamSource
     from pubsub.jetstream.streams.stream import Stream
@@ -51,8 +56,11 @@ class StreamOrigins:
 
     :param client: publishes in the account of the stream.
     :param make_sink: see :class:`~pubsub.jetstream.origins.reader.OriginReader`.
-    :param interest: likewise.
+    :param interest: likewise, and ``blocked``.
+    :ivar rollbacks: answers the streams that copy this one.
     """
+
+    _log = Logger()
 
     def __init__(
         self,
@@ -60,11 +68,17 @@ class StreamOrigins:
         client: IInternalClient,
         make_sink: Callable[..., MessageSink],
         interest: InterestObservers,
+        blocked: BlockedOrigins,
     ) -> None:
         self._stream = stream
         self._client = client
         self._make_sink = make_sink
         self._interest = interest
+        self._blocked = blocked
+        self.rollbacks = RollbackCheck(stream.context)
+        self._is_configured = False
+        #: the subjects that delete the consumers of removed origins when these are connected again
+        self._undeleted: dict[bytes, None] = {}
         #: by index name; the mirror has the name ``""``
         self._origins: dict[str, _Origin] = {}
         self._timer: IDelayedCall | None = None
@@ -72,10 +86,18 @@ class StreamOrigins:
         self._renewed = 0
         #: called when the mirror has almost all messages of its origin
         self.on_caught_up: Callable[[], object] = lambda: None
+        #: called when the mirror turns out to have other messages than its origin
+        self.on_diverged: Callable[[], object] = lambda: None
+
+    @property
+    def readers(self) -> list[tuple[StreamSource, OriginReader]]:
+        """Each origin, and its reader."""
+        return [(each.source, each.reader) for each in self._origins.values()]
 
     def configure(self) -> Steps[None]:
         """Stop reading origins that were removed, and begin to read new ones, in steps."""
         config = self._stream.config
+        is_update, self._is_configured = self._is_configured, True
         if not (config.sources or config.mirror or self._origins):
             return
         wanted: dict[str, StreamSource] = {}
@@ -92,16 +114,11 @@ class StreamOrigins:
         removed = [self._origins.pop(index) for index in gone]
         yield from self._remove(removed)
         store = self._stream.store
-        positions: dict[str, StoredPosition] = {}
         records = OwnRecord.SOURCE.each(store) if wanted else {}
-        for index in wanted:
-            if index not in self._origins:
-                positions[index] = StoredPosition(index, store, records)
-                yield
-        # a replica has all of a commit or nothing, so its positions are never behind its messages
-        is_exact = self._stream.context.replication is not None
-        behind = [p for index, p in positions.items() if index and not (is_exact and p.is_known)]
-        yield from recall_positions(store, behind)
+        positions = yield from self._load_positions(wanted, records, is_update)
+        # Removed messages may have been copies: by another filter, or by a server without records.
+        replaced = {(each.source.name, each.source.external) for each in removed}
+        knows_sources, heartbeat = is_update or bool(records), idle_heartbeat(config.metadata)
         if config.sources:
             # a copied message may have an id
             yield from self._stream.context.ids.prepare()
@@ -110,24 +127,49 @@ class StreamOrigins:
             if known is not None and _without_start(known.source) == _without_start(source):
                 # a new start applies to the next request, if nothing was copied by then
                 known.copier.source = source
+                known.reader.configured(heartbeat)
+                yield
                 continue
             if known is not None:
                 # such as another subject for the deliveries
                 known.reader.close()
             position = positions[index] if known is None else known.position
             if index:
-                self._add(index, source, "SRC", namesakes[source.name], position)
+                is_new = knows_sources and (source.name, source.external) not in replaced
+                self._add(index, source, "SRC", namesakes[source.name], position, is_new)
             else:
                 self._add(index, source, "MIRROR", (), position)
             yield
         if config.sources and self._timer is None and not self._stream.context.closed:
             self._plan_renewal()
         if removed:
+            prune_positions(store, wanted)
             # A source with new filters goes on with the same consumer. Without it, an origin with
             # interest would remove the messages that are not copied yet.
             kept = yield from _deletions(self._origins.values())
             unused = yield from _deletions(removed)
             yield from self._delete_consumers(unused.keys() - kept.keys())
+
+    def _load_positions(
+        self, wanted: Mapping[str, StreamSource], records: Mapping[str, KeptRecord], is_update: bool
+    ) -> Steps[dict[str, StoredPosition]]:
+        """The positions of the origins that are not read yet, in steps."""
+        store = self._stream.store
+        positions: dict[str, StoredPosition] = {}
+        for index, source in wanted.items():
+            if index not in self._origins:
+                positions[index] = position = StoredPosition(index, store, records)
+                if is_update and index and position.is_known and source != _without_start(source):
+                    # a source that returns with a start of its own
+                    position.remove()
+                    positions[index] = StoredPosition(index, store, {})
+                yield
+        # A replica has all of a commit or nothing, so its positions are never behind its messages.
+        # Nor are those of removed sources.
+        is_exact = is_update or self._stream.context.replication is not None
+        behind = [p for index, p in positions.items() if index and not (is_exact and p.is_known)]
+        yield from recall_positions(store, behind)
+        return positions
 
     def _add(
         self,
@@ -136,17 +178,21 @@ class StreamOrigins:
         kind: str,
         sources: Sequence[StreamSource],
         position: StoredPosition,
+        is_new: bool = False,
     ) -> None:
         stream, copies = self._stream.context, self._stream.copies
         account = stream.account
         requester = consumer_id(self._stream.name, account.name, account.domain, source, sources)
         requests = OriginRequests(kind, source, requester, self._metadata(kind))
+        requests.heartbeat = idle_heartbeat(stream.config.metadata)
+        if deletion := requests.deletion():
+            self._end_deletion(deletion.subject)
         copier: MirrorCopier | SourceCopier
         if not index:
             copier = MirrorCopier(stream, copies, source, position)
             required = errors.MIRROR_CONSUMER_REQUIRES_ACK_FLOW_CONTROL
         else:
-            copier = SourceCopier(stream, copies, source, position)
+            copier = SourceCopier(stream, copies, source, position, is_new)
             required = errors.SOURCE_CONSUMER_REQUIRES_ACK_FLOW_CONTROL
         reader = OriginReader(
             stream,
@@ -157,6 +203,8 @@ class StreamOrigins:
             required,
             lambda: self.on_caught_up(),
             self._interest,
+            self._blocked,
+            lambda: self.on_diverged(),
         )
         self._origins[index] = _Origin(source, requests, reader, copier, position)
 
@@ -172,7 +220,10 @@ class StreamOrigins:
         """Stop reading origins that the configuration does not have any more, in steps."""
         for each in removed:
             each.reader.close()
-            each.position.remove()
+            if each.position.index and each.position.seq:
+                each.position.commit(self._stream.context.commits)
+            else:
+                each.position.remove()
             self._stream.context.commits.changed()
             yield
 
@@ -180,8 +231,29 @@ class StreamOrigins:
         """Delete consumers of removed origins, in steps. Only work queues and streams with interest
         still have them."""
         for request in requests:
-            self._client.publish(request.subject, request.payload)
+            subject, context = request.subject, self._stream.context
+            if not self._client.publish(subject, request.payload) and not context.closed:
+                self._undeleted[subject] = None
+                self._interest.add(subject.decode(), self)
+                self._log.warn(
+                    "Stream {account} > {stream}: a removed origin is not connected. A work queue"
+                    " or interest stream keeps its consumer until it gets {subject}",
+                    account=context.account.name,
+                    stream=self._stream.name,
+                    subject=subject.decode(),
+                )
             yield
+
+    def interest_changed(self, change: int) -> None:
+        """Delete the consumers of the removed origins that are connected again."""
+        for subject in [*self._undeleted] if change >= 0 else ():
+            if self._client.publish(subject, b""):
+                self._end_deletion(subject)
+
+    def _end_deletion(self, subject: bytes) -> None:
+        if subject in self._undeleted:
+            del self._undeleted[subject]
+            self._interest.remove(subject.decode(), self)
 
     def store_positions(self) -> None:
         """Store the positions that were read from messages, before the stream is replicated."""
@@ -236,6 +308,9 @@ class StreamOrigins:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
+        # another leader may add the origin again
+        for subject in [*self._undeleted]:
+            self._end_deletion(subject)
         for each in self._origins.values():
             each.reader.close()
 

@@ -39,6 +39,7 @@ class _Link:
         self.uptime = now - self.start
         last = link.last_activity if link is not None else 0.0
         self.idle = now - max(last, self.start)
+        self.oversized: int = getattr(connection, "oversized", 0)
         self.configured = int(getattr(connection, "remote", None) is not None)
 
 
@@ -172,6 +173,12 @@ LEAFS = MetricGroup(
             "gnatsd_leafz_conn_subscriptions_total",
         ),
         _rtt("gnatsd_leafz_conn_rtt"),
+        Metric(
+            "pubsub_leafnode_oversized_messages_total",
+            "Messages that were dropped because they exceed max_payload of either end.",
+            lambda link: link.oversized,
+            COUNTER,
+        ),
     ),
     _leafs,
     lambda state: len(state.leafs.linked()),

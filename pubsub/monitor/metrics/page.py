@@ -45,6 +45,8 @@ GROUPS: tuple[MetricGroup, ...] = (
     streams.SYNCS,
     streams.JETSTREAM_ACCOUNTS,
     streams.STREAMS,
+    streams.SOURCES,
+    streams.MIRRORS,
     streams.CONSUMERS,
     replicas.REPLICATION,
     replicas.REPLICAS,

@@ -6,11 +6,13 @@ Its labels that are the same for all streams of a server are left out, such as i
 from __future__ import annotations
 
 from collections.abc import Iterator
+from operator import itemgetter
 from typing import TYPE_CHECKING
 
 from pubsub.monitor.copies import StreamCopy
 from pubsub.monitor.jsz import stream_totals
 from pubsub.monitor.metrics.table import (
+    COUNTER,
     HISTOGRAM,
     SERVER,
     Labelled,
@@ -23,6 +25,7 @@ from pubsub.store_interfaces import IMeasuredStore
 if TYPE_CHECKING:
     from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.streams.config import StreamSource
     from pubsub.monitor.metrics.table import Rows, Scrape
     from pubsub.server_interfaces import IServerState
     from pubsub.steps import Steps
@@ -32,6 +35,8 @@ __all__ = [
     "CONSUMERS",
     "JETSTREAM",
     "JETSTREAM_ACCOUNTS",
+    "MIRRORS",
+    "SOURCES",
     "STREAMS",
     "SYNCS",
     "account_labels",
@@ -216,6 +221,72 @@ STREAMS = MetricGroup(
     _stream_rows,
     lambda state: sum(len(account.streams) for account in _accounts(state)),
 )
+
+
+def _origin_labels(source: StreamSource) -> tuple[str, ...]:
+    """The last label tells apart the sources that have the same origin."""
+    parts = [source.filter_subject, source.consumer.name if source.consumer else ""]
+    parts += [f"{each.src} {each.dest}" for each in source.subject_transforms]
+    api, deliver = (source.external.api, source.external.deliver) if source.external else ("", "")
+    return source.name, api, deliver, " ".join(parts).strip()
+
+
+def _origins(kind: str) -> MetricGroup:
+    """The origins of one kind, ``source`` or ``mirror``. The worst come first, so that
+    ``max_metric_series`` leaves out the others."""
+
+    def has_kind(hosted: HostedStream) -> bool:
+        return (hosted.stream.config.mirror is None) == (kind == "source")
+
+    def rows(scrape: Scrape) -> Rows:
+        found = []
+        for labels, hosted in _streams(scrape.state):
+            for source, reader in hosted.origins.readers if has_kind(hosted) else ():
+                state = {**reader.describe(), "missed": reader.missed}
+                rank = "error" in state, state["active"] < 0, state["lag"], state["active"]
+                own = hosted.stream.name, _LEADER, *_origin_labels(source)
+                found.append((rank, Labelled((*labels, *own), state)))
+                yield None
+            yield None
+        found.sort(key=itemgetter(0), reverse=True)
+        yield from map(itemgetter(1), found)
+
+    def count(state: IServerState) -> Steps[int]:
+        number = 0
+        for at, (_, hosted) in enumerate(_streams(state), 1):
+            number += len(hosted.origins.readers) if has_kind(hosted) else 0
+            if at % _ADDED == 0:
+                yield
+        return number
+
+    metrics = (
+        Metric(
+            f"jetstream_stream_{kind}_lag",
+            "Messages that were still to be copied at the last contact.",
+            field_of("lag"),
+        ),
+        Metric(
+            f"jetstream_stream_{kind}_active_duration_ns",
+            "Nanoseconds since the last contact; -1 before the first one.",
+            field_of("active"),
+        ),
+        Metric(
+            f"pubsub_stream_{kind}_error",
+            "The err_code of the error in the stream's info; 0 without an error.",
+            lambda state: (state["error"].get("err_code") or 1) if "error" in state else 0,
+        ),
+        Metric(
+            f"pubsub_stream_{kind}_missed_messages_total",
+            "Messages that the origin has removed before they were copied; 0 with a filter.",
+            field_of("missed"),
+            COUNTER,
+        ),
+    )
+    names = (f"{kind}_{each}" for each in ("name", "api", "deliver", "filter"))
+    return MetricGroup(f"{kind}s", f"{kind.title()}s", (*_STREAM, *names), metrics, rows, count)
+
+
+SOURCES, MIRRORS = _origins("source"), _origins("mirror")
 
 
 def _consumer_rows(scrape: Scrape) -> Rows:

@@ -87,6 +87,16 @@ cdef int fill_message(
     return 0
 
 
+cdef int unchecked_size(options, peer) except? -2:
+    """``Conn.max_payload``. For a leaf node it is the lower limit of both directions, above which
+    the limit of a message's direction is looked up."""
+    if peer is None or peer.max_payload == -1:
+        return options.max_payload
+    if options.max_payload == -1:
+        return peer.max_payload
+    return min(options.max_payload, peer.max_payload)
+
+
 @cython.no_gc_clear
 cdef class NativeLink:
     """One peer. Made by :meth:`NativeRouter.attach`."""
@@ -156,7 +166,7 @@ cdef class NativeLink:
         if not conn.capabilities & SERVER:
             conn.headers = options.headers
         conn.no_responders = options.no_responders
-        conn.max_payload = options.max_payload
+        conn.max_payload = unchecked_size(options, self._peer)
         conn.max_subscriptions = options.max_subscriptions
         conn.line_len = 0
 
@@ -172,6 +182,7 @@ cdef class NativeLink:
         conn.headers = peer.headers
         conn.spoke, conn.isolated, conn.worker = peer.spoke, peer.isolated, peer.worker
         conn.solicited = peer.solicited
+        conn.max_payload = unchecked_size(self._options, peer)
         conn.leaf_origins = peer.leaf_origins
         assign_object(&conn.peer_origin, peer.origin.encode() if peer.origin else None)
         conn.line_len = 0

@@ -487,6 +487,10 @@ cdef int send_to_server(
         import_reply(m)
     if room_in_line(core, slen, m.rlen) < 0:
         return report_long_line(target.account, m.subject, m.slen)
+    if dest.kind == LEAF_KIND and 0 <= dest.max_payload < m.size:
+        if drop_oversized(dest, m, subject, slen):
+            # as if a later server had dropped it: a consumer must not take its reader for gone
+            return 1
     flush_if_full(core, dest)
     target.sub.delivered += 1
     if dest.allowed_replies != NULL and m.rlen:
@@ -495,6 +499,18 @@ cdef int send_to_server(
     if dest.pending > (core.max_pending if dest.kind == LEAF_KIND else core.max_pending_server):
         report_slow_consumer(dest)
     return 1
+
+
+cdef bint drop_oversized(Conn* dest, Message* m, const char* subject, int slen) except -1:
+    """Report a message that the other end would refuse; return whether it is one."""
+    peer = (<object>dest.link).peer
+    cdef int headers = max(m.hdr, 0)
+    cdef int size = m.size if dest.headers else m.size - headers
+    room = min(headers, peer.header_room) if dest.headers else 0
+    if peer.max_payload == -1 or size <= peer.max_payload + room:
+        return False
+    (<object>dest.handler).message_too_large(<bytes>subject[:slen], size)
+    return True
 
 
 cdef bytes leaf_origin(Conn* origin, Message* m, Conn* dest):

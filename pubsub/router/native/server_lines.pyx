@@ -15,6 +15,7 @@ from libc.stdlib cimport free, malloc
 from libc.string cimport memcmp
 
 from pubsub import errors
+from pubsub.values.links import HEADER_ROOM
 
 from pubsub.router.native.faults cimport report_fault
 from pubsub.router.native.message cimport init_message
@@ -106,8 +107,8 @@ cdef int drop(Conn* conn, Message* m) noexcept:
     return 0 if conn.closed else 2
 
 
-cdef int refuse_oversized(Conn* conn, Message* m) except -1:
-    cdef str detail = "%d vs %d" % (m.size, conn.max_payload)
+cdef int refuse_oversized(Conn* conn, Message* m, most) except -1:
+    cdef str detail = "%d vs %d" % (m.size, most)
     if <size_t>m.size > conn.core.max_pending:
         report_fault(conn, errors.MaximumPayloadViolation(detail))
         return 0
@@ -152,7 +153,9 @@ cdef inline int read_fields(
     m.subject = starts[at]
     m.slen = lengths[at]
     if conn.kind == LEAF_KIND and conn.max_payload != -1 and m.size > conn.max_payload:
-        return refuse_oversized(conn, m)
+        most = (<object>conn.link).options.max_payload
+        if most != -1 and m.size > most + min(max(m.hdr, 0), HEADER_ROOM):
+            return refuse_oversized(conn, m, most)
     if line_break:
         (<object>conn.core.router).long_lines.report_line_break(arg[:n], monotonic_of(conn.core))
         return drop(conn, m)

@@ -189,6 +189,12 @@ class Targets:
             report_long_line(link, account, message)
             return False
         sizes, payload = sizes_and_payload(link, message, payload)
+        if 0 <= link.peer.max_payload < len(payload):
+            room = min(message.header_size, link.peer.header_room) if link.peer.headers else 0
+            if len(payload) > link.peer.max_payload + room:
+                link.handler.message_too_large(subject, len(payload))  # type: ignore[attr-defined]
+                # as if a later server had dropped it: a consumer must not take its reader for gone
+                return True
         head = self._head(account, link, subject, reply, queues, sizes)
         entry.delivered += 1
         link.expect_answer(reply)

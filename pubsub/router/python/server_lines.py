@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from pubsub.errors import LeafPayloadViolation, MalformedArguments, MaximumPayloadViolation
 from pubsub.interfaces import PeerKind
 from pubsub.router.python.message import Message, parse_size, split_fields
+from pubsub.values.links import HEADER_ROOM
 
 if TYPE_CHECKING:
     from pubsub.router.python.account import Account
@@ -63,7 +64,7 @@ def parse_routed(link: Link, verb: bytes, argument: bytes) -> tuple[Message, Acc
     if link.kind == PeerKind.LEAF:
         message = _read(_FROM_LEAF[verb], fields, argument)
         most = link.options.max_payload
-        if most != -1 and message.size > most:
+        if most != -1 and message.size > most + min(message.header_size, HEADER_ROOM):
             if message.size > link.router.settings.max_pending:
                 raise MaximumPayloadViolation(f"{message.size} vs {most}")
             link.handler.fault(LeafPayloadViolation(f"{message.size} vs {most}"))

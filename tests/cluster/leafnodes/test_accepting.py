@@ -17,6 +17,7 @@ def test_first_info_is_that_of_the_leaf_node_port(world: World) -> None:
     nonce = info.pop("nonce")
     assert len(nonce) == 15
     assert info == {
+        "header_room": 65536,
         "server_id": "Nhub",
         "server_name": "hub",
         "version": "2.15.0",

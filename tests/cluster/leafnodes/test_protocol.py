@@ -11,6 +11,7 @@ from twisted.internet.interfaces import IHandshakeListener, IPushProducer
 from zope.interface.verify import verifyObject
 
 from pubsub.cluster.interest_lines import parse_interest
+from pubsub.cluster.leafnodes import accepting
 from pubsub.config.options import TlsOptions
 from pubsub.connection.handshake_settings import PeerCertificate, TlsDetails
 from pubsub.errors import ClosedState
@@ -377,6 +378,43 @@ def test_refused_message_leaves_the_link_open(world: World, payload: bytes, head
         writer.publish("a", payload, headers=headers)
         writer.publish("a", b"next")
         assert reader.received == [(b"a", b"next")]
+
+
+def test_sender_drops_what_exceeds_the_limit_of_the_other_end(world: World) -> None:
+    hub, spoke = world.pair(spoke="max_payload: 100")
+    for sender, receiver, most in (hub, spoke, 100), (spoke, hub, 2**20), (spoke, hub, 50):
+        if most == 50:
+            hub.reload("leafnodes { port: 7422 }\nmax_payload: 50")
+        reader, writer, before = receiver.client(), sender.client(), sender.leaf.oversized
+        reader.subscribe("a")
+        for size, added in (most + 1, 1), (most, 2**16), (most, 60_000):
+            writer.publish("a", bytes(size), headers=b"NATS/1.0\r\nA: %b\r\n\r\n" % (b"a" * added))
+        assert (reader.received, sender.leaf.oversized - before) == ([(b"a", bytes(most))], 2)
+
+
+def test_leaf_node_that_tells_no_limit_gets_that_of_the_hub(world: World) -> None:
+    hub = a_hub(world, more="max_payload: 20")
+    wire = Wire(hub)
+    wire.send(connect() + b"LS+ a\r\n")
+    hub.client().publish("a", bytes(20), headers=b"NATS/1.0\r\n\r\n")
+    hub.client().publish("a", bytes(20))
+    assert wire.received() == b"LMSG a 20\r\n%b\r\n" % bytes(20)
+    wire.send(b"LMSG a 21\r\n%b\r\n" % bytes(21))
+    assert (hub.leaf.oversized, wire.closed) == (2, False)
+
+
+@pytest.mark.parametrize(("silence", "seconds"), [(2.0, 2.0), (0.5, 6.5)])
+def test_input_prolongs_the_tls_handshake_within_a_bound(
+    world: World, monkeypatch: pytest.MonkeyPatch, silence: float, seconds: float
+) -> None:
+    monkeypatch.setattr(accepting, "input_silence", lambda transport: silence)
+    monkeypatch.setattr(accepting.AcceptedLeaf, "tls_options", lambda self: TlsOptions())
+    wire = Wire(world.server("hub", "leafnodes { port: 7422 }", serve_tls=lambda *_: None))
+    wire.send(b"\x16\x03\x01\x02\x00\x01")
+    world.pass_time(seconds - 0.1)
+    assert not wire.closed
+    world.pass_time(0.6)
+    assert wire.closed
 
 
 def test_other_white_space_is_part_of_a_subscription(world: World) -> None:

@@ -58,6 +58,8 @@ def test_connect_introduces_the_leaf_node(world: World) -> None:
     spoke(world, "deny_imports: [a.b, c]\nrequest_isolation: true").start()
     assert hub.received() == b""
     assert connect_of(hub.send(info())) == {
+        "max_payload": 1048576,
+        "header_room": 65536,
         "version": NATS_VERSION,
         "server_id": "Nspoke",
         "name": "spoke",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
@@ -38,7 +39,7 @@ def check(world: World, events: Any, text: str) -> None:
         assert text in state(world)["error"]["description"]
         world.advance(1)
     (line,) = [formatEvent(each) for each in events if text in formatEvent(each)]
-    assert line.startswith("Stream A > M: its origin O cannot be copied: ")
+    assert re.match(r"Stream A > M: its origin O (at \$JS\.\w+\.API )?cannot be copied: ", line)
 
 
 def check_end(world: World, events: Any) -> None:

@@ -26,14 +26,27 @@ class _Origin:
 
     def __init__(self, world: World, **source: Any) -> None:
         self.world = world
-        self.requests = world.listen(_CREATE)
-        self.resets = world.listen("ext.CONSUMER.RESET.O.c")
+        self.requests = self._listen(_CREATE)
+        self.resets = self._listen("ext.CONSUMER.RESET.O.c")
         self.answers = world.listen("$JS.FC.>")
         self.subject = ""
         self._consumers = 0
         external = {"api": "ext", "deliver": "to"}
         add(world, mirror={"name": "O", "external": external, **source})
         world.advance(1)
+
+    def _listen(self, subject: str) -> list[Received]:
+        """Collect requests, and refuse probes."""
+        requests: list[Received] = []
+
+        def receive(message: InternalMessage) -> None:
+            if message.payload == b"probe":
+                self.world.client().publish(message.reply, b"{}")
+            else:
+                requests.append(Received.of(message))
+
+        self.world.client().subscribe(subject.encode(), receive)
+        return requests
 
     def answer(
         self, request: Received, delivered: int = 0, *, used: int = 0, **config: Any
@@ -54,7 +67,10 @@ class _Origin:
         self._reply(request, error={"err_code": number, "code": 400, "description": "no"})
 
     def _reply(self, request: Received, **fields: Any) -> None:
-        self.world.client().publish(request.reply.encode(), json.dumps(fields).encode())
+        agreed = b"NATS/1.0\r\nPubsub-Agreed-Sequence: 0\r\n\r\n"
+        self.world.client().publish(
+            request.reply.encode(), json.dumps(fields).encode(), headers=agreed
+        )
         self.world.advance()
 
     def deliver(self, seq: int, consumer_seq: int, pending: int = 0, consumer: str = "") -> None:
@@ -107,7 +123,12 @@ def test_an_older_server_gets_simpler_requests(world: World, origin: _Origin) ->
     origin.refuse(origin.requests[1], 10185)
     levels = [request.headers for request in origin.requests]
     assert levels == [
-        ["NATS/1.0", "Nats-Required-Api-Level: 5", "Nats-Stream-Identity: "],
+        [
+            "NATS/1.0",
+            "Nats-Required-Api-Level: 5",
+            "Nats-Stream-Identity: ",
+            "Pubsub-Copied: 0 0 0",
+        ],
         ["NATS/1.0", "Nats-Required-Api-Level: 4"],
         [],
     ]
@@ -158,6 +179,13 @@ def test_an_unanswered_request_is_repeated(world: World, origin: _Origin) -> Non
     # a late answer to the first request is ignored
     origin.answer(origin.requests[0])
     assert state(world)["active"] == -1
+
+
+def test_a_late_answer_counts_until_the_next_request(world: World, origin: _Origin) -> None:
+    wait(world, 35)
+    origin.answer(origin.requests[0])
+    origin.deliver(1, 1)
+    assert _seqs(world) == [1]
 
 
 def test_a_server_that_connects_gets_a_request_at_once(world: World) -> None:

@@ -148,6 +148,28 @@ def test_a_new_source_begins_where_an_earlier_one_has_ended(world: World) -> Non
     assert [each.payload for each in messages(world)] == [b"0", b"1", b"0", b"1"]
 
 
+def test_a_source_that_is_added_copies_its_backlog_once(world: World) -> None:
+    """The stream has removed messages: first its own, and then the copies."""
+    world.stream("O")
+    add(world, subjects=["m"])
+    for _ in range(2):
+        fill(world, 2)
+        world.advance(1)
+        world.publish("m")
+        world.request("STREAM.PURGE.M")
+        for sources in [{"name": "O"}], []:
+            world.request("STREAM.UPDATE.M", {"name": "M", "subjects": ["m"], "sources": sources})
+            world.advance(1)
+        assert [each.payload for each in messages(world)] == [b"0", b"1"]
+
+
+@pytest.mark.parametrize("interval", ["", "5", "10ms", "11m"])
+def test_an_invalid_heartbeat_is_rejected(world: World, interval: str) -> None:
+    config = {"sources": [{"name": "O"}], "metadata": {"pubsub.idle_heartbeat": interval}}
+    answer = world.request("STREAM.CREATE.M", {"name": "M", **config})
+    assert "from 1s to 10m" in answer["error"]["description"]
+
+
 def test_counters_are_added_up(world: World) -> None:
     """The headers and totals are those of nats-server 2.15.3."""
     world.stream("O", allow_msg_counter=True)

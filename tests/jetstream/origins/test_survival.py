@@ -186,7 +186,8 @@ def test_origin_that_is_created_again(world: World, kind: str) -> None:
     assert "the origin was replaced" in state(world)["error"]["description"]
     fill(world, 2)
     wait(world, 2)
-    assert (payloads(world), state(world).get("error")) == ([b"0", b"1", b"1"], None)
+    assert payloads(world) == [b"0", b"1", b"1"]
+    assert "the mirror has diverged" in state(world)["error"]["description"]
 
 
 @pytest.mark.parametrize("start", [{}, {"opt_start_time": "1970-01-01T00:00:00Z"}])

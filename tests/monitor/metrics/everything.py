@@ -62,6 +62,8 @@ def linked_server() -> Everything:
     """A server with a stream, a consumer, a route, gateways and a leaf node."""
     server = Everything("A")
     server.world.stream()
+    server.world.request("STREAM.CREATE.M", {"name": "M", "mirror": {"name": "S"}})
+    server.world.request("STREAM.CREATE.N", {"name": "N", "sources": [{"name": "S"}]})
     server.world.consumer(metadata={"pubsub.max_ack_pending_per_key": "1"})
     network = Network()
     route = member(network.node("a"))

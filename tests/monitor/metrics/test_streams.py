@@ -41,6 +41,21 @@ def test_streams_have_the_numbers_of_jsz(busy: Everything) -> None:
     assert state["messages"] == 3
 
 
+def test_sources_are_listed_worst_first(busy: Everything) -> None:
+    busy.world.request("STREAM.MSG.DELETE.S", {"seq": 2})
+    busy.world.request(
+        "STREAM.CREATE.M", {"name": "M", "mirror": {"name": "S", "opt_start_seq": 1}}
+    )
+    sources = [{"name": "S"}, {"name": "S", "filter_subject": "S.0"}, {"name": "GONE"}]
+    busy.world.request("STREAM.CREATE.N", {"name": "N", "sources": sources})
+    busy.world.advance(1)
+    found = samples(page_of(busy))
+    assert [*found["pubsub_stream_source_error"].values()] == [10059, 0, 0]
+    assert [*found["jetstream_stream_source_active_duration_ns"].values()] == [-1, 0, 0]
+    assert [*found["pubsub_stream_source_missed_messages_total"].values()] == [0, 1, 0]
+    assert [*found["jetstream_stream_mirror_lag"].values()] == [0]
+
+
 def test_consumers_of_mirrors_are_left_out(busy: Everything) -> None:
     busy.world.consumer("hidden", durable_name="", direct=True, deliver_subject="d")
     found = samples(page_of(busy))

@@ -1,0 +1,270 @@
+"""A hub copies the stream of a site: over a narrow link, while it is full, and after a restore."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from copy import deepcopy
+from random import Random
+from typing import Any
+
+import pytest
+
+from pubsub.cluster.round_trips import SynchronizedConnection
+from pubsub.connection.base import Connection
+from pubsub.jetstream.origins import held
+from pubsub.jetstream.origins.reader import OriginReader
+from pubsub.jetstream.origins.rollback import RollbackCheck
+from tests.simulation.cluster import Cluster
+
+_CONFIG = """
+server_name: {0}
+jetstream {{ domain: {0}, store_dir: "/store", max_file_store: 1GB, max_memory_store: 1GB }}
+accounts {{ A {{ jetstream: enabled, users: [{{user: A, password: secret}}] }} }}
+leafnodes {{ {1} }}
+"""
+_REMOTE = 'remotes [{url: "nats://A:secret@192.0.2.1:7422", account: A}]'
+_ORIGIN = {"name": "O", "external": {"api": "$JS.site.API"}}
+each_retention = pytest.mark.parametrize("retention", ["limits", "workqueue"])
+
+
+class Pair:
+    """The stream O of a site, and its copy M at the hub."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster, self.advance = cluster, cluster.advance
+        self.hub, self.site = cluster
+        self.hub.config = _CONFIG.format("hub", 'listen: "192.0.2.1:7422"')
+        self.site.config = _CONFIG.format("site", _REMOTE)
+        self.sent: list[bytes] = []
+
+    def start(self, retention: str = "limits", **config: Any) -> None:
+        self.hub.start()
+        self.site.start()
+        self.cluster.until(self.site.server.leafs.linked)
+        self.ask(self.site, "CREATE.O", name="O", subjects=["o"], retention=retention, **config)
+
+    def ask(self, machine: Any, verb: str, **body: Any) -> Any:
+        answer = self.cluster.client(machine).request(f"STREAM.{verb}", body)
+        assert "error" not in answer, answer
+        return answer
+
+    def copy(self, verb: str = "CREATE", **config: Any) -> None:
+        self.ask(
+            self.hub,
+            f"{verb}.M",
+            name="M",
+            **(config if "mirror" in config else {"sources": [_ORIGIN], **config}),
+        )
+
+    def store(self, count: int, size: int = 8) -> None:
+        for _ in range(count):
+            self.sent.append(Random(len(self.sent)).randbytes(size))
+            assert self.cluster.client(self.site).publish("o", self.sent[-1])["seq"]
+
+    def save(self) -> Any:
+        self.advance(3)
+        self.site.crash()
+        image = deepcopy(self.site.disk)
+        self.site.start()
+        self.advance(4)
+        return image
+
+    def restore(self, image: Any, count: int, skew: float = 0.0) -> None:
+        """The site stores messages before it is connected again, and the hub restarts."""
+        self.advance(3)
+        self.hub.crash()
+        self.site.crash()
+        self.site.disk, self.site.skew = image, skew
+        self.site.start()
+        self.advance(1)
+        self.store(count)
+        self.hub.start()
+        self.advance(8)
+
+    @property
+    def copies(self) -> list[bytes]:
+        store = self.hub.server.jetstream.accounts["A"].streams["M"].stream.store  # type: ignore[union-attr]
+        return [each.payload for each in map(store.load, range(1, store.last_seq + 1)) if each]
+
+    @property
+    def error(self) -> str:
+        info = self.ask(self.hub, "INFO.M")
+        (origin,) = info.get("sources") or [info["mirror"]]
+        return str(origin.get("error", {}).get("description", ""))
+
+    @property
+    def traffic(self) -> Any:
+        """The counters of the site's connection, which is its first one."""
+        assert not self.logged("Leafnode connection closed")
+        return self.site.server.leafs.linked()[0].describe().counters
+
+    @property
+    def warnings(self) -> list[str]:
+        service: Any = self.hub.server.jetstream
+        return [each.condition.name for each in service.problems()]
+
+    def logged(self, text: str) -> int:
+        return sum(text in line for line in self.cluster.log)
+
+
+@pytest.fixture
+def pair() -> Iterator[Pair]:
+    with Cluster(2, start=False) as cluster:
+        yield Pair(cluster)
+
+
+#: each takes a long transfer for a failure
+_IMPATIENT = {
+    "silence": (OriginReader, "_probe", OriginReader._give_up),
+    "pings": (SynchronizedConnection, "is_transferring", Connection.is_transferring),
+    "writes": (SynchronizedConnection, "blocked_too_long", Connection.blocked_too_long),
+}
+
+
+@pytest.mark.parametrize("control", ["", *_IMPATIENT])
+def test_large_messages_cross_a_narrow_and_long_link(pair: Pair, control: str) -> None:
+    if control:
+        pair.cluster.patch.setattr(*_IMPATIENT[control])
+    for machine in pair.cluster:
+        # the compiled router takes the time of a blocked write from the real clock
+        machine.config += 'ping_interval: "3s", write_deadline: "2s", router: python'
+    pair.cluster.links(delay=0.75, rate=32_000)
+    pair.start("workqueue")
+    pair.cluster.log.clear()
+    pair.store(2, 600_000)
+    pair.copy()
+    pair.advance(48)
+    assert (pair.copies == pair.sent) == (not control)
+    assert control or pair.traffic.out_bytes < 1_250_000
+
+
+@each_retention
+def test_message_that_is_too_large_blocks_its_source_only(pair: Pair, retention: str) -> None:
+    pair.hub.config += "max_payload: 50000"
+    pair.start(retention)
+    pair.store(5, 20_000)
+    pair.store(1, 200_000)
+    pair.store(5, 20_000)
+    pair.copy()
+    pair.advance(70)
+    assert pair.copies == pair.sent[:5]
+    assert "after sequence 5 does not arrive" in pair.error
+    assert pair.warnings == ["copying_blocked"]
+    assert pair.traffic.out_bytes < 450_000
+    pair.hub.config = pair.hub.config.replace("50000", "200000")
+    pair.hub.restart()
+    pair.advance(8)
+    assert (pair.copies, pair.error, pair.warnings) == (pair.sent, "", [])
+
+
+@each_retention
+def test_source_goes_on_when_a_large_message_is_deleted(pair: Pair, retention: str) -> None:
+    pair.hub.config += "max_payload: 50000"
+    pair.start(retention)
+    pair.store(1, 200_000)
+    pair.store(5, 20_000)
+    pair.copy()
+    pair.advance(30)
+    pair.ask(pair.site, "MSG.DELETE.O", seq=1)
+    pair.copy("UPDATE", description="retry")
+    pair.advance(6)
+    assert (pair.copies, pair.error) == (pair.sent[1:], "")
+
+
+@each_retention
+@pytest.mark.parametrize("has_budget", [True, False])
+def test_full_hub_gets_each_message_once(pair: Pair, retention: str, has_budget: bool) -> None:
+    if not has_budget:
+        pair.cluster.patch.setattr(held, "_BUDGET", 0)
+    pair.start(retention)
+    pair.store(30, 10_000)
+    pair.copy(discard="new", max_msgs=10)
+    pair.advance(20)
+    assert "message 11 is not stored" in pair.error
+    assert pair.warnings == ["copying_blocked"]
+    assert pair.traffic.out_bytes < 320_000
+    assert pair.ask(pair.site, "INFO.O")["state"]["messages"] >= 20
+    copies = []
+    for _ in range(3):
+        copies += pair.copies
+        pair.ask(pair.hub, "PURGE.M")
+        pair.advance(6)
+    assert (copies, pair.error, pair.warnings) == (pair.sent, "", [])
+    assert (pair.traffic.out_bytes < 320_000) == has_budget
+    assert pair.ask(pair.site, "INFO.O")["state"]["messages"] == 30 * (retention == "limits")
+
+
+@each_retention
+@pytest.mark.parametrize("later", [2, 9])
+@pytest.mark.parametrize("site", ["current", "older", "without a clock"])
+def test_source_copies_the_new_messages_of_a_restored_site(
+    pair: Pair, retention: str, later: int, site: str
+) -> None:
+    if site == "older":
+        pair.cluster.patch.setattr(RollbackCheck, "compare", lambda self, header: None)
+    pair.start(retention)
+    pair.copy()
+    pair.store(3)
+    image = pair.save()
+    assert not pair.logged("was restored")
+    pair.store(5)
+    pair.restore(image, later, -8 if site == "without a clock" else 0)
+    assert (pair.copies, pair.error) == (pair.sent, "")
+    assert pair.logged("O at $JS.site.API was restored up to sequence 3") == 1
+
+
+@pytest.mark.parametrize("config", [{"max_msgs_per_subject": 1}, {"retention": "workqueue"}])
+def test_mirror_of_a_restored_site_answers_no_gets(pair: Pair, config: dict[str, Any]) -> None:
+    def answers() -> bool:
+        service: Any = pair.hub.server.jetstream
+        return any(
+            b"GET.O" in each.subject for each in service.accounts["A"].streams["M"].own_entrances()
+        )
+
+    pair.start(**config)
+    pair.copy(mirror=_ORIGIN, mirror_direct=True)
+    pair.store(3)
+    image = pair.save()
+    pair.store(5)
+    assert answers()
+    pair.restore(image, 9)
+    for _ in range(2):
+        assert "the mirror has diverged" in pair.error
+        assert (answers(), pair.warnings) == (False, ["copying_blocked"])
+        assert pair.ask(pair.site, "INFO.O")["state"]["messages"] == config.get(
+            "max_msgs_per_subject", 9
+        )
+        pair.hub.restart()
+        pair.advance(8)
+
+
+@each_retention
+def test_idle_origin_can_send_few_heartbeats(pair: Pair, retention: str) -> None:
+    pair.start(retention)
+    pair.copy()
+    pair.advance(15)
+    assert pair.traffic.out_msgs > 10
+    pair.copy("UPDATE", metadata={"pubsub.idle_heartbeat": "1m"})
+    pair.store(1)
+    pair.advance(5)
+    before = pair.traffic
+    pair.advance(180)
+    assert (pair.traffic.out_msgs - before.out_msgs, pair.traffic.in_msgs) == (3, before.in_msgs)
+    pair.save()
+    pair.store(1)
+    pair.advance(1)
+    assert (pair.copies, pair.error) == (pair.sent, "")
+
+
+def test_consumer_of_a_removed_source_is_deleted_when_its_site_returns(pair: Pair) -> None:
+    pair.start("workqueue")
+    pair.copy(subjects=["m"])
+    pair.advance(2)
+    assert pair.ask(pair.site, "INFO.O")["state"]["consumer_count"] == 1
+    pair.site.crash()
+    pair.advance(1)
+    pair.copy("UPDATE", subjects=["m"], sources=[])
+    assert pair.logged("a removed origin is not connected") == 1
+    pair.site.start()
+    pair.advance(5)
+    assert pair.ask(pair.site, "INFO.O")["state"]["consumer_count"] == 0
