@@ -235,6 +235,7 @@ class IHeaderEditor(Interface):
 
     It gets a message that matches one of ``subjects`` after the mappings, or whose headers contain
     one of ``markers``, and those that other editors get. All others cost no Python call.
+    The delivery of a consumer behind a leaf node also matches by the subject in its stream.
     """
 
     subjects: Sequence[bytes] = Attribute("Sequence[bytes]: patterns, for all accounts")

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger
 
-from pubsub.errors import ClientFault, MaximumPayloadViolation, UnfitPlugin
+from pubsub.errors import ClientFault, MaximumPayloadViolation, MessageRefused, UnfitPlugin
 from pubsub.router.subjects import is_valid, matches
 from pubsub.values.links import PeerKind
 from pubsub.wire.headers import END, PREAMBLE
@@ -20,6 +20,10 @@ if TYPE_CHECKING:
     from pubsub.interfaces import IHeaderEditor, ILink
 
 __all__ = ["HeaderEditors", "with_editor"]
+
+#: Bytes by which editors may take a consumer's delivery above ``max_payload``. Its stream has
+#: accepted it, and a mirror or a source would request a dropped one for ever.
+_DELIVERY_ALLOWANCE = 65_536
 
 
 class HeaderEditors:
@@ -49,12 +53,19 @@ class HeaderEditors:
         return bool(headers) and any(map(headers.lower().__contains__, self.markers))
 
     def edit(
-        self, link: ILink, sender: Any, subject: bytes, headers: bytes, size: int
+        self,
+        link: ILink,
+        sender: Any,
+        subject: bytes,
+        headers: bytes,
+        size: int,
+        is_delivery: bool = False,
     ) -> bytes | None:
         """Return the new headers of a message, or ``None`` to drop it.
 
         :param sender: the handler of the link.
         :param size: that of the payload.
+        :param is_delivery: a consumer behind a leaf node has sent it.
         """
         try:
             for editor in self.editors.values():
@@ -65,16 +76,20 @@ class HeaderEditors:
                     raise UnfitPlugin("the result of edit must be a whole header block")
                 headers = edited
             # A larger message would end the connection of a leaf node that receives it.
-            if 0 <= (most := link.options.max_payload) < size + len(headers):
+            counted = size + len(headers) - _DELIVERY_ALLOWANCE * is_delivery
+            if 0 <= (most := link.options.max_payload) < counted:
                 raise MaximumPayloadViolation(f"{size + len(headers)} vs {most}, with all headers")
         except Exception as error:  # noqa: BLE001 (third-party code)
-            self._drop(link, sender, error)
+            self._drop(link, sender, subject, error)
             return None
         return headers
 
-    def _drop(self, link: ILink, sender: Any, error: Exception) -> None:
+    def _drop(self, link: ILink, sender: Any, subject: bytes, error: Exception) -> None:
         # One client of a leaf node must not end the connection for all others.
         if isinstance(error, ClientFault) and link.kind == PeerKind.CLIENT:
+            # The client has kept the limit that it knows. MQTT reports a size only by closing.
+            if isinstance(error, MaximumPayloadViolation) and not getattr(sender, "client_id", ""):
+                error = MessageRefused(subject, f"maximum payload exceeded: {error.detail}")
             sender.fault(error)
             return
         self._dropped += 1

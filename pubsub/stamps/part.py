@@ -21,6 +21,7 @@ from pubsub.router.subjects import is_valid, matches
 from pubsub.stamps.headers import MARKERS, stamp_lines, with_stamps
 from pubsub.stamps.subjects import SubjectPassage, leading_subjects, passages_of
 from pubsub.values.links import LONGEST_CACHED
+from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
     from pubsub.config.options import Options
@@ -32,13 +33,15 @@ __all__ = ["SenderStamps", "SenderStampsPlugin"]
 _NAME = "stamp_sender"
 #: NATS clients publish there to reach MQTT's persistent sessions on the rest of the subject.
 _FOR_MQTT = b"$MQTT.pub."
+#: A schedule passes its stamps on to the messages that it causes on this subject.
+_TARGET = b"Nats-Schedule-Target"
 
 
 @implementer(IHeaderEditor)
 class _Editor:
     """Stamps the messages on some subjects, and on further ones by account."""
 
-    markers = MARKERS
+    markers = (*MARKERS, _TARGET)
 
     def __init__(self, stamped: tuple[bytes, ...], leading: Mapping[str, set[bytes]]) -> None:
         self._stamped, self._leading = stamped, leading
@@ -57,7 +60,9 @@ class _Editor:
         user, account = "" if identity.is_user_unverified else identity.user, identity.account
         is_stamped = self._recall if len(subject) <= LONGEST_CACHED else self._is_stamped
         if not is_stamped(account, subject):
-            return with_stamps(headers, b"")
+            target = get_header(headers, _TARGET)
+            if not (target and self._is_stamped(account, target)):
+                return with_stamps(headers, b"")
         return with_stamps(headers, stamp_lines(user, account, getattr(sender, "client_id", "")))
 
 

@@ -94,7 +94,7 @@ def test_a_slip_lets_nothing_through(world, result):
 
 
 @pytest.mark.parametrize(("kind", "verb"), [(PeerKind.CLIENT, b"PUB"), (PeerKind.LEAF, b"LMSG")])
-def test_max_payload_counts_the_new_headers_and_ends_no_leaf_node(backend, kind, verb):
+def test_max_payload_counts_the_new_headers_and_ends_no_connection(backend, kind, verb):
     world = World(backend)
     setup(world)
     link = world.attach("a", replace(QUIET, max_payload=20), kind)
@@ -102,7 +102,19 @@ def test_max_payload_counts_the_new_headers_and_ends_no_leaf_node(backend, kind,
         link.peer = ServerPeer(account="$G")
     world.feed("a", b"%b in.a 1\r\nx\r\n%b in.a 2\r\nxx\r\n" % (verb, verb))
     assert world.output("b") == b"HMSG in.a 1 19 20\r\n%bx\r\n" % BLOCK
-    assert link.closed == (kind == PeerKind.CLIENT)
+    assert not link.closed
+
+
+@pytest.mark.parametrize(
+    ("inbox", "stored", "is_edited"),
+    [(b"box", b"in.a", True), (b"in.a", b"out", True), (b"box", b"out", False)],
+)
+def test_a_delivery_from_a_leaf_node_matches_by_both_subjects(backend, inbox, stored, is_edited):
+    world = World(backend)
+    setup(world)
+    world.attach("a", replace(QUIET, max_payload=2), PeerKind.LEAF).peer = ServerPeer(account="$G")
+    world.feed("a", b"LMSG %b $JS.ACK.S.C.1.1.1.1.0@%b 2\r\nxx\r\n" % (inbox, stored))
+    assert world.output("b").partition(b"\r\n")[2] == BLOCK * is_edited + b"xx\r\n"
 
 
 def test_a_marker_is_found_at_any_place_of_the_headers_and_nowhere_else(world):

@@ -6,6 +6,7 @@ import re
 from base64 import b64decode
 from contextlib import ExitStack, closing
 from email.parser import BytesParser
+from functools import partial
 from select import select
 from types import SimpleNamespace
 
@@ -179,6 +180,32 @@ def test_each_way_to_a_subject_is_stamped_and_none_is_forged(lab):
     reader.subscribe("feed.x")
     bob.publish("feed.x", b"x")
     assert reader.receive()[2] == b""
+
+
+def test_a_scheduled_message_names_the_publisher_of_its_schedule(lab):
+    server = lab.start(ACCOUNTS, jetstream=True)
+    ann, eve = lab.client(server, "ann"), lab.client(server, "eve")
+    config = {"name": "O", "subjects": ["orders.>", "free.*"], "allow_msg_schedules": True}
+    assert "error" not in ann.request("$JS.API.STREAM.CREATE.O", config)
+    ann.request("orders.pay", 100)
+    for target, source, names in [
+        ("orders.copy", "orders.pay", ["eve", "A"]),
+        ("orders.own", "orders.none", ["eve", "A"]),
+        ("free.copy", "orders.pay", []),
+    ]:
+        schedule = f"Nats-Schedule-Target: {target}\r\nNats-Schedule-Source: {source}"
+        eve.request("free.later", 1, f"Nats-Schedule: @at 2020-01-01T00:00:00Z\r\n{schedule}")
+        get = partial(ann.request, "$JS.API.STREAM.MSG.GET.O", {"last_by_subj": target})
+        wait_for(lambda get=get: "message" in get(), "the copy")
+        assert stamps(b64decode(get()["message"]["hdrs"])) == names
+
+
+def test_a_publisher_learns_that_the_stamps_do_not_fit_and_stays(lab):
+    ann = lab.client(lab.start(ACCOUNTS, jetstream=True, max_payload=999), "ann", "orders.>")
+    ann.publish("orders.new", b"x" * 990)
+    assert b'Publish to "orders.new": maximum payload exceeded' in ann.line()
+    ann.publish("orders.new", b"x")
+    assert ann.receive()[3] == b"x"
 
 
 def test_devices_are_named_also_in_wills_and_retained_messages(lab):

@@ -30,7 +30,13 @@ from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.fetching import NotCached, load_now, prefetch, retrying
 from pubsub.jetstream.streams.removal import remove_selected
-from pubsub.jetstream.streams.schedules import SOURCE, TARGET, make_message, next_firing
+from pubsub.jetstream.streams.schedules import (
+    SOURCE,
+    TARGET,
+    make_message,
+    next_firing,
+    with_sender_of,
+)
 from pubsub.jetstream.streams.stored_headers import HeaderReader, each_part
 from pubsub.jetstream.streams.timeline import SKEW
 from pubsub.router.large_dicts import BytesDict, SequenceDict
@@ -382,6 +388,8 @@ class Scheduler:
             self._forget(seq)
             return
         headers = make_message(given, schedule.subject, copied.headers, then)
+        if message is not None and copied is not message:
+            headers = with_sender_of(message.headers, headers)
         try:
             self._publish(given[TARGET], headers, copied.payload)
         except ApiError as error:

@@ -22,7 +22,7 @@ from pubsub.router.subjects import is_publishable
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext
 
-__all__ = ["Firing", "check_schedule", "make_message", "next_firing"]
+__all__ = ["Firing", "check_schedule", "make_message", "next_firing", "with_sender_of"]
 
 _TIME_ZONE = b"Nats-Schedule-Time-Zone"
 _TTL = b"Nats-Schedule-TTL"
@@ -33,6 +33,8 @@ SOURCE = b"Nats-Schedule-Source"
 #: headers of a schedule that its messages do not have: they concern the schedule, or would prevent
 #: that the messages are stored
 _REMOVED = (b"Nats-Schedule", b"Nats-Expected-", b"Nats-Msg-Id:", b"Nats-TTL:", b"Nats-Rollup:")
+#: the headers of ``stamp_sender``, as servers write them
+_STAMPS = (b"Pubsub-User:", b"Pubsub-Account:", b"Pubsub-Client-Id:")
 
 _SECOND = 1_000_000_000
 #: the last time that the store can contain, in the year 2262
@@ -199,6 +201,14 @@ def make_message(
     ]
     fields += [(name, given[own]) for own, name in _COPIED if given.get(own)]
     return h.add_headers(h.without_prefixes(headers, _REMOVED), fields)
+
+
+def with_sender_of(schedule: bytes, copied: bytes) -> bytes:
+    """Return the headers of a copied message with the sender stamps of the schedule, whose
+    publisher has caused the copy."""
+    lines = [line for line in schedule.split(b"\r\n") if line.startswith(_STAMPS)]
+    stamps = [(name, value.strip()) for name, value in (line.split(b":", 1) for line in lines)]
+    return h.add_headers(h.without_prefixes(copied, _STAMPS), stamps)
 
 
 #: headers of a schedule that become headers of its messages

@@ -8,8 +8,9 @@ from libc.stdint cimport uint64_t
 from libc.string cimport memchr, memcpy
 
 from pubsub.router.native.output cimport block_data, new_block
+from pubsub.router.native.prefixes cimport ack_end
 from pubsub.router.native.text cimport write_number
-from pubsub.router.native.types cimport SHARED_PAYLOAD, Block, Conn, Core, Message
+from pubsub.router.native.types cimport LEAF_KIND, SHARED_PAYLOAD, Block, Conn, Core, Message
 
 
 cdef extern from "string.h" nogil:
@@ -160,6 +161,7 @@ cdef bytes edit_headers(Conn* conn, Message* m, char* digits):
     cdef bytes headers = editors.edit(
         <object>conn.link, <object>conn.handler, <bytes>m.subject[:m.slen],
         <bytes>m.payload[:before], m.size - before,
+        conn.kind == LEAF_KIND and m.rlen > 0 and ack_end(m.reply, m.rlen) > 0,
     )
     if headers is None or conn.closed:
         return None

@@ -102,6 +102,20 @@ cdef bint is_for_servers(const char* subject, int length) noexcept:
     return starts_with(subject + start, length - start, b"$NRG.", 5)
 
 
+cdef void show_stored_subject(Core* core, Message* m) noexcept:
+    """Give a consumer's delivery the subject that receivers see, if only that one has editors."""
+    cdef int at = ack_end(m.reply, m.rlen) if m.rlen else 0
+    if not at:
+        return
+    cdef Message bare = m[0]
+    bare.hdr = 0
+    if concerns_editors(core, &bare):
+        return
+    bare.subject, bare.slen = m.reply + at + 1, m.rlen - at - 1
+    if concerns_editors(core, &bare):
+        m.subject, m.slen = bare.subject, bare.slen
+
+
 cdef int publish_routed(Conn* conn, Message* m) except -1:
     """Publish a complete message of another server; the number of deliveries."""
     cdef bytes written = None
@@ -109,6 +123,7 @@ cdef int publish_routed(Conn* conn, Message* m) except -1:
     cdef bytes edited = None
     cdef char digits[48]
     cdef bint refused = False
+    cdef Message shown
     conn.in_msgs += 1
     conn.in_bytes += m.size
     count_server_message(conn, m.account, m)
@@ -135,10 +150,15 @@ cdef int publish_routed(Conn* conn, Message* m) except -1:
         is_for_servers(m.subject, m.slen) or is_for_servers(m.reply, m.rlen)
     ):
         return 0
-    if conn.kind == LEAF_KIND and conn.core.editors != NULL and concerns_editors(conn.core, m):
-        edited = edit_headers(conn, m, digits)
-        if edited is None:
-            return 0
+    if conn.kind == LEAF_KIND and conn.core.editors != NULL:
+        shown = m[0]
+        show_stored_subject(conn.core, &shown)
+        if concerns_editors(conn.core, &shown):
+            edited = edit_headers(conn, &shown, digits)
+            if edited is None:
+                return 0
+            shown.subject, shown.slen = m.subject, m.slen
+            m[0] = shown
     if m.rlen and has_prefix(m.reply, m.rlen):
         m.gateway_flags = PREFIXED_REPLY
     if m.rlen and ack_end(m.reply, m.rlen):

@@ -22,7 +22,7 @@ from pubsub.router.python.mapping import Mapping
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import names_trace, publish_traced, untraced
 from pubsub.router.python.no_responders import notify_no_responders
-from pubsub.router.python.prefixes import without_prefix
+from pubsub.router.python.prefixes import ack_end, without_prefix
 from pubsub.router.python.verbs import write_ok
 from pubsub.router.reserved import is_for_mqtt
 from pubsub.values.links import COUNTED, LIMITED, SERVER
@@ -186,10 +186,15 @@ def _edit_headers(link: Link, message: Message, payload: bytes) -> bytes | None:
     """Give a message the headers of the editors, and return its data; ``None`` if it is dropped."""
     editors, cut = link.router.header_editors, message.header_size
     assert editors is not None
-    if not editors.concern(message.subject, payload[:cut]):
+    subject = message.subject
+    at = ack_end(message.reply) if link.kind == PeerKind.LEAF else 0
+    # A consumer sends to an inbox, but receivers see the subject under which it was stored.
+    if at and not editors.concern(subject, b"") and editors.concern(message.reply[at + 1 :], b""):
+        subject = message.reply[at + 1 :]
+    if not editors.concern(subject, payload[:cut]):
         return payload
     size = message.size - cut
-    headers = editors.edit(cast(ILink, link), link.handler, message.subject, payload[:cut], size)
+    headers = editors.edit(cast(ILink, link), link.handler, subject, payload[:cut], size, at > 0)
     if headers is None or link.closed:
         return None
     message.size = len(headers) + size
