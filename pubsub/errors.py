@@ -81,6 +81,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Sequence
+from typing import TypeVar
 
 __all__ = [
     "AccountAuthenticationExpired",
@@ -152,6 +153,7 @@ __all__ = [
     "UserRefused",
     "go_quote",
     "quoted",
+    "temporary",
 ]
 
 _ESCAPES = {
@@ -233,9 +235,20 @@ class PubSubError(Exception):
 
     :ivar path: the path of the option that caused it, if any: ``("accounts", "A", "imports", 0)``.
         The caller with the options can find its position (:class:`pubsub.values.places.Places`).
+    :ivar is_temporary: overload or an unavailable dependency caused it, so a retry may succeed.
     """
 
     path: tuple[str | int, ...] = ()
+    is_temporary = False
+
+
+_Error = TypeVar("_Error", bound=PubSubError)
+
+
+def temporary(error: _Error, cause: BaseException | None = None) -> _Error:
+    """Mark an error as temporary, and return it; with a ``cause``, only if that is temporary."""
+    error.is_temporary = cause is None or getattr(cause, "is_temporary", False)
+    return error
 
 
 class ConfigError(PubSubError):
@@ -427,6 +440,8 @@ class ProxyTunnelFailed(HubNotReached):
 
 class RequestTimeout(PubSubError):
     """A request of the server itself had no answer in time, or no subscriber."""
+
+    is_temporary = True
 
 
 class MessageNotStored(PubSubError):

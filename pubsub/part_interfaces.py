@@ -122,7 +122,9 @@ class IClientPort(IServerPart):
     def connect(transport: ITransport, client: IProtocol) -> ITransport:
         """Connect a protocol that speaks NATS's client protocol to the server, in memory.
 
-        The server sees the address and the certificate of the peer of ``transport``.
+        The server sees the address and the certificate of the peer of ``transport``. If ``client``
+        has a method ``temporarily_refused(fault)``, the server calls it before it rejects a login
+        or drops a message because of overload or an unavailable dependency.
         """
 
 

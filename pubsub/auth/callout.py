@@ -49,6 +49,7 @@ from pubsub.errors import (
     NotConfigured,
     ProxyRequired,
     RequestTimeout,
+    temporary,
 )
 from pubsub.interfaces import (
     GLOBAL_ACCOUNT,
@@ -248,7 +249,9 @@ class CalloutAuthenticator:
         result: Identity | AuthenticationFailed | None,
     ) -> Deferred[_Answer]:
         if self._stopped:
-            raise AuthenticationFailed("auth callout: the server is stopping or was reloaded")
+            raise temporary(
+                AuthenticationFailed("auth callout: the server is stopping or was reloaded")
+            )
         holder = result if callout.claims is not None and isinstance(result, Identity) else None
         known = _known_user(holder)
         user_nkey = encode_public_key(KeyKind.USER, secrets.token_bytes(KEY_BYTES))
@@ -367,7 +370,7 @@ class CalloutAuthenticator:
         if isinstance(fault, AuthorizationViolation) and not fault.explanation:
             text = failure.getErrorMessage()
             fault.explanation = text[:1].upper() + text[1:]
-        return Failure(AuthenticationFailed(reason, fault, account))
+        return Failure(temporary(AuthenticationFailed(reason, fault, account), failure.value))
 
 
 def _configured(options: Options) -> Callout | None:

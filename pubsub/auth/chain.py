@@ -34,7 +34,7 @@ from pubsub.auth.slowwork import DeferToThread, SlowWork
 from pubsub.auth.users import UsersAuthenticator
 from pubsub.config.options import Options
 from pubsub.credentials.allowed import AllowedAlgorithms
-from pubsub.errors import AuthenticationFailed, BackendUnavailable, ConfigError
+from pubsub.errors import AuthenticationFailed, BackendUnavailable, ConfigError, temporary
 from pubsub.interfaces import (
     ClientPolicy,
     ConnectionAttempt,
@@ -251,7 +251,9 @@ class AuthenticatorChain:
             if self._clock.seconds() < until:
                 return failure  # the client has disconnected
             return Failure(
-                AuthenticationFailed(f"{name} did not answer within {self._limit:g} seconds")
+                temporary(
+                    AuthenticationFailed(f"{name} did not answer within {self._limit:g} seconds")
+                )
             )
 
         outcome.addBoth(stop_timer)
@@ -282,7 +284,7 @@ class AuthenticatorChain:
                 error=error,
                 where=where,
             )
-        return AuthenticationFailed(f"{name} failed: {error}")
+        return temporary(AuthenticationFailed(f"{name} failed: {error}"))
 
 
 def _methods_of(authenticator: IAuthenticator) -> Sequence[str]:

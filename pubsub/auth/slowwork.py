@@ -22,7 +22,7 @@ from typing import Any
 from twisted.internet.defer import Deferred, fail
 from twisted.logger import Logger
 
-from pubsub.errors import AuthenticationFailed
+from pubsub.errors import AuthenticationFailed, temporary
 from pubsub.interfaces import ConnectionAttempt
 
 __all__ = ["IN_ALL", "PARALLEL", "PER_HOST", "DeferToThread", "SlowWork", "host_of"]
@@ -102,7 +102,9 @@ class SlowWork:
             if not queue:
                 del self._queues[host]
             self._refused(host)
-            return fail(AuthenticationFailed("too many passwords are waiting to be checked"))
+            return fail(
+                temporary(AuthenticationFailed("too many passwords are waiting to be checked"))
+            )
         result = Deferred(partial(self._withdraw, host))
         queue.append((result, function, arguments))
         self._waiting += 1

@@ -10,7 +10,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from pubsub.auth.users import has_credentials
-from pubsub.errors import AuthenticationFailed, AuthorizationViolation, ClientFault
+from pubsub.errors import AuthenticationFailed, AuthorizationViolation, ClientFault, temporary
 from pubsub.interfaces import ConnectionAttempt, Identity
 from pubsub.transport.admission import free_place, take_place
 
@@ -104,10 +104,11 @@ def _reason_of(failure: Failure, connection: LoggedConnection) -> ClientFault | 
         fault = error.fault or AuthorizationViolation()
         if isinstance(fault, AuthorizationViolation):
             fault.account = error.account
+        fault.is_temporary |= error.is_temporary
         return fault
     if failure.check(CancelledError) is None:
         _log.failure("{peer} - The authenticator failed", failure=failure, peer=connection.label())
-    return None
+    return temporary(AuthorizationViolation())
 
 
 def _identity_in(answer: object, connection: LoggedConnection) -> Identity | None:

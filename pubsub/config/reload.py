@@ -98,7 +98,9 @@ def diff(old: Options, new: Options) -> list[Change]:
     check_jetstream(old.jetstream, new.jetstream)
     check_listener("Websocket", old.websocket, new.websocket)
     check_listener("MQTT", old.mqtt, new.mqtt, RELOADABLE)
-    check_listener("HTTPGateway", old.http_gateway, new.http_gateway, ("allowed_origins",))
+    check_listener(
+        "HTTPGateway", old.http_gateway, new.http_gateway, ("allowed_origins", "pass_headers")
+    )
     _check_gateway(old, new)
     for row in TABLE:
         path = row.stored_as

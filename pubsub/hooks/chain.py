@@ -13,7 +13,13 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from pubsub.errors import AuthorizationViolation, MessageNotStored, UnfitPlugin
+from pubsub.errors import (
+    AuthorizationViolation,
+    MessageNotStored,
+    MessageRefused,
+    UnfitPlugin,
+    temporary,
+)
 from pubsub.interfaces import IConnectionHook, IMessageHook, IStreamHook
 from pubsub.plugin_objects import is_accepted, methods_of, parameters
 from pubsub.plugin_values import checked, checked_refusal
@@ -25,7 +31,7 @@ if TYPE_CHECKING:
     from pubsub.errors import ClientFault
     from pubsub.interfaces import Identity, ILink
 
-__all__ = ["HookChain", "NamedHook", "hook_methods"]
+__all__ = ["HookChain", "NamedHook", "hook_methods", "explain_drop"]
 
 #: Seconds between two lines about the failures of one hook.
 _QUIET = 1.0
@@ -53,6 +59,13 @@ class NamedHook(NamedTuple):
     hook: IMessageHook
 
 
+def explain_drop(client: object, subject: bytes, reason: str) -> None:
+    """Give the temporary reason for a silent drop to a client that must answer each message, as
+    those of the HTTP gateway do."""
+    if (explain := getattr(client, "explain", None)) is not None:
+        explain(temporary(MessageRefused(subject, reason)))
+
+
 class _Failures:
     """The failures of one hook, for the log."""
 
@@ -68,13 +81,20 @@ class HookChain:
     """Calls the hooks in order until one refuses.
 
     :param clock: the clock of the reactor.
+    :param client_of: returns the client of a link.
     :ivar checks_connections: whether any hook checks new clients.
     :ivar checks_streams: whether any hook checks the messages for streams.
     """
 
     _log = Logger()
 
-    def __init__(self, hooks: Iterable[NamedHook], clock: IReactorTime) -> None:
+    def __init__(
+        self,
+        hooks: Iterable[NamedHook],
+        clock: IReactorTime,
+        client_of: Callable[[ILink], object] = lambda link: None,
+    ) -> None:
+        self._client_of = client_of
         self._hooks = [(name, hook_methods(name, hook)) for name, hook in hooks]
         self._clock = clock
         self._failures = {name: _Failures() for name, _ in self._hooks}
@@ -103,6 +123,7 @@ class HookChain:
                     return False
             except Exception:  # noqa: BLE001 (third-party code)
                 self._failed(name)
+                explain_drop(self._client_of(link), subject, f"hook {name} failed")
                 return False
         return True
 
@@ -113,7 +134,7 @@ class HookChain:
                 fault = checked_refusal(connecting(link, identity), "the result of connecting")
             except Exception:  # noqa: BLE001 (third-party code)
                 self._failed(name)
-                return AuthorizationViolation(f"hook {name} failed")
+                return temporary(AuthorizationViolation(f"hook {name} failed"))
             if fault is not None:
                 return fault
         return None

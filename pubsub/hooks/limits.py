@@ -21,6 +21,7 @@ from zope.interface import implementer
 
 from pubsub.errors import ClosedState, ConnectionThrottled, MessageRefused
 from pubsub.hooks.buckets import Bucket
+from pubsub.hooks.chain import explain_drop
 from pubsub.hooks.limit_options import LimitOptions, Over, Rates, read_limits
 from pubsub.interfaces import (
     IClient,
@@ -146,6 +147,7 @@ class RateLimiter:
     ) -> None:
         over = self._options.over
         self._count(link, user, meters, now, "had messages dropped")
+        explain_drop(client, subject, "rate limit exceeded")
         if client is None or over is Over.DROP:
             return
         if over is Over.DISCONNECT:

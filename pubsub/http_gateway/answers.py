@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
@@ -11,7 +12,18 @@ __all__ = ["HttpAnswer", "HttpError", "api_answer", "compact_json", "json_answer
 #: ASCII without line breaks
 compact_json = json.JSONEncoder(separators=(",", ":")).encode
 #: the errors of JetStream for which HTTP has a more exact status than their code
-_STATUS = {10054: 413, 10097: 431, 10071: 412, 10164: 412}
+_STATUS = {
+    10054: 413,
+    10097: 431,
+    # a rollup that the stream does not allow
+    10111: 400,
+    # an expected sequence or id
+    **dict.fromkeys((10063, 10070, 10071, 10164), 412),
+    # too many consumers
+    10026: 429,
+    # no room, no peers, no leader, offline, or the same id is in flight
+    **dict.fromkeys((10002, 10028, 10047, 10005, 10009, 10118, 10119, 10194, 10195, 10158), 503),
+}
 
 
 class HttpAnswer(NamedTuple):
@@ -41,7 +53,7 @@ class HttpError(Exception):
 
     @property
     def is_passing(self) -> bool:
-        """Whether the same call may succeed later. A stream that is offline has the code 500."""
+        """Whether the same call may succeed later."""
         return self.status in (429, 500, 503, 504)
 
     def answer(self) -> HttpAnswer:
@@ -71,4 +83,7 @@ def api_answer(payload: bytes, expected: str) -> dict[str, Any]:
     except (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError):
         raise HttpError(502, "the answer is not that of a stream") from None
     status = code if code in (400, 403, 404, 409, 429, 500, 503) else 502
+    # a stream has one code for a hook that refuses a message, and for one that has raised an error
+    if re.fullmatch("hook .* failed", text):
+        status = 503
     raise HttpError(_STATUS.get(number, status), text, number)

@@ -4,25 +4,24 @@ from __future__ import annotations
 
 import re
 from base64 import b64decode
-from typing import TYPE_CHECKING
+from collections.abc import Iterable, Mapping
+from urllib.parse import unquote_to_bytes
 
 from pubsub.http_gateway.answers import HttpError
 from pubsub.router.subjects import has_wildcard, is_valid
-from pubsub.wire.headers import build_headers
 
-if TYPE_CHECKING:
-    from twisted.web.http_headers import Headers
-
-__all__ = ["HEADER", "credentials_of", "message_headers", "subject_of", "timeout_of"]
+__all__ = ["HEADER", "credentials_of", "message_fields", "split_query", "subject_of", "timeout_of"]
 
 #: An HTTP header with this prefix stands for the header of a message with the rest of its name.
 HEADER = b"Nats-Header-"
 #: the headers that need no prefix, and their names in a message
 _PASSED = {
-    b"Idempotency-Key": b"Nats-Msg-Id",
-    b"Traceparent": b"traceparent",
-    b"Tracestate": b"tracestate",
+    b"idempotency-key": b"Nats-Msg-Id",
+    b"traceparent": b"traceparent",
+    b"tracestate": b"tracestate",
 }
+#: the words in the headers of NATS that are not just capitalized
+_WORDS = {b"ttl": b"TTL", b"kv": b"KV", b"upto": b"UpTo"}
 #: Seconds of a call by default, and at most.
 _TIMEOUT, _LONGEST = 5.0, 300.0
 
@@ -73,15 +72,58 @@ def credentials_of(authorization: bytes | None) -> dict[str, str]:
     raise HttpError(401, "Authorization must be Basic with UTF-8, or Bearer")
 
 
-def message_headers(headers: Headers) -> bytes:
-    """Return the header block of a message, ``b""`` without headers.
+def split_query(query: bytes, known: Iterable[bytes]) -> tuple[dict[bytes, bytes], bytes]:
+    """Return the known parameters, and the rest of the query as it was written.
 
-    Only those are passed on that are meant for it, so never credentials or cookies.
+    :raises HttpError: a known one is repeated.
     """
-    fields = [
-        (key, value)
-        for name, values in headers.getAllRawHeaders()
-        if (key := name[len(HEADER) :] if name.startswith(HEADER) else _PASSED.get(name))
-        for value in values
-    ]
-    return build_headers(fields) if fields else b""
+    parameters: dict[bytes, bytes] = {}
+    rest = []
+    for item in filter(None, query.split(b"&")):
+        name, value = map(unquote_to_bytes, item.replace(b"+", b" ").partition(b"=")[::2])
+        if name in parameters:
+            raise HttpError(400, f"the parameter {name.decode()} is repeated")
+        if name in known:
+            parameters[name] = value
+        else:
+            rest.append(item)
+    return parameters, b"&".join(rest)
+
+
+def _without_prefix(name: bytes) -> bytes:
+    """Names are case-sensitive in NATS, but HTTP libraries and proxies change their case."""
+    key = name[len(HEADER) :]
+    if not (lowered := key.lower()):
+        raise HttpError(400, f"{HEADER.decode()} must be followed by a name")
+    if lowered.startswith((b"nats-", b"kv-")):
+        return b"-".join(_WORDS.get(word, word.capitalize()) for word in lowered.split(b"-"))
+    if lowered in _PASSED.values():
+        return lowered
+    return b"-".join(map(bytes.capitalize, key.split(b"-"))) if name.islower() else key
+
+
+def message_fields(
+    lines: Iterable[bytes], passed: Mapping[bytes, bytes]
+) -> list[tuple[bytes, bytes]]:
+    """Return the headers of a message: only those that are meant for it, so never credentials.
+
+    :param lines: the valid header lines of the request.
+    :param passed: ``pass_headers``, by their names in lower case.
+    :raises HttpError: they are contradictory, or the message would misrepresent the body.
+    """
+    fields: list[tuple[bytes, bytes]] = []
+    for line in lines:
+        name, _, value = line.partition(b":")
+        lowered, value = name.lower(), value.strip(b" \t")
+        if lowered.startswith(b"nats-header-"):
+            fields.append((_without_prefix(name), value))
+        elif lowered in _PASSED or lowered in passed:
+            keys = dict.fromkeys((_PASSED.get(lowered), passed.get(lowered)))
+            fields += [(key, value) for key in keys if key]
+        elif lowered == b"content-range":
+            raise HttpError(400, "Content-Range is not supported: send the whole body")
+        elif lowered == b"content-encoding" and value.lower() not in (b"", b"identity"):
+            raise HttpError(415, "Content-Encoding is not supported", Accept_Encoding="identity")
+    if len({value for key, value in fields if key == b"Nats-Msg-Id"}) > 1:
+        raise HttpError(400, "the request has several message ids")
+    return fields

@@ -8,6 +8,7 @@ from base64 import b64decode
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.http_gateway.answers import HttpAnswer, HttpError, api_answer, json_answer
+from pubsub.http_gateway.arguments import message_fields
 from pubsub.router.subjects import has_empty_token
 from pubsub.wire.headers import build_headers, get_header
 
@@ -23,6 +24,12 @@ _REVISION = re.compile(rb'"([1-9][0-9]{0,17})"')
 _NO_MESSAGE = 10037
 #: How often a conditional write reads the key again, because others have changed it.
 _ATTEMPTS = 4
+#: The leader answers in base64, which can exceed the ``max_payload`` of a leaf node connection.
+#: Values above this part of the limit are at risk.
+_LARGE = 0.5
+#: Buckets for which a session remembers a denial, so that the log has it only once.
+_REMEMBERED = 64
+_EXPECTED = b"Nats-Expected-Last-Subject-Sequence"
 
 
 class _Entry(NamedTuple):
@@ -69,23 +76,58 @@ class _Key:
     async def read(self) -> _Entry:
         """Ask the leader, since a replica may lack a write that was just acknowledged. A user whose
         permissions name single keys may only ask any replica."""
-        session, timeout = await self._call.session(), self._call.timeout
-        if self._bucket not in session.reads_directly:
-            query = json.dumps({"last_by_subj": self._subject.decode()}).encode()
-            api = b"$JS.API.STREAM.MSG.GET.KV_" + self._bucket
+        session, bucket = await self._call.session(), self._bucket
+        if bucket not in session.reads_directly:
             try:
-                reply = await session.request(api, b"", query, timeout)
-                message = api_answer(reply.payload, "message")["message"]
-                headers, value = (b64decode(message.get(name, "")) for name in ("hdrs", "data"))
-                return _Entry.of(message["seq"], headers, value)
+                large = await self._read_large()
+                return large or await self._ask_leader(last_by_subj=self._subject.decode())
             except HttpError as error:
-                if error.err_code == _NO_MESSAGE:
-                    return _Entry(0, None)
                 if error.status != 403:
                     raise
+        try:
+            entry = await self._ask_replica()
+        except HttpError as error:
+            if error.status != 403 or bucket not in session.reads_directly:
+                raise
+            # a reload may have changed the permissions
+            session.reads_directly.remove(bucket)
+            return await self.read()
+        session.reads_directly.add(bucket)
+        return entry
+
+    async def _read_large(self) -> _Entry | None:
+        """Return a large value from a replica, if the leader has no later one."""
+        session, options = await self._call.session(), self._call.gateway.options
+        has_leaves = options.leafnodes.remotes or options.leafnodes.port
+        if not has_leaves or self._bucket in session.reads_from_leader:
+            return None
+        try:
+            entry = await self._ask_replica()
+        except HttpError as error:
+            if error.status == 403 and len(session.reads_from_leader) < _REMEMBERED:
+                session.reads_from_leader.add(self._bucket)
+            return None
+        if len(entry.value or b"") < options.max_payload * _LARGE:
+            return None
+        later = await self._ask_leader(seq=entry.revision + 1, next_by_subj=self._subject.decode())
+        return None if later.revision else entry
+
+    async def _ask_leader(self, **query: object) -> _Entry:
+        session, api = await self._call.session(), b"$JS.API.STREAM.MSG.GET.KV_" + self._bucket
+        reply = await session.request(api, b"", json.dumps(query).encode(), self._call.timeout)
+        try:
+            message = api_answer(reply.payload, "message")["message"]
+        except HttpError as error:
+            if error.err_code == _NO_MESSAGE:
+                return _Entry(0, None)
+            raise
+        headers, value = (b64decode(message.get(name, "")) for name in ("hdrs", "data"))
+        return _Entry.of(message["seq"], headers, value)
+
+    async def _ask_replica(self) -> _Entry:
         api = b"$JS.API.DIRECT.GET.KV_%b.%b" % (self._bucket, self._subject)
-        reply = await session.request(api, b"", b"", timeout)
-        session.reads_directly.add(self._bucket)
+        reply = await (await self._call.session()).request(api, b"", b"", self._call.timeout)
+        reply.check_available()
         if reply.status == b"404":
             return _Entry(0, None)
         # the last one: a stored message may have this header, too
@@ -96,6 +138,11 @@ class _Key:
 
     async def write(self, fields: list[tuple[bytes, bytes]], value: bytes) -> int:
         """Store a message if the conditions hold, and return its revision."""
+        given = message_fields(self._call.header_lines, {})
+        for name, _ in given:
+            if name == b"KV-Operation" or (name == _EXPECTED and (self.match or self.none_match)):
+                raise HttpError(400, f"the call itself sets {name.decode()}")
+        fields = [*fields, *given]
         if not self.none_match and (not self.match or _REVISION.fullmatch(self.match)):
             return await self._store(fields, value, self.match[1:-1])
         # A new key needs no permission to read.
@@ -110,11 +157,11 @@ class _Key:
                 if error.status != 412:
                     raise
             entry = await self.read()
-        raise HttpError(409, "others keep changing the key")
+        raise HttpError(503, "others keep changing the key")
 
     async def _store(self, fields: list[tuple[bytes, bytes]], value: bytes, expected: bytes) -> int:
         if expected:
-            fields = [*fields, (b"Nats-Expected-Last-Subject-Sequence", expected)]
+            fields = [*fields, (_EXPECTED, expected)]
         session, headers = await self._call.session(), build_headers(fields) if fields else b""
         try:
             reply = await session.request(self._subject, headers, value, self._call.timeout)
@@ -122,6 +169,7 @@ class _Key:
             if error.status == 503 and session.is_open:
                 await self._check_bucket()
             raise
+        reply.check_available()
         return int(api_answer(reply.payload, "seq")["seq"])
 
     async def _check_bucket(self) -> None:

@@ -2,10 +2,12 @@
 
 A connection always has a deadline, unless the server owes the next step. It holds one request and
 one answer at most: the next request is not parsed until the peer has read most of the last answer.
+A large body is read only after its sender has logged in.
 """
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import lru_cache
 from io import BytesIO
@@ -13,16 +15,20 @@ from math import inf
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import CancelledError, Deferred, ensureDeferred
+from twisted.internet.interfaces import IHalfCloseableProtocol
 from twisted.internet.protocol import connectionDone
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.web.http import RESPONSES, HTTPChannel, Request, datetimeToString
+from zope.interface import alsoProvides, implementer
 
 from pubsub.connection.closing import hang_up
 from pubsub.http_gateway.answers import HttpAnswer, HttpError
 from pubsub.http_gateway.arguments import credentials_of, subject_of, timeout_of
-from pubsub.http_gateway.routing import allowed_origin, dispatch
+from pubsub.http_gateway.routing import allowed_origin, route
 from pubsub.http_gateway.session import GatewaySession
+from pubsub.transport.unsent import unsent_bytes
+from pubsub.values.http_limits import LONGEST_HEADER_NAME
 
 if TYPE_CHECKING:
     from twisted.python.failure import Failure
@@ -38,6 +44,10 @@ _HEAD, _BODY, _IDLE, _LINGER = 10.0, 60.0, 75.0, 3.0
 _SMALL = 16_384
 #: Input during a call. Twisted stops reading long before, except while the peer does not read.
 _MOST_PIPELINED = 512 * 1024
+#: Bytes, about: of the objects for a header besides two copies of it, and of a full output buffer.
+_PER_HEADER, _BLOCKED = 256, 96 * 1024
+#: Seconds after the end of input until a call checks that its peer is there: most have ended then.
+_HALF_CLOSED = 6.0
 #: A browser neither renders an answer, nor lets another site embed it; no cache keeps it.
 _GUARDS = (
     b"X-Content-Type-Options: nosniff\r\n"
@@ -58,12 +68,15 @@ class GatewayRequest(Request):
 
     :ivar timeout: seconds for each answer that it waits for.
     :ivar origin: that of the page that calls, if it is allowed.
+    :ivar header_lines: as they were written; Twisted changes the case of names.
+    :ivar other_parameters: the query without the :attr:`parameters` of the call.
     """
 
     _log = Logger()
     channel: Any
     content: Any
-    args: Any
+    target = other_parameters = b""
+    has_events = False
     timeout = 0.0
     origin: bytes | None = None
 
@@ -71,7 +84,16 @@ class GatewayRequest(Request):
         super().__init__(channel, parsePOSTFormSubmission=False)
         self._connection, self.clock = channel, channel.gateway.clock
         self._work: Deferred[None] | None = None
-        self.body = b""
+        self.gateway, self.body = channel.gateway, b""
+        self.header_lines: list[bytes] = []
+        self.parameters: dict[bytes, bytes] = {}
+
+    def parseCookies(self) -> None:
+        """Spend no memory on cookies."""
+
+    def requestReceived(self, command: bytes, path: bytes, version: bytes) -> None:
+        """Hide the query from Twisted, which would also split it at semicolons."""
+        super().requestReceived(command, b"/", version)  # type: ignore[no-untyped-call]
 
     def gotLength(self, length: int | None) -> None:
         """Keep the body in memory; Twisted would write a large one to a file."""
@@ -112,9 +134,7 @@ class GatewayRequest(Request):
 
     async def _answer(self) -> HttpAnswer:
         try:
-            self.check_origin()
-            self.timeout = timeout_of(self.parameter(b"timeout"))
-            answer = await dispatch(self)
+            answer = await self.prepare()()
             assert answer is not None, "events end only with an error"
         except HttpError as error:
             return error.answer()
@@ -124,6 +144,18 @@ class GatewayRequest(Request):
             self._log.failure("A call of the HTTP gateway has failed")
             return HttpError(500, "an internal error: see the log of the server").answer()
         return answer
+
+    def prepare(self) -> Callable[[], Awaitable[HttpAnswer | None]]:
+        """Read the head, and return the call.
+
+        :raises HttpError: the head is invalid.
+        """
+        self.check_origin()
+        call = route(self)
+        self.timeout = timeout_of(self.parameters.get(b"timeout"))
+        if len(self.requestHeaders.getRawHeaders(b"Authorization", ())) > 1:
+            raise HttpError(400, "Authorization is repeated")
+        return call
 
     def check_origin(self) -> None:
         """Set :attr:`origin`.
@@ -155,24 +187,24 @@ class GatewayRequest(Request):
 
     # for the calls
 
-    def parameter(self, name: bytes) -> bytes | None:
-        """Return a parameter of the query."""
-        value: bytes | None = self.args.get(name, (None,))[0]
-        return value
+    @property
+    def authorization(self) -> bytes | None:
+        """The credentials, as the value of the header."""
+        token = self.parameters.get(b"access_token")
+        return self.getHeader(b"Authorization") if token is None else b"Bearer " + token
 
     async def session(self) -> GatewaySession:
         """Return a client of the caller's user.
 
         :raises HttpError: the server refuses it.
         """
-        token = self.parameter(b"access_token")
-        authorization = self.getHeader(b"Authorization") if token is None else b"Bearer " + token
-        prefix = self.args.get(b"inbox_prefix", [b"_INBOX"])[0]
-        return await self._connection.session(authorization, prefix, self.timeout)
+        prefix = self.parameters.get(b"inbox_prefix", b"_INBOX")
+        return await self._connection.session(self.authorization, prefix, self.timeout)
 
     async def send_events(self, events: bytes) -> None:
         """Write a part of an answer without an end, and wait until the peer can take more."""
         if not self.startedWriting:
+            self.has_events = True
             # nginx would collect events
             headers = [(b"X-Accel-Buffering", b"no")]
             begin = HttpAnswer(200, b"retry: 1000\n\n", headers, b"text/event-stream")
@@ -181,10 +213,12 @@ class GatewayRequest(Request):
         await self._connection.drained()
 
 
+@implementer(IHalfCloseableProtocol)
 class GatewayChannel(HTTPChannel):
     """One connection.
 
-    :ivar deadline: when the gateway aborts it.
+    :ivar deadline: when the gateway calls :meth:`expire`.
+    :ivar probe_at: from when on it calls :meth:`probe`.
     :ivar is_blocked: the peer has much output to read.
     """
 
@@ -194,7 +228,13 @@ class GatewayChannel(HTTPChannel):
     def __init__(self, gateway: HttpGateway) -> None:
         super().__init__()  # type: ignore[no-untyped-call]
         self.gateway = gateway
-        self.deadline = inf
+        self.host = ""
+        self.deadline = self.probe_at = inf
+        #: the bytes of the current head; the output that was left at the last look
+        self._head = self._unsent = 0
+        #: the login for a large body, and whether it has succeeded
+        self._early_login: Deferred[None] | None = None
+        self._is_admitted = False
         self._is_idle = self._is_calling = self._is_refused = False
         self._pipelined = self._reserved = 0
         self.is_blocked = False
@@ -209,11 +249,57 @@ class GatewayChannel(HTTPChannel):
         """Begin the time for the first request."""
         super().connectionMade()  # type: ignore[no-untyped-call]
         self._allow(_HEAD)
+        self.host = self.transport.getPeer().host
+        if hasattr(self.transport, "can_half_close"):
+            # or the TLS layer would not learn of the end of input
+            alsoProvides(self.transport, IHalfCloseableProtocol)
         self.gateway.connected(self)
+
+    def readConnectionLost(self) -> None:
+        """Answer the complete requests, then close: after each call, the end is read again."""
+        if not self._is_calling:
+            self.loseConnection()
+        elif self.requests[0].has_events:
+            self.probe_at = 0.0
+            self.probe()
+        else:
+            self.probe_at = self.gateway.clock.seconds() + _HALF_CLOSED
+
+    def writeConnectionLost(self) -> None:
+        """Do nothing: the server never closes only its own side."""
+
+    def probe(self) -> None:
+        """Write bytes that mean nothing. Only an error tells a peer that has gone from one that has
+        closed its sending side."""
+        if self._is_calling and not self.is_blocked:
+            request = self.requests[0]
+            if request.has_events:
+                self.send(b":\n\n")
+            elif not request.startedWriting and request.clientproto == b"HTTP/1.1":
+                self.send(b"HTTP/1.1 100 Continue\r\n\r\n")
+
+    def expire(self) -> bool:
+        """Close, unless the peer is still reading; return whether it has left output unread."""
+        before, self._unsent = self._unsent, unsent_bytes(self.transport)
+        if self._unsent not in (0, before):
+            self._allow(self.gateway.options.write_deadline or _IDLE)
+            return False
+        if self.requests and not (self._is_calling or self._is_refused):
+            self.refuse(HttpError(408, "the request has not arrived in time"))
+            return False
+        self.transport.abortConnection()
+        return self._unsent > 0
+
+    def shed(self) -> None:
+        """Close at once, to make room for others."""
+        self.refuse(HttpError(503, "too many connections are waiting for their login"))
+        self.transport.abortConnection()
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         """End the call and the login."""
         super().connectionLost(reason)  # type: ignore[no-untyped-call]
+        self._is_refused = True
+        self._cancel_early_login()
         self._reserve(0)
         if self._session is not None:
             self._session.close()
@@ -230,6 +316,12 @@ class GatewayChannel(HTTPChannel):
 
     def dataReceived(self, data: bytes) -> None:
         """Receive a part of a request."""
+        if self._login is None and not self._is_refused:
+            if self._is_idle and not self.requests:
+                # the memory of earlier requests is free
+                self.gateway.unauthenticated.discard(self)
+                self.gateway.unauthenticated.add(self)
+            self.gateway.unauthenticated.charge(self, len(data))
         if self._is_refused:
             return
         if self._is_calling:
@@ -242,19 +334,42 @@ class GatewayChannel(HTTPChannel):
             self._is_idle = False
             self._allow(_HEAD)
         super().dataReceived(data)  # type: ignore[no-untyped-call]
+        if self.requests and not (self._is_calling or self._is_refused or self._is_admitted):
+            request = self.requests[-1]
+            if self._early_login is None and request.content and request.content.tell() > _SMALL:
+                self._early_login = ensureDeferred(self._log_in_early(request))
 
     def lineReceived(self, line: bytes) -> None:
         """Receive a line of the head."""
-        if not self._is_refused:
-            super().lineReceived(line)  # type: ignore[no-untyped-call]
+        self._head += len(line)
+        if self._head > self.totalHeadersSize:
+            self.lineLengthExceeded(line)
+        if self._is_refused:
+            return
+        is_first = not self.requests
+        super().lineReceived(line)  # type: ignore[no-untyped-call]
+        if is_first and self.requests and not self._is_refused:
+            self.requests[-1].method, self.requests[-1].target, _ = line.split(b" ")
+
+    def lineLengthExceeded(self, line: bytes) -> None:
+        """Refuse a head that is too long."""
+        text = f"the request line and the headers have more than {self.totalHeadersSize} bytes"
+        self.refuse(HttpError(431 if self.requests else 414, text))
 
     def headerReceived(self, line: bytes) -> bool:
         """Receive a header."""
+        lines = self.requests[-1].header_lines
+        if line.find(b":") > LONGEST_HEADER_NAME or len(lines) >= self.maxHeaders:
+            self.refuse(HttpError(431, "there are too many headers, or a name is too long"))
+            return False
+        lines.append(line)
+        if self._login is None:
+            self.gateway.unauthenticated.charge(self, len(line) + _PER_HEADER)
         try:
             return bool(super().headerReceived(line))  # type: ignore[no-untyped-call]
         except ValueError:
             # more digits than Python converts
-            self._refuse(HttpError(400, "Content-Length is invalid"))
+            self.refuse(HttpError(400, "Content-Length is invalid"))
             return False
 
     def allHeadersReceived(self) -> None:
@@ -268,38 +383,55 @@ class GatewayChannel(HTTPChannel):
 
     def _fits(self, size: int) -> bool:
         if size > (most := self.gateway.options.max_payload):
-            self._refuse(HttpError(413, f"the body is above max_payload, {most} bytes"))
+            self.refuse(HttpError(413, f"the body is above max_payload, {most} bytes"))
         return not self._is_refused
 
     def admits(self, size: int) -> bool:
         """Whether the body may grow to this size; if not, the request is answered."""
-        if self._fits(size) and size > _SMALL:
+        if not self._fits(size) or size <= _SMALL:
+            return not self._is_refused
+        gateway, is_anonymous = self.gateway, self.requests[-1].authorization is None
+        if not (self._is_admitted or is_anonymous):
+            # Unchecked credentials must not displace others. Input stops after this read.
+            return True
+        if not gateway.make_room(self, size - self._reserved, is_anonymous=is_anonymous):
+            self.refuse(HttpError(503, "too many large bodies are arriving at once"))
+        elif self._is_admitted:
             self._reserve(size)
-            if self.gateway.bodies > self.gateway.options.max_pending:
-                self._refuse(HttpError(503, "too many large bodies are arriving at once"))
+            if is_anonymous:
+                gateway.anonymous_bodies.setdefault(self, gateway.clock.seconds())
         return not self._is_refused
 
     def _reserve(self, size: int) -> None:
         self.gateway.bodies += size - self._reserved
         self._reserved = size
+        if not size:
+            self.gateway.anonymous_bodies.pop(self, None)
 
-    def _refuse(self, error: HttpError) -> None:
+    def refuse(self, error: HttpError) -> None:
         """Answer a request that is incomplete. Closing now would reset the connection, and the peer
         would not see the answer; so its further input is dropped for a while."""
         if self._is_refused:
             return
-        self._is_refused, request = True, self.requests[-1]
+        self._is_refused = True
+        request = self.requests[-1] if self.requests else GatewayRequest(self)
+        self._cancel_early_login()
+        if self._session is not None:
+            self._session.close()
         request.gotLength(0)
         self._reserve(0)
         self._allow(_LINGER)
         with suppress(HttpError):
             request.check_origin()
-        request.send_answer(error.answer(), is_last=True)
+        if not request.startedWriting:
+            request.send_answer(error.answer(), is_last=True)
 
     def begin_call(self) -> bool:
         """Note that a request is complete; return False if it was refused."""
         if not self._is_refused:
             self._is_calling, self._pipelined, self.deadline = True, 0, inf
+            self._cancel_early_login()
+            self.gateway.anonymous_bodies.pop(self, None)
         return not self._is_refused
 
     def end_call(self) -> None:
@@ -307,8 +439,35 @@ class GatewayChannel(HTTPChannel):
         self._is_calling, self._is_idle = False, True
         self._reserve(0)
         self._allow(_IDLE)
+        self._head, self._is_admitted, self.probe_at = 0, False, inf
+        if not self._is_refused and (self._session is None or not self._session.is_open):
+            self._login = None
+            self.gateway.unauthenticated.add(self)
 
     # the login
+
+    async def _log_in_early(self, request: GatewayRequest) -> None:
+        """Leave the rest of a large body in the kernel until its sender is known."""
+        self.transport.pauseProducing()
+        try:
+            try:
+                request.prepare()
+                await request.session()
+            finally:
+                self._early_login = None
+                self.transport.resumeProducing()
+        except HttpError as error:
+            self.refuse(error)
+        except CancelledError:
+            pass
+        else:
+            self._is_admitted = True
+            self.admits(request.content.tell())
+
+    def _cancel_early_login(self) -> None:
+        login, self._early_login = self._early_login, None
+        if login is not None:
+            login.cancel()
 
     async def session(
         self, authorization: bytes | None, prefix: bytes, timeout: float
@@ -319,6 +478,8 @@ class GatewayChannel(HTTPChannel):
         if session is not None and session.is_open and self._login == (authorization, prefix):
             return session
         credentials = credentials_of(authorization)
+        if self._is_refused:
+            raise HttpError(503, "the connection is closing")
         if session is not None:
             session.close()
         self._login = None
@@ -326,8 +487,10 @@ class GatewayChannel(HTTPChannel):
             self.gateway.clock, credentials, subject_of(prefix, "inbox_prefix")
         )
         self.gateway.port.connect(self.transport, session)
+        self.gateway.unauthenticated.add(self)
         await session.log_in(timeout + self.gateway.options.authorization.timeout)
         self._login = authorization, prefix
+        self.gateway.unauthenticated.discard(self)
         return session
 
     # output
@@ -337,18 +500,15 @@ class GatewayChannel(HTTPChannel):
         getattr(self.transport, "write_now", self.transport.write)(data)
 
     async def drained(self) -> None:
-        """Wait until the transport takes more. Meanwhile, messages wait in the server, whose limits
-        for slow consumers apply."""
+        """Wait until the transport takes more. The session goes on reading, or the server would
+        close it as a slow consumer; it has requested one answer or one batch at most."""
         if not self.is_blocked:
             return
-        session, self._drained = self._session, Deferred()
+        self._drained, self._unsent = Deferred(), unsent_bytes(self.transport)
         self._allow(self.gateway.options.write_deadline or _IDLE)
-        if session is not None:
-            session.transport.pauseProducing()
+        self.gateway.unauthenticated.charge(self, _BLOCKED)
         await self._drained
         self.deadline = inf
-        if session is not None:
-            session.transport.resumeProducing()
 
     def pauseProducing(self) -> None:
         """Note that the transport's buffer is full."""

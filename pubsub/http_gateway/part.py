@@ -11,7 +11,9 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub.errors import ConfigError
+from pubsub.http_gateway.answers import HttpError
 from pubsub.http_gateway.channel import GatewayChannel
+from pubsub.http_gateway.unauthenticated import Unauthenticated
 from pubsub.part_interfaces import IServerPartPlugin, PortSettings
 from pubsub.parts.part import ServerPart
 from pubsub.values.origins import Origin
@@ -24,6 +26,8 @@ if TYPE_CHECKING:
 __all__ = ["HttpGateway", "HttpGatewayPlugin"]
 
 _NAME = "http_gateway"
+#: Seconds for which a body without credentials keeps its memory against others of its kind.
+_GRACE = 5.0
 
 
 def _settings(options: Options) -> PortSettings:
@@ -47,6 +51,7 @@ class HttpGateway(ServerPart):
     """The block ``http_gateway``.
 
     :ivar bodies: the bytes of the large bodies that are in memory.
+    :ivar anonymous_bodies: when each began that is incomplete and has no credentials, in order.
     :ivar is_leaving: connections end after their next call.
     """
 
@@ -58,27 +63,40 @@ class HttpGateway(ServerPart):
         self.port: IClientPort = server.client_port(_NAME, _settings, _ChannelFactory(self))
         self.bodies, self.is_leaving = 0, False
         self._channels: set[GatewayChannel] = set()
-        self._excess = 0
+        self.unauthenticated = Unauthenticated()
+        self.anonymous_bodies: dict[GatewayChannel, float] = {}
         self._closed: Deferred[None] | None = None
         self._use(options)
 
     def _use(self, options: Options) -> None:
         self.options = options
         self.origins = frozenset(map(Origin.parse, options.http_gateway.allowed_origins))
+        names = map(str.encode, options.http_gateway.pass_headers)
+        self.passed_headers = {name.lower(): name for name in names}
+
+    def make_room(self, channel: GatewayChannel, size: int, *, is_anonymous: bool) -> bool:
+        """Whether more bytes of a body fit, if need be in place of bodies without credentials."""
+        while self.bodies + size > self.options.max_pending:
+            oldest, since = next(iter(self.anonymous_bodies.items()), (channel, 0.0))
+            if oldest is channel or (is_anonymous and self.clock.seconds() < since + _GRACE):
+                return False
+            del self.anonymous_bodies[oldest]
+            oldest.refuse(HttpError(503, "the memory for the body was needed for other requests"))
+        return True
 
     def connected(self, channel: GatewayChannel) -> None:
         """Add a connection. There may be twice ``max_connections``, so that those without a login
         are bounded, too, and callers above the limit still learn the reason."""
         self._channels.add(channel)
+        self.port.accepted(channel.transport)
+        self.unauthenticated.add(channel)
         if 0 < self.options.max_connections < len(self._channels) // 2:
-            self._excess += 1
-            channel.transport.abortConnection()
-        else:
-            self.port.accepted(channel.transport)
+            self.unauthenticated.shed_one()
 
     def disconnected(self, channel: GatewayChannel) -> None:
         """Remove a connection."""
         self._channels.discard(channel)
+        self.unauthenticated.discard(channel)
         if self._closed is not None and not self._channels and not self._closed.called:
             self._closed.callback(None)
 
@@ -94,13 +112,14 @@ class HttpGateway(ServerPart):
         """Abort the connections that have missed their deadline."""
         self.port.tick()
         now, slow = self.clock.seconds(), 0
+        for channel in [each for each in self._channels if each.probe_at <= now]:
+            channel.probe()
         for channel in [each for each in self._channels if each.deadline <= now]:
-            slow += channel.is_blocked
-            channel.transport.abortConnection()
-        if slow or self._excess:
-            text = "{name}: closed {slow} connections that did not read, {excess} above the limit"
-            self._log.info(text, name=_NAME, slow=slow, excess=self._excess)
-            self._excess = 0
+            slow += channel.expire()
+        shed, self.unauthenticated.shed = self.unauthenticated.shed, 0
+        if slow or shed:
+            text = "{name}: closed {slow} connections that did not read, {shed} without a login"
+            self._log.info(text, name=_NAME, slow=slow, shed=shed)
 
     def prepare(self, options: Options) -> Any:
         """Load the certificates."""

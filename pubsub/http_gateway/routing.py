@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable, Collection, Mapping
+from functools import partial
 from importlib.resources import files
 from typing import TYPE_CHECKING
 from urllib.parse import unquote_to_bytes
 
 from pubsub.http_gateway import buckets, events, messages
 from pubsub.http_gateway.answers import HttpAnswer, HttpError
+from pubsub.http_gateway.arguments import split_query
 from pubsub.values.origins import Origin
 
 if TYPE_CHECKING:
@@ -17,24 +19,28 @@ if TYPE_CHECKING:
 
     from pubsub.http_gateway.channel import GatewayRequest
 
-__all__ = ["allowed_origin", "dispatch"]
+__all__ = ["allowed_origin", "route"]
 
 _Call = Callable[["GatewayRequest", bytes], Awaitable[HttpAnswer | None]]
+_DESCRIPTION = files(__package__).joinpath("openapi.json").read_bytes()
+#: the start of a request target in the absolute form, which proxies send
+_AUTHORITY = re.compile(rb"\Ahttps?://[^/?]*", re.IGNORECASE)
 
 
 async def _describe(call: GatewayRequest, name: bytes) -> HttpAnswer:
-    text = files(__package__).joinpath("openapi.json").read_bytes()
-    return HttpAnswer(200, text, content_type=b"application/json")
+    return HttpAnswer(200, _DESCRIPTION, content_type=b"application/json")
 
 
 _PARAMETERS = frozenset([b"timeout", b"inbox_prefix"])
+#: The sender of a webhook may take only a URL, and may add parameters of its own.
+_OF_WEBHOOKS = _PARAMETERS | {b"access_token"}
 #: An EventSource can set no header.
 _OF_EVENTS = _PARAMETERS | {b"subject", b"deliver", b"last_event_id", b"access_token"}
 _KEYS = {b"GET": buckets.get, b"HEAD": buckets.get, b"PUT": buckets.put, b"DELETE": buckets.delete}
 #: the path, the calls by method, and the parameters
 _ROUTES: list[tuple[re.Pattern[bytes], Mapping[bytes, _Call], Collection[bytes]]] = [
-    (re.compile(rb"/v1/store/(.*)"), {b"POST": messages.store}, _PARAMETERS),
-    (re.compile(rb"/v1/publish/(.*)"), {b"POST": messages.publish}, _PARAMETERS),
+    (re.compile(rb"/v1/store/(.*)"), {b"POST": messages.store}, _OF_WEBHOOKS),
+    (re.compile(rb"/v1/publish/(.*)"), {b"POST": messages.publish}, _OF_WEBHOOKS),
     (re.compile(rb"/v1/request/(.*)"), {b"POST": messages.request}, _PARAMETERS),
     (re.compile(rb"/v1/kv/(.*)"), _KEYS, _PARAMETERS),
     (re.compile(rb"/v1/streams/([^/]*)/events"), {b"GET": events.follow}, _OF_EVENTS),
@@ -62,24 +68,26 @@ def allowed_origin(headers: Headers, allowed: Collection[Origin]) -> bytes | Non
     raise HttpError(403, "the origin of the page is not in allowed_origins")
 
 
-def dispatch(request: GatewayRequest) -> Awaitable[HttpAnswer | None]:
-    """Begin the call of a request.
+def route(request: GatewayRequest) -> Callable[[], Awaitable[HttpAnswer | None]]:
+    """Return the call of a request, and set its parameters.
 
     :raises HttpError: there is none.
     """
+    path, _, query = _AUTHORITY.sub(b"", request.target).partition(b"?")
     for pattern, calls, parameters in _ROUTES:
-        if (found := pattern.fullmatch(request.path)) is None:
+        if (found := pattern.fullmatch(path)) is None:
             continue
         if request.method == b"OPTIONS":
-            return _preflight(request, calls)
+            return partial(_preflight, request, calls)
         if request.method not in calls:
             methods = _methods(calls).decode()
             raise HttpError(405, f"the method must be one of {methods}", Allow=methods)
-        for name, values in request.args.items():
-            if name not in parameters or len(values) > 1:
-                known = ", ".join(sorted(map(bytes.decode, parameters))) or "none"
-                raise HttpError(400, f"the parameters, each at most once, are: {known}")
-        return calls[request.method](request, unquote_to_bytes(found[1]))
+        if query:
+            request.parameters, request.other_parameters = split_query(query, parameters)
+        if request.other_parameters and parameters is not _OF_WEBHOOKS:
+            known = ", ".join(sorted(map(bytes.decode, parameters))) or "none"
+            raise HttpError(400, f"the parameters are: {known}")
+        return partial(calls[request.method], request, unquote_to_bytes(found[1]))
     raise HttpError(404, "there is no such call: see /v1/openapi.json")
 
 

@@ -20,6 +20,8 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
     from twisted.python.failure import Failure
 
+    from pubsub.errors import ClientFault
+
 __all__ = ["InboxMessage", "GatewaySession"]
 
 #: With ``verbose``, the lack of +OK shows that a hook has dropped a message.
@@ -33,6 +35,7 @@ _CONNECT = {
 #: the status for a text in ``-ERR``; the others are refusals of permissions and hooks
 _STATUS = (
     ("authorization violation", 401),
+    ("authentication timeout", 503),
     ("authentication", 401),
     ("maximum payload", 413),
     ("maximum control line", 414),
@@ -43,6 +46,10 @@ _STATUS = (
     ("maximum connections", 503),
     ("stale connection", 503),
 )
+_NO_SUBSCRIPTION = b"-ERR 'Permissions Violation for Subscription"
+#: Bytes of unread deliveries above which more are dropped. A pull requests far less, but anyone
+#: may publish to an inbox. A message also counts with about the size of its objects.
+_MOST_UNREAD, _PER_MESSAGE = 2**20, 256
 
 
 class InboxMessage(NamedTuple):
@@ -57,6 +64,12 @@ class InboxMessage(NamedTuple):
     def status(self) -> bytes:
         """The three digits in the first line of the headers, or ``b""``."""
         return self.headers[9:12] if self.headers[8:9] == b" " else b""
+
+    def check_available(self) -> None:
+        """Raise the error of a stream that is overloaded, or cannot read."""
+        if self.status in (b"429", b"500", b"503") and not self.payload:
+            text = self.headers.splitlines()[0][13:].decode(errors="replace")
+            raise HttpError(429 if self.status == b"429" else 503, text)
 
     def fields(self) -> list[tuple[bytes, bytes]]:
         """Return the headers. The block may be any bytes; lines without a name are left out."""
@@ -88,13 +101,17 @@ class GatewaySession(Protocol):
         #: the reply subject whose message ends the wait; ``b""`` if PONG does
         self._awaited = b""
         self._refusal: HttpError | None = None
-        self._is_lost = False
+        #: replaces the next refusal, which would seem final
+        self._temporary: HttpError | None = None
+        self._is_lost = self._is_receiving = False
+        self._unread = 0
         #: One timer serves many waits: it may fire before the deadline, and is then set again.
         self._timer: IDelayedCall | None = None
         self._deadline = 0.0
         self.deliveries: list[InboxMessage] | None = None
-        #: the buckets whose leaders the user may not ask
+        #: the buckets whose leaders the user may not ask, and those without direct gets
         self.reads_directly: set[bytes] = set()
+        self.reads_from_leader: set[bytes] = set()
 
     @property
     def is_open(self) -> bool:
@@ -147,6 +164,7 @@ class GatewaySession(Protocol):
     async def receive(self, timeout: float) -> list[InboxMessage]:
         """Return the next :attr:`deliveries`; none after the timeout."""
         if not self.deliveries:
+            self._is_receiving, self._awaited = True, b""
             await self._wait(timeout)
         received, self.deliveries = self.deliveries or [], []
         return received
@@ -156,12 +174,12 @@ class GatewaySession(Protocol):
         if self.is_open and self._pings and not self._is_accepted:
             self.transport.abortConnection()
         elif self.is_open:
-            self.transport.resumeProducing()
             self.transport.loseConnection()
 
     def _perform(self, operation: bytes, timeout: float, reply: bytes = b"") -> Deferred[Any]:
         """Wait for the answer on ``reply``; without one, until the server has done it."""
         self._is_accepted, self._awaited = False, reply
+        self._is_receiving = False
         self._pings += 1
         self.transport.write(operation + b"PING\r\n")
         return self._wait(timeout)
@@ -183,7 +201,7 @@ class GatewaySession(Protocol):
             return
         if (left := self._deadline - self._clock.seconds()) > 0:
             self._timer = self._clock.callLater(left, self._check_deadline)
-        elif self.deliveries is not None:
+        elif self._is_receiving:
             self._finish(None)
         else:
             if not self._is_accepted:
@@ -226,8 +244,14 @@ class GatewaySession(Protocol):
             headers, payload = buffer[end:cut], buffer[cut : at - 2]
             self._message_received(InboxMessage(subject, b"".join(rest), headers, payload))
         self._input = [buffer[at:]] if at < len(buffer) else []
-        if self.deliveries:
+        if self.deliveries and self._is_receiving:
             self._finish(None)
+
+    def temporarily_refused(self, fault: ClientFault) -> None:
+        """See :meth:`pubsub.part_interfaces.IClientPort.connect`."""
+        refusal = _refusal(fault.wire)
+        text = "the server cannot check the request now: see its log"
+        self._temporary = refusal if refusal.is_passing else HttpError(503, text)
 
     def _line_received(self, line: bytes) -> None:
         if line == b"+OK":
@@ -237,21 +261,34 @@ class GatewaySession(Protocol):
         elif line == b"PONG":
             self._pings -= 1
             # an earlier one belongs to an operation that has had its answer
-            if not self._pings and not self._is_accepted:
-                self._finish(HttpError(403, "a hook has dropped the message"))
-            elif not self._pings and not self._awaited:
+            if self._pings or self._is_receiving:
+                return
+            if not self._is_accepted:
+                self._refused(HttpError(403, "a hook has dropped the message"))
+            elif not self._awaited:
                 self._finish(None)
         elif line.startswith(b"-ERR"):
-            self._refusal = _refusal(line[5:].strip(b"'").decode(errors="replace"))
-            if self._refusal.status != 403:
+            refusal = _refusal(line[5:].strip(b"'").decode(errors="replace"))
+            # a reload has removed the inbox
+            is_deaf = self._is_subscribed and line.startswith(_NO_SUBSCRIPTION)
+            if is_deaf and self.deliveries is None:
+                refusal = HttpError(503, "permissions have changed; the message may have arrived")
+            if is_deaf or refusal.status != 403:
                 self.transport.loseConnection()
-            self._finish(self._refusal)
+            self._refused(refusal)
+
+    def _refused(self, refusal: HttpError) -> None:
+        self._refusal, self._temporary = self._temporary or refusal, None
+        self._finish(self._refusal)
 
     def _message_received(self, message: InboxMessage) -> None:
-        if self.deliveries is not None:
-            self.deliveries.append(message)
-        elif message.subject == self._awaited:
+        if message.subject == self._awaited:
             self._finish(message)
+        elif self.deliveries is not None:
+            unread = self._unread if self.deliveries else 0
+            if unread < _MOST_UNREAD:
+                self._unread = unread + sum(map(len, message)) + _PER_MESSAGE
+                self.deliveries.append(message)
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         """Fail the operation."""

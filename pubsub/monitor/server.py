@@ -15,13 +15,14 @@ from twisted.internet.defer import CancelledError, ensureDeferred
 from twisted.internet.interfaces import IAddress, IPushProducer, IReactorTime
 from twisted.logger import Logger
 from twisted.python.failure import Failure
-from twisted.web.http import HTTPFactory, Request, datetimeToString
+from twisted.web.http import HTTPChannel, HTTPFactory, Request, datetimeToString
 from zope.interface import implementer
 
 from pubsub.monitor.pages import METHOD_NOT_ALLOWED, Answer, Caller, Pages
 from pubsub.server_interfaces import IServerState
 from pubsub.steps import Slices
 from pubsub.values.addresses import host_port
+from pubsub.values.http_limits import LONGEST_HEADER_NAME
 
 if TYPE_CHECKING:
     from pubsub.monitor.access import HttpUsers
@@ -166,6 +167,14 @@ class _Body:
         self._pieces.clear()
 
 
+class _MonitorChannel(HTTPChannel):
+    def headerReceived(self, line: bytes) -> bool:
+        """Ignore a header with a very long name; no page reads one."""
+        if line.find(b":") > LONGEST_HEADER_NAME:
+            return True
+        return bool(super().headerReceived(line))  # type: ignore[no-untyped-call]
+
+
 class MonitorSite(HTTPFactory):
     """The factory of the monitoring port.
 
@@ -175,6 +184,7 @@ class MonitorSite(HTTPFactory):
     """
 
     _log = Logger()
+    protocol: Any = _MonitorChannel
 
     def __init__(
         self, pages: Pages | ProfilePages, clock: IReactorTime, users: HttpUsers | None = None

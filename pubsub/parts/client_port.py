@@ -16,7 +16,7 @@ from pubsub.client.listeners import ListenerContext
 from pubsub.client.protocol import ClientProtocol
 from pubsub.connection.handshake_settings import HandshakeRate
 from pubsub.end_of_turn import EndOfTurnCall
-from pubsub.errors import AuthorizationViolation, InvalidOption
+from pubsub.errors import AuthorizationViolation, ClientFault, InvalidOption
 from pubsub.part_interfaces import IClientPort
 from pubsub.parts.part import ServerPart
 from pubsub.parts.websocket import Prepared, prepare_listener
@@ -110,7 +110,7 @@ class ClientPort(ServerPart):
 
     def connect(self, transport: Any, client: IProtocol) -> ITransport:
         """Connect a protocol in the name of the peer."""
-        guest, peer = _Guest(self._context), transport.getPeer()
+        guest, peer = _Guest(self._context, client), transport.getPeer()
         guest.host, guest.port = peer.host, peer.port
         if self.tls is not None:
             guest.tls = self.tls.details(transport)
@@ -241,14 +241,26 @@ class _Transfers:
 class _Guest(ClientProtocol):
     """The client that stands for a peer. Its type is STANDARD, since JWTs know no other for it."""
 
-    __slots__ = ("is_verified",)
+    __slots__ = ("_client", "is_verified")
     # the peer chooses no subscriptions, and server-sent events come from a consumer
     always_denies = True
 
-    def __init__(self, context: ListenerContext) -> None:
+    def __init__(self, context: ListenerContext, client: IProtocol) -> None:
         super().__init__(cast("ClientContext", context))
         #: OpenSSL has checked the chain, of which a resumed session has only a part
         self.is_verified = True
+        self._client = client
+
+    def explain(self, fault: ClientFault) -> None:
+        """Pass on a temporary error, which the client protocol cannot tell from a final one."""
+        if (notify := getattr(self._client, "temporarily_refused", None)) is not None:
+            notify(fault)
+
+    def fault(self, fault: ClientFault) -> None:
+        """Send an error, after its explanation."""
+        if fault.is_temporary:
+            self.explain(fault)
+        super().fault(fault)
 
     def preamble_settings(self) -> None:
         """Return ``None``: TLS is complete."""

@@ -386,6 +386,7 @@ def http_gateway(blocks: list[str], start: Start) -> None:
             terminal.see(answer)
         terminal.type(f"{follow} &")
         terminal.see('"data":"tea"')
+        terminal.see('"X-GitHub-Event":["push"],"Http-Query":["shop=7"]')
 
 
 @session("docs/howto/declare-streams.rst")

@@ -23,7 +23,8 @@ from tests.patience import PATIENCE, wait_for
 
 CONFIG = """
 authorization { token: s3cr3t }
-streams { ORDERS { subjects: ["orders.>"], num_replicas: 3 } }
+streams { ORDERS { subjects: ["orders.>"], num_replicas: 3 }
+          JOBS { retention: interest, num_replicas: 3 } }
 """
 
 
@@ -64,6 +65,11 @@ def test_a_page_misses_no_event_when_the_leader_dies(lab, tmp_path):
     config = GATEWAY.replace("https://a.test", origin) + CONFIG
     cluster = lab.stack.enter_context(ChildCluster(tmp_path, config))
     store(cluster.servers[0], range(1, 4))
+    caller = partial(lab.caller, "", "Bearer s3cr3t", server=cluster.servers[1])
+    wait_for(lambda: caller()("POST store/JOBS").status == 200, "the interest stream")
+    jobs = caller().follow("JOBS/events?timeout=30")
+    stored = caller()("POST store/JOBS?timeout=30").json()
+    assert next(jobs)["id"].startswith(f"{stored['seq']}-")
     leader = cluster.leader("ORDERS")
     other = next(each for each in cluster.servers if each is not leader)
     balancer = listen(lab, Balancer)

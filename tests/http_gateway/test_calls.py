@@ -30,13 +30,18 @@ buckets { b { history: 5 } }
 """
 
 
-def hook(link, subject, reply, headers, payload):
-    return subject != b"dropped"
+class Hook:
+    def publishing(self, link, subject, reply, headers, payload):
+        return subject != b"dropped"
+
+    def storing(self, account, stream, subject, headers, payload):
+        if subject == b"S.broken":
+            raise ConnectionError
 
 
 @pytest.fixture(scope="module")
 def lab(shared_lab):
-    return shared_lab.start(GATEWAY + CONFIG, jetstream=True, hooks=[hook])
+    return shared_lab.start(GATEWAY + CONFIG, jetstream=True, hooks=[Hook()])
 
 
 @pytest.mark.parametrize(
@@ -80,6 +85,20 @@ def lab(shared_lab):
         ("ann", "GET streams/S/events?deliver=some", {}, 400),
         ("ann", "GET streams/S/events", {"Last_Event_ID": "-1"}, 400),
         ("ann", "POST publish/" + "a" * 5000, {}, 414),
+        ("ann", "POST publish/" + "a" * 17_000, {}, 414),
+        ("ann", "POST publish/a", {"A": "x" * 17_000}, 431),
+        ("ann", "POST publish/a", {"A" * 300: "x"}, 431),
+        ("ann", "POST publish/a?timeout=1&timeout=2", {}, 400),
+        ("ann", "POST publish/a", {"Nats_Header_": "x"}, 400),
+        ("ann", "POST store/S.a", {"If_Match": '"1"'}, 400),
+        ("ann", "POST store/S.a", {"Idempotency_Key": "1", "Nats_Header_Nats_Msg_Id": "2"}, 400),
+        ("ann", "POST store/S.a", {"Content_Encoding": "gzip"}, 415),
+        ("ann", "POST request/$JS.API.CONSUMER.MSG.NEXT.S.c", {}, 400),
+        ("ann", "PUT kv/b/k", {"Content_Encoding": "gzip"}, 415),
+        ("ann", "PUT kv/b/k", {"Content_Range": "bytes 6-8/9"}, 400),
+        ("ann", "PUT kv/b/k", {"nats_header_kv_operation": "DEL"}, 400),
+        # the bucket allows none
+        ("ann", "PUT kv/b/k", {"nats_header_nats_ttl": "1h"}, 400),
         ("ann", "GET publish/a", {}, 405),
         ("ann", "GET nothing", {}, 404),
         ("ann", "GET kv/b/missing", {}, 404),
@@ -120,6 +139,23 @@ def test_a_message_has_the_body_and_only_the_headers_that_are_meant_for_it(lab):
         b"NATS/1.0\r\nPubsub-User: ann\r\nPubsub-Account: $G\r\n\r\n",
         b"ab",
     )
+
+
+def test_header_names_keep_their_case_unless_it_is_known_or_lost(lab):
+    names = {
+        "Nats-Header-Nats-Ttl": b"Nats-TTL",
+        "nats-header-nats-schedule-ttl": b"Nats-Schedule-TTL",
+        "Nats-Header-orderID": b"orderID",
+        "nats-header-shoe-size": b"Shoe-Size",
+    }
+    reader = lab.nats("ann", "names")
+    assert lab.caller("ann")("POST publish/names", **dict.fromkeys(names, "1")).status == 204
+    assert [*dict(parse_headers(reader.receive()[2]).fields)] == [*names.values()]
+
+
+def test_a_message_can_be_retried_when_a_hook_of_its_stream_fails(lab, logged_failures):
+    assert lab.caller("ann")("POST store/S.broken").status == 503
+    logged_failures.flush(ConnectionError)
 
 
 def test_a_message_is_stored_once(lab):
@@ -178,7 +214,7 @@ def test_the_revision_of_a_key_is_its_tag(lab, user, key):
 
 
 def ids(events, count):
-    return [int(each["id"]) for each in islice(events, count)]
+    return [int(each["id"].partition("-")[0]) for each in islice(events, count)]
 
 
 def test_events_begin_where_they_are_asked_to(lab):

@@ -6,6 +6,7 @@ import socket
 import ssl
 import time
 from contextlib import closing, suppress
+from math import inf
 from urllib.parse import urlsplit
 
 import pytest
@@ -15,6 +16,7 @@ from pubsub.config.build import configure
 from pubsub.configured import try_out
 from pubsub.errors import ConfigError, ReloadRefused
 from pubsub.http_gateway.part import HttpGatewayPlugin
+from pubsub.interfaces import Identity
 from pubsub.part_interfaces import IClientPort, IServerPartPlugin
 from pubsub.testing.child import ChildServer
 from tests.auth.jwt.world import World
@@ -22,6 +24,7 @@ from tests.certs import Authority
 from tests.http_gateway.caller import GATEWAY, basic
 from tests.mqtt.device import Nats
 from tests.patience import PATIENCE, wait_for
+from tests.ports import free_port
 
 POST = b"POST /v1/publish/a HTTP/1.1\r\nHost: x\r\n"
 
@@ -53,6 +56,8 @@ def let_time_pass(lab):
         ("http_gateway { port: 1 }", "f:1:1: http_gateway needs a tls block"),
         ("http_gateway { no_tls: true }", "needs listen or port"),
         ("http_gateway { port: 1, no_tls: true, allowed_origins: a }", "f:1:39: allowed_origins"),
+        ("http_gateway { port: 1, no_tls: true, pass_headers: cookie }", "show credentials"),
+        ('http_gateway { port: 1, no_tls: true, pass_headers: "X-*" }', "not the name"),
         ("http_gateway { port: 4222, no_tls: true }", "already used by port"),
         ("http_gateway { port: 1, tls { cert_file: x, key_file: y } }", "f:1:"),
     ],
@@ -77,11 +82,13 @@ def test_a_large_body_is_refused_before_it_is_read(lab):
             connect(lab, POST + rest + POST + b"\r\n").recv(999).startswith(b"HTTP/1.1 " + status)
         )
     assert lab.caller()("POST publish/a", b"x" * 5_000_000).json()["error"]["code"] == 413
-    connect(lab, POST + b"Content-Length: 20000\r\n\r\n" + b"x" * 19_000)
+    late = connect(lab, POST + b"Content-Length: 20000\r\n\r\n" + b"x" * 19_000)
     wait_for(lambda: lab.gateway(lambda gateway: gateway.bodies), "the first body")
     assert lab.caller()("POST publish/a", b"x" * 19_000).status == 503
     assert lab.caller()("POST publish/a", b"small").status == 204
     assert reader.receive()[3] == b"small"
+    let_time_pass(lab)
+    assert late.recv(999).startswith(b"HTTP/1.1 408")
     let_time_pass(lab)
     wait_for(lambda: not lab.gateway(lambda gateway: gateway.bodies + len(gateway._channels)))
 
@@ -137,10 +144,116 @@ def test_limits_and_reloads_apply_to_calls_under_way(lab):
         lab.reload(config("other").replace(GATEWAY, ""))
 
 
-def test_a_rate_limit_holds_across_connections(lab):
-    limit = "account { messages: 0.001 }, burst: 1000"
+@pytest.mark.parametrize("over", ["error", "drop"])
+def test_a_rate_limit_holds_across_connections(lab, over):
+    limit = "account { messages: 0.001 }, burst: 1000, over: " + over
     lab.start(f"{GATEWAY}hooks: [{{ plugin: rate_limit, options {{ {limit} }} }}]")
     assert [lab.caller()("POST publish/a").status for _ in range(3)] == [204, 429, 429]
+    caller = lab.caller()
+    assert [caller("POST publish/a").status for _ in range(3)] == [429] * 3
+
+
+def test_an_unavailable_dependency_gets_a_retryable_status(lab, logged_failures):
+    def authenticate(attempt):
+        return {"ann": Identity("ann"), "eve": None}[attempt.connect["user"]]
+
+    def hook(link, subject, reply, headers, payload):
+        return {b"yes": True, b"no": False}[subject]
+
+    lab.start(GATEWAY, authenticators=[authenticate], hooks=[hook])
+    assert [lab.caller(user)("POST publish/yes").status for user in ("eve", "x")] == [401, 503]
+    ann = lab.caller("ann")
+    assert [ann(f"POST publish/{each}").status for each in ("x", "no", "yes")] == [503, 403, 204]
+    logged_failures.flush(KeyError)
+    (failure,) = lab.caller("x").follow("S/events", Last_Event_ID="1")
+    assert failure["data"]["error"]["code"] == 503
+    world = World(now=time.time())
+    lab.start(f"""{GATEWAY} authorization {{ users: [{{ user: auth, password: secret }}]
+        timeout: 0.2, auth_callout {{ issuer: {world.account.public_key}, auth_users: [auth] }} }}
+        """)
+    assert lab.caller("ann")("POST publish/a").status == 503
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        resolver = f"URL(http://127.0.0.1:{closed.getsockname()[1]}/)"
+        lab.start(f'{GATEWAY} operator: "{world.operator_jwt()}", resolver: "{resolver}"')
+        token = world.user_jwt(bearer_token=True)
+        assert lab.caller("", f"Bearer {token}")("POST publish/a").status == 503
+
+
+def test_a_webhook_has_its_query_and_the_listed_headers(lab):
+    lab.start(GATEWAY).reload(GATEWAY.replace("no_tls", "pass_headers: X-GitHub-Event, no_tls"))
+    reader, call = lab.nats("", "a"), "POST publish/a?x=1;timeout=0&access_token=t&x=%0A&flag"
+    assert lab.caller()(call, x_github_event="push", X_Other="no").status == 204
+    assert reader.receive()[2].splitlines()[1:-1] == [
+        b"X-GitHub-Event: push",
+        b"Http-Query: x=1;timeout=0&x=%0A&flag",
+    ]
+
+
+@pytest.mark.parametrize("has_tls", [False, True])
+def test_a_sender_that_half_closes_is_served(lab, tmp_path, has_tls):
+    authority = Authority(tmp_path)
+    own = authority.issue("server")
+    tls = f'tls {{ cert_file: "{own.cert_file}", key_file: "{own.key_file}", timeout: 60 }}'
+    lab.start(GATEWAY.replace("no_tls: true", tls) if has_tls else GATEWAY)
+    service, raw = lab.nats("", "echo"), connect(lab)
+    if has_tls:
+        context = ssl.create_default_context(cafile=authority.cert_file)
+        raw = lab.stack.enter_context(context.wrap_socket(raw, server_hostname="127.0.0.1"))
+    raw.sendall(b"POST http://x/v1/request/echo?timeout=99 HTTP/1.1\r\n\r\n" + POST + b"\r\n")
+    socket.socket.shutdown(raw, socket.SHUT_WR)
+    wait_for(lambda: lab.gateway(lambda each: any(c.probe_at < inf for c in each._channels)))
+    service.publish(service.receive()[1], b"")
+    with raw.makefile("rb") as answers:
+        assert [line[9:12] for line in answers if b"HTTP/1.1 2" in line] == [b"200", b"204"]
+
+
+def test_requests_without_a_login_keep_nobody_out(lab, monkeypatch):
+    users = "authorization { users: [{ user: ann, password: secret }, { user: guest }] }"
+    lab.start(GATEWAY + users, max_payload=200_000, max_pending=210_000, no_auth_user="guest")
+    body = b"Content-Length: 200000\r\n\r\n" + b"x" * 20_000
+    assert b" 401 " in connect(lab, POST + b"Authorization: Bearer x\r\n" + body).recv(999)
+    guest, ann = connect(lab, POST + body), lab.caller("ann")
+    wait_for(lambda: lab.gateway(lambda gateway: gateway.bodies) == 20_000, "the first body")
+    assert ann("POST publish/a", b"x" * 200_000).status == 204
+    assert b" 503 " in guest.recv(999)
+    monkeypatch.setattr("pubsub.http_gateway.unauthenticated._BUDGET", 50_000)
+    silent = [connect(lab) for _ in range(10)]
+    assert b" 503 " in silent[0].recv(999)
+    assert lab.caller("ann")("POST publish/a").status == ann("POST publish/a").status == 204
+
+
+def test_a_connection_subscribes_again_when_its_inbox_was_removed(lab):
+    user = "{ user: ann, password: secret, permissions { subscribe: '_INBOX.>' } }"
+    config = f"{GATEWAY}authorization {{ users: [{user}] }}, streams {{ S {{}} }}"
+    ann = lab.start(config, jetstream=True).caller("ann")
+    assert ann("POST store/S").json()["seq"] == 1
+    lab.reload(config.replace("_INBOX", "other"))
+    lab.reload(config)
+    assert ann("POST store/S").json()["seq"] == 2
+
+
+def test_a_large_value_can_be_read_at_a_leaf_node(lab):
+    port = free_port()
+    base = 'max_payload: 9000, default_js_domain { "$G": "" }\n'
+    lab.start(
+        f'{base}leafnodes {{ listen: "127.0.0.1:{port}" }}, buckets {{ b {{}} }}', jetstream=True
+    )
+    lab.start(f'{GATEWAY}{base}leafnodes {{ remotes: [{{ url: "nats://127.0.0.1:{port}" }}] }}')
+    caller = lab.caller()
+    wait_for(lambda: caller("PUT kv/b/k", b"x" * 8000).status == 200, "the hub")
+    wait_for(lambda: caller("GET kv/b/k").body == b"x" * 8000, "the value")
+
+
+def test_a_slow_reader_stays_while_it_makes_progress(lab):
+    lab.start(GATEWAY + "streams { S {} }", jetstream=True, max_payload=3_000_000)
+    # JSON takes six bytes for each, which is more than the kernel holds
+    assert lab.caller()("POST store/S", bytes(3_000_000), Connection="close").status == 200
+    with connect(lab, b"GET /v1/streams/S/events HTTP/1.1\r\n\r\n").makefile("rb") as events:
+        wait_for(lambda: lab.gateway(lambda each: any(c.is_blocked for c in each._channels)))
+        assert len(events.read(7_000_000)) == 7_000_000
+        let_time_pass(lab)
+        assert events.readline().endswith(b'"}\n')
 
 
 def test_a_bearer_is_a_token_or_a_jwt(lab):

@@ -14,6 +14,7 @@ from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransport
 from twisted.logger import Logger, formatEvent
 from twisted.python.failure import Failure
+from twisted.web.http_headers import _nameEncoder
 
 from pubsub.monitor import pages
 from pubsub.monitor.pages import Caller
@@ -57,6 +58,11 @@ def site(busy: FakeServer, clock: Clock) -> MonitorSite:
 @pytest.fixture
 def browser(site: MonitorSite) -> Browser:
     return Browser(site)
+
+
+def test_a_long_header_name_is_not_kept(browser: Browser) -> None:
+    assert browser.send(b"GET /varz HTTP/1.1\r\n%b: 1\r\n\r\n" % (b"x" * 9000))[0] == 200
+    assert b"x" * 9000 not in _nameEncoder._canonicalHeaderCache
 
 
 @pytest.mark.parametrize("step", [0, 1, 7])

@@ -33,7 +33,7 @@ from pubsub.credentials.account_claims import AccountClaims
 from pubsub.credentials.claims import time_problem
 from pubsub.credentials.jwt import written_algorithm
 from pubsub.credentials.nkeys import KeyKind, is_key_id
-from pubsub.errors import AccountEnded, ConfigError, CredentialsError, OutdatedJwt
+from pubsub.errors import AccountEnded, ConfigError, CredentialsError, OutdatedJwt, temporary
 from pubsub.interfaces import IAccountBook
 from pubsub.values.accounts import AccountOptions
 
@@ -173,7 +173,7 @@ class AccountBook:
         if not is_key_id(name, KeyKind.ACCOUNT):
             return fail(CredentialsError("will only fetch valid account keys"))
         if name not in self._fetching and len(self._fetching) >= _MAX_FETCHES:
-            return fail(CredentialsError("too many accounts are being fetched"))
+            return fail(temporary(CredentialsError("too many accounts are being fetched")))
         return self._join(name, self._with_exporters)
 
     def miss(self, name: str) -> Deferred[AccountOptions]:
@@ -275,7 +275,7 @@ class AccountBook:
         if isinstance(outcome, Failure):
             if outcome.check(CredentialsError, CancelledError) is None:
                 self._log.failure("Account {name} could not be fetched", outcome, name=name)
-                outcome = Failure(CredentialsError("account fetch failed"))
+                outcome = Failure(temporary(CredentialsError("account fetch failed")))
             else:
                 self._log.debug(
                     "Account fetch failed: {name}: {error}",
@@ -285,7 +285,9 @@ class AccountBook:
         for deferred in waiting:
             if isinstance(outcome, Failure):
                 refusal = AccountEnded if outcome.check(AccountEnded) else CredentialsError
-                deferred.errback(Failure(refusal(outcome.getErrorMessage())))
+                deferred.errback(
+                    Failure(temporary(refusal(outcome.getErrorMessage()), outcome.value))
+                )
             else:
                 deferred.callback(outcome)
 

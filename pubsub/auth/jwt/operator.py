@@ -37,6 +37,7 @@ from pubsub.errors import (
     CredentialsError,
     InvalidOption,
     NotConfigured,
+    temporary,
 )
 from pubsub.interfaces import (
     ConnectionAttempt,
@@ -201,7 +202,10 @@ class OperatorAuthenticator:
             return pushed
         if self.accounts.lacks_jwt(name):
             return self._stand_in()
-        raise AuthenticationFailed(f"account JWT lookup error: {failure.getErrorMessage()}")
+        raise temporary(
+            AuthenticationFailed(f"account JWT lookup error: {failure.getErrorMessage()}"),
+            failure.value,
+        )
 
     def _check_activation(
         self,

@@ -22,7 +22,7 @@ from twisted.internet.defer import Deferred, fail
 from twisted.logger import Logger
 
 from pubsub.auth.jwt.validation import account_problems
-from pubsub.errors import CredentialsError
+from pubsub.errors import CredentialsError, temporary
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
@@ -98,7 +98,7 @@ class Lookups:
     def close(self) -> None:
         """End all requests."""
         for lookup in list(self._waiting.values()):
-            lookup.end(CredentialsError("fetching jwt failed due to shutdown"))
+            lookup.end(temporary(CredentialsError("fetching jwt failed due to shutdown")))
 
     def _received(self, message: InternalMessage) -> None:
         lookup = self._waiting.get(message.subject[len(self._inbox) :])
@@ -127,7 +127,7 @@ class _Lookup:
         #: the next attempt, or the end of the wait for more answers
         self._next: IDelayedCall | None = None
         self._late = of.responder.server.clock.callLater(
-            of.timeout, self.end, CredentialsError("fetching jwt timed out")
+            of.timeout, self.end, temporary(CredentialsError("fetching jwt timed out"))
         )
 
     def send(self) -> None:

@@ -113,7 +113,8 @@ class UrlResolver:
         cause, now = _cause(failure), self._clock.seconds()
         error = CredentialsError(f"could not fetch <{url}>: {cause}")
         # any client can name an account that does not exist
-        if cause != "status 404" and now - self._last_logged >= _LOG_INTERVAL:
+        error.is_temporary = cause != "status 404"
+        if error.is_temporary and now - self._last_logged >= _LOG_INTERVAL:
             self._last_logged = now
             self._log.warn("Account resolver: {error}", error=str(error))
         return Failure(error)

@@ -21,3 +21,5 @@ class HttpGatewayOptions:
     tls: TlsOptions | None = None
     #: only pages from these URLs may call it
     allowed_origins: tuple[str, ...] = ()
+    #: these headers of a request become headers of its message
+    pass_headers: tuple[str, ...] = ()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from pubsub.config.blocks.http_gateway.options import HttpGatewayOptions
 from pubsub.config.blocks.servers import LISTENER
 from pubsub.config.blocks.tls.read import read_tls
@@ -15,7 +17,7 @@ __all__ = ["READERS"]
 
 
 def _http_gateway(row: Option, token: Token, settings: Settings, warn: Warn) -> None:
-    readers = {**LISTENER, "tls": _tls, "allowed_origins": _origins}
+    readers = {**LISTENER, "tls": _tls, "allowed_origins": _origins, "pass_headers": _headers}
     complaint = "http_gateway must be a block, { listen: … }"
     options = HttpGatewayOptions(**read_fields(row, token, warn, complaint, readers, ("host",)))
     if not options.port:
@@ -36,6 +38,15 @@ def _origins(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
             Origin.parse(text)
         except ValueError as error:
             raise invalid(f'allowed_origins: "{text}": {error}', token) from None
+
+
+def _headers(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
+    fields["pass_headers"] = string_list(row, token)
+    for name in fields["pass_headers"]:
+        if not re.fullmatch(r"[A-Za-z0-9_.-]+", name):
+            raise invalid(f'pass_headers: "{name}" is not the name of a header', token)
+        if name.lower() in ("authorization", "proxy-authorization", "cookie"):
+            raise invalid(f'pass_headers: "{name}" would show credentials to subscribers', token)
 
 
 READERS: dict[str, Read] = {"http_gateway": _http_gateway}

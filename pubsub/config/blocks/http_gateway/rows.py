@@ -21,6 +21,7 @@ ROWS = (
             ("port", K.PORT, "Port to listen on"),
             ("no_tls", K.BOOL, "Accept calls without a tls block: http:// in place of https://"),
             ("allowed_origins", K.STRINGS, "Accept calls of pages from these URLs, and no others"),
+            ("pass_headers", K.STRINGS, "Copy these headers of a request to its message"),
         )
     ),
     *tls_rows(f"{_PATH}.tls", "TLS for the calls"),

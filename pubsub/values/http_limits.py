@@ -1,0 +1,8 @@
+"""Limits that all HTTP ports share."""
+
+from __future__ import annotations
+
+__all__ = ["LONGEST_HEADER_NAME"]
+
+#: Twisted keeps the first 10,000 header names for ever, twice each: 6 MB at this length.
+LONGEST_HEADER_NAME = 256
