@@ -1,9 +1,9 @@
 """The messages of a stream as server-sent events.
 
-An event's id is the sequence of its message and the identity of its stream, so any server can
-resume, or tell that the stream was replaced. A consumer without acknowledgements delivers the
-messages. If it falls silent or skips a number, a new one begins behind the last event. The next
-batch is pulled when the peer has read the last one.
+An event's id has the sequence and time of its message and the identity of its stream, so any server
+can resume, or tell that the stream was replaced or rolled back. A consumer without acknowledgements
+delivers the messages. If it falls silent or skips a number, a new one begins behind the last event.
+The next batch is pulled when the peer has read the last one.
 
 Each skipped sequence is a gap, unless a filter or a removal before the call explains it. In those
 cases, a gap needs evidence: the stream has dropped that part, or the consumer has lost messages
@@ -47,7 +47,7 @@ _NANO = 10**9
 _ATTEMPTS = 3
 #: Settings of the consumer that some streams reject, by the number of that error.
 _OPTIONAL = {10134: "num_replicas", 10153: "inactive_threshold"}
-_ID = re.compile(rb"([0-9]{1,18})(?:-(\w{1,64}))?")
+_ID = re.compile(rb"([0-9]{1,18})(?:-(\w{1,64})(?:-([0-9]{1,19}))?)?")
 #: the consumer, the sequences in the stream and the consumer, the time, and the number of pending
 #: messages; in both versions
 _ACK = re.compile(
@@ -93,6 +93,8 @@ class _Follower:
         #: the sequence up to which the peer has all messages, once that is known; and their stream
         self._last, self._has_position = int(found[1]) if found else 0, found is not None
         self._identity = (found[2] or b"") if found else b""
+        #: the time of the message at that sequence, 0 if the peer has not got it
+        self._time = int(found[3] or 0) if found else 0
         #: the end of the stream when a call without an id began
         self._history = 0
         #: the messages that the consumer has announced; those before which one may have been lost
@@ -159,8 +161,8 @@ class _Follower:
         if self._name and self._session.is_open:
             self._session.send(self._api(b"DELETE"), b"", b"")
 
-    async def _request(self, api: bytes, body: bytes) -> InboxMessage:
-        headers = build_headers([(EXTENT, self._identity)])
+    async def _request(self, api: bytes, body: bytes, position: bytes = b"") -> InboxMessage:
+        headers = build_headers([(EXTENT, position)])
         return await self._session.request(api, headers, body, max(self._call.timeout, _CREATION))
 
     async def _extent(self, created: InboxMessage) -> StreamExtent | None:
@@ -179,13 +181,14 @@ class _Follower:
         return StreamExtent(first - 1 if info["config"]["retention"] == "limits" else 0, last, last)
 
     def _id(self) -> bytes:
-        return b"id: %d%b\n" % (self._last, self._identity and b"-" + self._identity)
+        suffix = b"-%b-%d" % (self._identity, self._time) if self._identity else b""
+        return b"id: %d%b\n" % (self._last, suffix)
 
     def _gap(self, end: int) -> bytes:
         """Skip the sequences up to ``end``, if there are any, and return their event."""
         if end <= self._last:
             return b""
-        start, self._last = self._last + 1, end
+        start, self._last, self._time = self._last + 1, end, 0
         return b'event: gap\ndata: {"from": %d, "to": %d}\n\n' % (start, end)
 
     async def _create_consumer(self) -> bool:
@@ -207,15 +210,16 @@ class _Follower:
         body = json.dumps({"stream_name": self._stream.decode(), "config": config}).encode()
         self._session.deliveries, self._name = None, b""
         self._creation = api, body
-        reply = await self._request(api, body)
+        known = self._identity, self._last, self._time and self._last, self._time
+        reply = await self._request(api, body, self._identity and b"%b %d %d %d" % known)
         info = api_answer(reply.payload, "delivered")
         self._name, self._delivered, self._session.deliveries = name, 0, []
         if (extent := await self._extent(reply)) is not None:
-            is_other = extent.identity not in (b"", self._identity) and bool(self._identity)
+            is_compared = bool(extent.identity and self._identity)
             self._identity = extent.identity
             if self._last > extent.shared:
                 # without identities, no part of the stream is known to be the same
-                self._last, self._history = extent.shared if is_other else 0, 0
+                self._last, self._time, self._history = extent.shared if is_compared else 0, 0, 0
                 self._delete_consumer()
                 reset = b'event: reset\n%bdata: {"from": %d}\n\n' % (self._id(), self._last + 1)
                 await self._call.send_events(reset)
@@ -327,7 +331,7 @@ class _Follower:
         self._delivered, self._fruitless = number, 0
         self._pending, self._was_behind = pending, False
         if sequence > self._last:
-            self._last = sequence
+            self._last, self._time = sequence, time
             events += self._id(), _event(message, sequence, time)
         return True
 

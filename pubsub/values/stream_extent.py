@@ -1,7 +1,8 @@
 """What a reader needs to know about a stream to notice gaps, and that it was replaced.
 
 A request to create a consumer asks for it with a header, whose value is the identity that the
-reader knows, if any. So the reader needs no further permission, and the answer fits its consumer.
+reader knows, if any, and may go on with its position, and the sequence and time of its last
+message. So the reader needs no further permission, and the answer fits its consumer.
 """
 
 from __future__ import annotations

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from itertools import islice
+from shutil import copytree
 
 import pytest
 from twisted.internet.defer import Deferred
@@ -42,6 +43,25 @@ def test_a_replaced_stream_is_read_from_its_start(lab, client, is_plain, new):
     client.request("$JS.API.STREAM.DELETE.S")
     create(client, new)
     assert take(lab.caller().follow("S/events", Last_Event_ID=last), 3) == [("reset", 1), 1, 2]
+
+
+def test_a_stream_from_a_disk_image_is_read_from_where_it_differs(lab, tmp_path):
+    def run(directory, count):
+        lab.stack.close()
+        lab.start(
+            f'{GATEWAY}jetstream {{ store_dir: "{tmp_path / directory}" }}, streams {{ S {{}} }}'
+        )
+        for _ in range(count):
+            assert lab.caller()("POST store/S").status == 200
+
+    run("disk", 2)
+    lab.stack.close()
+    copytree(tmp_path / "disk", tmp_path / "image")
+    run("disk", 2)
+    last = next(lab.caller().follow("S/events?deliver=last"))["id"]
+    for directory, expected in ("disk", [5, 6]), ("image", [("reset", 3), 3]):
+        run(directory, 4)
+        assert take(lab.caller().follow("S/events", Last_Event_ID=last), 2) == expected
 
 
 @pytest.mark.parametrize("has_extent", [True, False], ids=["ours", "as-nats-server"])

@@ -29,6 +29,7 @@ from pubsub.jetstream.host import HostedStream
 from pubsub.jetstream.names import random_name
 from pubsub.jetstream.origins.identity import IDENTITY, identity_at, shared_with
 from pubsub.jetstream.streams.config import LIMITS
+from pubsub.jetstream.streams.fetching import retrying
 from pubsub.values.levels import LEVEL_3
 from pubsub.values.stream_extent import EXTENT, StreamExtent
 from pubsub.wire.headers import build_headers, get_header
@@ -128,16 +129,23 @@ def _make(
     # An older mirror begins after the last delivered message of the answer. So a new consumer
     # delivers nothing before it.
     yield from _count(consumer)
-    if (identity := get_header(request.headers, EXTENT)) is not None:
-        request.answer_headers = build_headers([(EXTENT, _extent(hosted, identity).to_bytes())])
+    if (position := get_header(request.headers, EXTENT)) is not None:
+        extent = yield from retrying(_extent, hosted, position)
+        request.answer_headers = build_headers([(EXTENT, extent.to_bytes())])
     return _shown(consumer)
 
 
-def _extent(hosted: HostedStream, known: bytes) -> StreamExtent:
-    """Describe the stream for a reader that knows it by an identity."""
+def _extent(hosted: HostedStream, position: bytes) -> StreamExtent:
+    """Describe the stream for a reader at a position.
+
+    :raises NotCached: the time of a message is being read.
+    """
+    known, _, landmark = position.partition(b" ")
     stream, store = hosted.stream, hosted.stream.store
     identity, last = identity_at(store.created), store.last_seq
     shared = last if known in (b"", identity) else shared_with(store, known) or 0
+    if known == identity and (compared := hosted.origins.rollbacks.compare(landmark)):
+        shared = compared[1]
     dropped = max(store.first_seq - 1, 0) if stream.config.retention == LIMITS else 0
     # the HTTP gateway of an older server would reject an event id with an identity
     is_understood = stream.context.account.level >= LEVEL_3
