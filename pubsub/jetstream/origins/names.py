@@ -6,7 +6,7 @@ nats-server has the same names, so that either server can continue what the othe
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from operator import methodcaller
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -67,19 +67,15 @@ def given_consumer(source: StreamSource) -> str:
     return f"{_place(source)} {source.consumer.name if source.consumer is not None else ''}"
 
 
-def consumer_id(
-    stream: str, account: str, domain: str, source: StreamSource, sources: Sequence[StreamSource]
-) -> str:
+def consumer_id(stream: str, account: str, domain: str, qualifier: str | None) -> str:
     """The part of a consumer's name that identifies the stream which requests it.
 
-    :param sources: the sources of that stream, at least those of this name; empty for a mirror.
+    :param qualifier: see :mod:`~pubsub.jetstream.origins.qualifiers`; ``None`` for a mirror.
     """
     same = _hash(" ".join([stream, account, *([domain] if domain else [])]))
-    if not sources:
+    if qualifier is None:
         return same
-    if sum(each.name == source.name for each in sources) > 1:
-        same = f"{same} {index_name(source)}"
-    return _hash(same)
+    return _hash(f"{same} {qualifier}" if qualifier else same)
 
 
 class Delivered(NamedTuple):

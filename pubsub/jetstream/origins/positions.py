@@ -58,6 +58,8 @@ class StoredPosition:
     :ivar since: the time before which messages of the origin are not copied, as they may have been
         copied before the stream had a position; in nanoseconds since 1970.
     :ivar landmark: see :mod:`~pubsub.jetstream.origins.rollback`; stored if ``stores_landmark``.
+    :ivar qualifier: see :mod:`~pubsub.jetstream.origins.qualifiers`; ``None`` until it is chosen.
+    :ivar stale_qualifier: that of a consumer which the origin may still have, or ``None``.
     :ivar is_known: whether the store had the position.
     :ivar last: the last sequence of this stream when the position was stored.
     """
@@ -76,6 +78,9 @@ class StoredPosition:
         self._record: IConsumerStore | None = None
         self.seq, self.last, self.identity, self.since = 0, 0, "", 0
         self.landmark, self.stores_landmark = (0, 0), False
+        self.qualifier: str | None = None
+        self.stale_qualifier: str | None = None
+        self._is_renamed = False
         if known is not None:
             record, self._record = known
             fields = decode_object(record)
@@ -84,11 +89,19 @@ class StoredPosition:
             match fields.get("landmark"):
                 case [int(seq), int(time)] if 0 < seq < 2**63 and 0 < time < 2**63:
                     self.landmark = seq, time
+            match fields.get("qualifiers"):
+                case [str(qualifier), str() | None as stale]:
+                    self.qualifier, self.stale_qualifier = qualifier, stale
             self.seq, self.last = self._record.progress().delivered
         #: the last stored position, and the last durable one
         self._stored = self._durable = self.seq, self.identity
         #: the positions in between, each after the number of its commit
         self._under_way: deque[tuple[int, int, str]] = deque()
+
+    def qualify(self, qualifier: str | None, stale: str | None) -> None:
+        """Set both qualifiers. They are stored with the next position."""
+        self._is_renamed |= (qualifier, stale) != (self.qualifier, self.stale_qualifier)
+        self.qualifier, self.stale_qualifier = qualifier, stale
 
     def store(self, last: int) -> bool:
         """Store the position; return whether it has changed.
@@ -96,12 +109,15 @@ class StoredPosition:
         :param last: the last sequence of this stream.
         """
         before, self._stored = self._stored, (self.seq, self.identity)
-        if self._record is not None and before == self._stored:
+        is_renamed, self._is_renamed = self._is_renamed, False
+        if self._record is not None and before == self._stored and not is_renamed:
             return False
-        if self._record is None or before[1] != self.identity or self.stores_landmark:
+        if self._record is None or before[1] != self.identity or self.stores_landmark or is_renamed:
             fields = {"source": self.index, "identity": self.identity, "since": self.since}
             if self.stores_landmark:
                 fields["landmark"] = [*self.landmark]
+            if self.qualifier is not None:
+                fields["qualifiers"] = [self.qualifier, self.stale_qualifier]
             description = go_json(fields)
             if self._record is None:
                 self._record = OwnRecord.SOURCE.add(self._store, description, self._key)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from twisted.logger import Logger
@@ -13,6 +14,7 @@ from pubsub.jetstream.origins.heartbeats import idle_heartbeat
 from pubsub.jetstream.origins.mirror import MirrorCopier
 from pubsub.jetstream.origins.names import consumer_id, index_name
 from pubsub.jetstream.origins.positions import StoredPosition, prune_positions, recall_positions
+from pubsub.jetstream.origins.qualifiers import qualify
 from pubsub.jetstream.origins.reader import OriginReader
 from pubsub.jetstream.origins.requests import OriginRequests
 from pubsub.jetstream.origins.rollback import RollbackCheck
@@ -101,11 +103,9 @@ class StreamOrigins:
         if not (config.sources or config.mirror or self._origins):
             return
         wanted: dict[str, StreamSource] = {}
-        namesakes: dict[str, list[StreamSource]] = {}
 
         def want(source: StreamSource) -> None:
             wanted[index_name(source)] = source
-            namesakes.setdefault(source.name, []).append(source)
 
         yield from for_each(config.sources, want)
         if config.mirror is not None:
@@ -116,6 +116,8 @@ class StreamOrigins:
         store = self._stream.store
         records = OwnRecord.SOURCE.each(store) if wanted else {}
         positions = yield from self._load_positions(wanted, records, is_update)
+        running = [each.position for each in self._origins.values()]
+        yield from qualify(wanted, running, positions.values(), [each.position for each in removed])
         # Removed messages may have been copies: by another filter, or by a server without records.
         replaced = {(each.source.name, each.source.external) for each in removed}
         knows_sources, heartbeat = is_update or bool(records), idle_heartbeat(config.metadata)
@@ -136,9 +138,9 @@ class StreamOrigins:
             position = positions[index] if known is None else known.position
             if index:
                 is_new = knows_sources and (source.name, source.external) not in replaced
-                self._add(index, source, "SRC", namesakes[source.name], position, is_new)
+                self._add(index, source, "SRC", position, is_new)
             else:
-                self._add(index, source, "MIRROR", (), position)
+                self._add(index, source, "MIRROR", position)
             yield
         if config.sources and self._timer is None and not self._stream.context.closed:
             self._plan_renewal()
@@ -176,14 +178,11 @@ class StreamOrigins:
         index: str,
         source: StreamSource,
         kind: str,
-        sources: Sequence[StreamSource],
         position: StoredPosition,
         is_new: bool = False,
     ) -> None:
         stream, copies = self._stream.context, self._stream.copies
-        account = stream.account
-        requester = consumer_id(self._stream.name, account.name, account.domain, source, sources)
-        requests = OriginRequests(kind, source, requester, self._metadata(kind))
+        requests = self._requests(kind, source, position.qualifier if index else None)
         requests.heartbeat = idle_heartbeat(stream.config.metadata)
         if deletion := requests.deletion():
             self._end_deletion(deletion.subject)
@@ -201,12 +200,26 @@ class StreamOrigins:
             self._client,
             self._make_sink,
             required,
-            lambda: self.on_caught_up(),
+            partial(self._caught_up, source, position),
             self._interest,
             self._blocked,
             lambda: self.on_diverged(),
         )
         self._origins[index] = _Origin(source, requests, reader, copier, position)
+
+    def _requests(self, kind: str, source: StreamSource, qualifier: str | None) -> OriginRequests:
+        account = self._stream.context.account
+        requester = consumer_id(self._stream.name, account.name, account.domain, qualifier)
+        return OriginRequests(kind, source, requester, self._metadata(kind))
+
+    def _caught_up(self, source: StreamSource, position: StoredPosition) -> None:
+        self.on_caught_up()
+        if position.stale_qualifier is not None:
+            # only now, since a stream with interest needs one consumer at all times
+            request = self._requests("SRC", source, position.stale_qualifier).deletion()
+            if request is not None:
+                self._client.publish(request.subject, request.payload)
+            position.qualify(position.qualifier, None)
 
     def _metadata(self, kind: str) -> dict[str, str]:
         """The metadata of a consumer, which describes this stream."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from pubsub.jetstream.origins.names import (
@@ -15,6 +17,7 @@ from pubsub.jetstream.origins.names import (
     write_source,
 )
 from pubsub.jetstream.streams.config import StreamSource
+from tests.jetstream.origins.worlds import Files, add, wait
 
 
 def _source(**fields: object) -> StreamSource:
@@ -47,12 +50,12 @@ def test_an_existing_consumer_is_named_with_its_stream() -> None:
 
 def test_the_names_of_consumers_are_those_of_nats_server() -> None:
     source, filtered = _source(name="W"), _source(name="W", filter_subject="a")
-    assert consumer_id("MW", "$G", "", source, ()) == "wlikDEbF"
-    assert consumer_id("S", "$G", "", source, [source]) == "N6lXlrSF"
+    assert consumer_id("MW", "$G", "", None) == "wlikDEbF"
+    assert consumer_id("S", "$G", "", "") == "N6lXlrSF"
     ids = {
-        consumer_id("S", "$G", "", source, [source, filtered]),
-        consumer_id("S", "$G", "", filtered, [source, filtered]),
-        consumer_id("S", "$G", "hub", source, [source]),
+        consumer_id("S", "$G", "", index_name(source)),
+        consumer_id("S", "$G", "", index_name(filtered)),
+        consumer_id("S", "$G", "hub", ""),
         "N6lXlrSF",
     }
     assert len(ids) == 4
@@ -92,3 +95,22 @@ def test_the_header_for_a_source_is_that_of_nats_server() -> None:
 @pytest.mark.parametrize("value", [b"", b"K 13", b"$JS.ACK.O.c.1.5.6.7.8", b"K x > > a"])
 def test_older_headers_have_no_position(value: bytes) -> None:
     assert read_source(value) is None
+
+
+def test_a_consumer_keeps_its_name_while_other_sources_come_and_go(tmp_path: Path) -> None:
+    files, names = Files(tmp_path), set()
+    world = files.start()
+    world.stream("O", retention="interest")
+    own, site = {"name": "O"}, {"name": "O", "external": {"api": "$JS.b.API"}}
+    add(world, sources=[own, site])
+    filtered = own | {"filter_subject": "O.a"}
+    for sources in ([own, site], [own], [filtered], [filtered, site], [filtered, own]):
+        assert len(names) < 2
+        assert "error" not in world.request("STREAM.UPDATE.M", {"name": "M", "sources": sources})
+        world.close()
+        world = files.start()
+        wait(world, 2)
+        names.update(world.request("CONSUMER.NAMES.O")["consumers"])
+    # two sources of one origin never share a consumer
+    assert len(names) == 2
+    world.close()
