@@ -100,6 +100,8 @@ _REMINDER = 60.0
 _JITTER = 0.1, 0.2
 #: The number of heartbeats after which a missing flow control answer is an error.
 _STALLED = 3
+#: Seconds within which heartbeats count as one.
+_BURST = 0.5
 #: The number of missing messages up to which an origin counts as copied: nats-server's
 #: dgetCaughtUpThresh.
 _FEW = 10
@@ -200,7 +202,7 @@ class OriginReader:
         #: the last delivery of the consumer: consumer sequence, and stream sequence
         self._delivered = (0, 0)
         #: a flow control request that was answered, and in how many heartbeats it came again
-        self._stalled = (b"", 0)
+        self._stalled, self._stalled_at = (b"", 0), 0.0
         self.lag = 0
         self.error: ApiError | None = None
         #: whether the error outlasts the creation of a consumer, and its text if it was logged
@@ -818,6 +820,11 @@ class OriginReader:
     def _stall(self, request: bytes) -> None:
         """The origin still waits for the answer to a flow control request: send another one."""
         known, count = self._stalled
+        now = self._seconds()
+        if request == known and now < self._stalled_at + max(_BURST, self._requests.latency):
+            # sent before the last answer could arrive: heartbeats queue up on a narrow link
+            return
+        self._stalled_at = now
         self._stalled = request, count + 1 if request == known else 1
         if self._stalled[1] == _STALLED:
             self._report(ApiError(errors.SOURCE_CONSUMER_FLOW_CONTROL_STALLED))

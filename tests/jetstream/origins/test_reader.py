@@ -308,7 +308,10 @@ def test_answers_that_do_not_arrive_are_an_error(world: World, origin: _Origin) 
     origin.answer(origin.requests[0])
     for _ in range(3):
         assert "error" not in state(world)
-        origin.control("Nats-Consumer-Stalled: $JS.FC.O.c1.abcd")
+        # those that have queued up on a narrow link count once
+        for _ in range(5):
+            origin.control("Nats-Consumer-Stalled: $JS.FC.O.c1.abcd")
+        world.advance(1)
     assert len(origin.answers) == 3
     assert state(world)["error"]["err_code"] == 10228
     origin.deliver(1, 1)
