@@ -282,6 +282,11 @@ class LocalInterest:
         count = entry.local.get(key, 0) + (sum(others.values()) if others else 0)
         return count, entry.leafs.get(key)
 
+    def keys(self, account: str, leafs: bool) -> Iterable[tuple[bytes, bytes]]:
+        """Return the subjects and queue groups, with or without those of only leaf nodes."""
+        entry = self._accounts.get(account) or _Account()
+        return dict.fromkeys(chain(entry.local, entry.others, entry.leafs if leafs else ()))
+
     def counts(
         self, account: str, subject: bytes, queue: bytes, view: InterestView, leafs: bool = True
     ) -> dict[bytes, int]:
@@ -304,20 +309,18 @@ class LocalInterest:
         """Return the accounts with any interest."""
         return list(self._accounts)
 
-    def of(
-        self, account: str, view: InterestView, leafs: bool = True
-    ) -> Iterator[tuple[Interest, int]]:
+    def of(self, account: str, view: InterestView) -> Iterator[tuple[Interest, int]]:
         """Return all interest of an account that the view includes, with the number of
         subscriptions."""
         entry = self._accounts.get(account)
         if entry is None:
             return
-        remote = dict.fromkeys(chain(entry.others, entry.leafs if leafs else ()))
+        remote = dict.fromkeys(chain(entry.others, entry.leafs))
         for key, count in list(entry.local.items()):
             if key not in remote:
                 yield Interest(b"", *key), count
         for key in remote:
-            yield from self._at(account, key, view, leafs)
+            yield from self._at(account, key, view, True)
 
     def has_any(self, account: str, view: InterestView) -> bool:
         """Return whether the view includes any interest of an account."""

@@ -9,15 +9,20 @@ Some subjects are always announced: those of imported services and of mappings, 
 that gateways have mapped, and a unique subject ``$LDS.…`` for the account. If another server
 announces the latter, the connections form a loop. The ``$LDS.…`` subjects of other servers are
 announced to all leaf nodes and hubs.
+
+The subjects on which a source or mirror receives from another domain end in ``@<domain>``. They are
+announced only to the leaf nodes that lead there, or each site would get those for all others. When
+the way to a domain changes, the source chooses new subjects.
 """
 
 from __future__ import annotations
 
 import random
 import string
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING
 
+from pubsub.cluster.interest_lines import NO_CLUSTER
 from pubsub.cluster.leafnodes.permissions import LOOP_PREFIX
 from pubsub.cluster.local_interest import Source
 from pubsub.interfaces import PeerKind
@@ -35,6 +40,8 @@ Key = tuple[bytes, bytes]
 
 #: number of characters after ``$LDS.``
 _UNIQUE = 22
+#: the answers and messages for sources and mirrors
+_FROM_ORIGINS = (b"$JSC.R.", b"$JS.S.", b"$JS.M.")
 
 
 class _View:
@@ -95,18 +102,41 @@ class _Audience:
         self.hubs: dict[LeafLink, _View] = {}
         self.isolated: dict[LeafLink, _View] = {}
         self.others: dict[LeafLink, _View] = {}
+        #: the interest that only the leaf nodes of certain clusters get, until it ends
+        self.directed: dict[Key, set[bytes]] = {}
+
+    def is_for(self, leaf: LeafLink, key: Key) -> bool:
+        """Whether an interest is not directed elsewhere."""
+        return key not in self.directed or leaf.spoke or leaf.remote_cluster in self.directed[key]
+
+    def _direct(self, key: Key, before: int, after: int) -> set[bytes] | None:
+        """Return the clusters that get a change; ``None`` for all."""
+        near, leafs = self._interest.totals(self._account, key)
+        total = near + (leafs.total if leafs else 0)
+        if not total:
+            return self.directed.pop(key, None)
+        if total == after and not before:
+            domain = key[0].rpartition(b".")[2].partition(b"@")[2]
+            api = b"$JS.%b.API.CONSUMER.>" % domain, b""
+            if ways := self._interest.totals(self._account, api)[1]:
+                self.directed[key] = {b"" if each == NO_CLUSTER else each for each in ways}
+        return self.directed.get(key)
 
     def changed(self, key: Key, source: Source, before: int, after: int) -> None:
         """Send a change of one source to those for which the total has changed."""
         for view in [*self.hubs.values()]:
             self._interest.notify(view, self._account, key, source, before, after)
-        reaches_isolated = self.isolated and not source.is_leaf
-        if not (reaches_isolated or self.others):
+        isolated, others = self.isolated, self.others
+        if key[0].startswith(_FROM_ORIGINS) and (only := self._direct(key, before, after)):
+            isolated = {leaf: isolated[leaf] for leaf in isolated if leaf.remote_cluster in only}
+            others = {leaf: others[leaf] for leaf in others if leaf.remote_cluster in only}
+        reaches_isolated = isolated and not source.is_leaf
+        if not (reaches_isolated or others):
             return
         _, queue = key
         near, leafs = self._interest.totals(self._account, key)
         if reaches_isolated and (queue or near == after):
-            _send([*self.isolated.values()], key, near)
+            _send([*isolated.values()], key, near)
         total = near + (leafs.total if leafs else 0)
         # One origin is that of the source, and a view leaves out two at most.
         if leafs and len(leafs) > 3 and not queue:
@@ -114,7 +144,7 @@ class _Audience:
         _, origin, link = source
         views = [
             view
-            for leaf, view in self.others.items()
+            for leaf, view in others.items()
             if leaf.link is not link and not (origin and origin == leaf.remote_cluster)
         ]
         if total == after or (queue and not leafs):
@@ -188,6 +218,7 @@ class LeafPropagation:
         def send(part: list[tuple[Interest, int]]) -> bool:
             if self._views.get(account, {}).get(leaf) is not view:
                 return False
+            part = [each for each in part if audience.is_for(leaf, each[0][1:])]
             leaf.send_interest(b"".join(view.line(interest, count) for interest, count in part))
             return True
 
@@ -212,14 +243,25 @@ class LeafPropagation:
         if view is None:
             return {}
         may_announce = leaf.permissions.may_announce
-        announced = {
-            (subject, queue): count
-            for (_, subject, queue), count in self._interest.of(account, view, not leaf.isolated)
-            if may_announce(subject)
-        }
+        announced = {key: n for key, n in self._counts(account, view) if may_announce(key[0])}
         for subject in view.fixed:
             announced[subject, b""] = announced.get((subject, b""), 0) + 1
         return announced
+
+    def _counts(self, account: str, view: _View) -> Iterator[tuple[Key, int]]:
+        if view.leaf.spoke:
+            yield from ((each[1:], count) for each, count in self._interest.of(account, view))
+            return
+        totals, sees_leafs = self._interest.totals, not view.leaf.isolated
+        directed, cluster = self._audiences[account].directed, view.leaf.remote_cluster
+        for key in self._interest.keys(account, sees_leafs):
+            if key in directed and cluster not in directed[key]:
+                continue
+            count, leafs = totals(account, key)
+            if leafs and sees_leafs:
+                count += leafs.total - view.own(leafs)
+            if count:
+                yield key, count
 
     def permissions_changed(self, leaf: LeafLink, account: str, before: dict[Key, int]) -> None:
         """Announce or end the interest that is affected by a change of permissions.

@@ -401,9 +401,10 @@ class LeafProtocol(CompressibleConnection, SynchronizedConnection):
 
     def send_interest(self, line: bytes) -> None:
         """Send the interest of this server (LeafLink)."""
-        if line and self.closed_state is None:
-            self.send(line)
-            if self.link is not None and self.link.trace:
+        if line and self.closed_state is None and (link := self.link) is not None:
+            link.write(line)
+            self.table.flush_soon()
+            if link.trace:
                 for each in line.splitlines():
                     verb, _, argument = each.partition(b" ")
                     self.traced("out", verb.decode(), argument)

@@ -372,6 +372,11 @@ class OriginReader:
         self._leave()
         self._requested = self._seconds()
         self._interrupted = False
+        has_interest = self._stream.outlet.has_interest
+        if self._is_external and not has_interest(self._requests.subject.encode()):
+            # the inbox of each attempt would be announced to all leaf nodes
+            self._not_sent()
+            return
         landmark = self._copier.landmark
         start = self._copier.start() if first is None else OriginStart(time=landmark.time + 1)
         subject, headers, payload, consumer = self._requests.next(
@@ -387,15 +392,17 @@ class OriginReader:
         else:
             self._enter(_State.REQUESTING, wait, self._unanswered)
         if not self._client.publish(subject, payload, reply, headers):
-            # Nothing was sent, so the next attempt costs nothing. The origin's server may connect
-            # at any time, and the next request needs no pause then.
-            self._leave()
-            self._wait()
-            self._requested, self._interrupted = None, True
-            self._report(self._unreached("no responders for"))
+            self._not_sent()
         elif self._requests.names_domain(self._stream.account.domain):
             # the subscriber may be a tool that displays all messages
             self._report(self._unreached("no responders for"))
+
+    def _not_sent(self) -> None:
+        """The origin's server may connect at any time, and the next request needs no pause then."""
+        self._leave()
+        self._wait()
+        self._requested, self._interrupted = None, True
+        self._report(self._unreached("no responders for"))
 
     def _unreached(self, what: str) -> ApiError:
         """The error for a request that has not reached the origin."""

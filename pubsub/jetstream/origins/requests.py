@@ -235,7 +235,15 @@ class OriginRequests:
         """
         scope = f"{account.scope}.{self._source.name}.{consumer}."
         long = scope if account.server_limits.js_api_reply_v2 else ""
-        return f"$JSC.R.{long}{random_name()}".encode()
+        return f"$JSC.R.{long}{self._last_token()}".encode()
+
+    def _last_token(self) -> str:
+        """A random one. It names the origin's domain, so that a hub announces the subject only
+        there (:mod:`pubsub.cluster.leafnodes.propagation`)."""
+        external = self._source.external
+        tokens = external.api.rstrip(".").split(".") if external is not None else []
+        is_domain = len(tokens) == 3 and tokens[::2] == ["$JS", "API"]
+        return f"{random_name()}@{tokens[1]}" if is_domain else random_name()
 
     def next(
         self, level: int, start: OriginStart, identity: str, position: bytes = b""
@@ -283,7 +291,7 @@ class OriginRequests:
     def _deliver_subject(self) -> str:
         external = self._source.external
         prefix = external.deliver if external is not None and external.deliver else "$JS"
-        return f"{prefix}.{self._kind[0]}.{random_name()}".replace("..", ".")
+        return f"{prefix}.{self._kind[0]}.{self._last_token()}".replace("..", ".")
 
     def deletion(self) -> OriginRequest | None:
         """The request to delete the consumer, ``None`` if it belongs to the user."""

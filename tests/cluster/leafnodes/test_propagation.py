@@ -264,6 +264,8 @@ def test_each_of_many_links_knows_the_interest_of_all_others(seed: int) -> None:
                 assert known[leaf].get(queue, 0) != count
                 known[leaf][queue] = count
             count = propagation.announced(leaf, "A").get((b"s", queue), 0)
+            view = propagation._views["A"][leaf]
+            assert count == propagation.interest.counts("A", b"s", queue, view).get(b"", 0)
             assert known[leaf].get(queue, 0) == (count if queue else bool(count))
 
 
@@ -280,6 +282,24 @@ def test_the_work_for_a_fleet_follows_the_lines_that_it_gets(isolated: bool, pow
         return sum(each.callcount for each in profile.getstats())
 
     assert calls(80) <= 1.1 * 4**power * calls(20)
+
+
+@pytest.mark.parametrize("isolated", [False, True])
+@pytest.mark.parametrize("reader", [CLIENT, ROUTE])
+def test_the_subject_of_a_source_goes_only_to_its_site(isolated: bool, reader: Link) -> None:
+    propagation = Propagation()
+    site, other, again, late = (Leaf(isolated=isolated, cluster=name) for name in "CDCE")
+    for leaf in (site, other):
+        propagation.join(leaf, "A")
+    change(propagation, site.link, b"$JS.c.API.CONSUMER.>", 1, origin=b"C")
+    change(propagation, reader, b"$JS.S.1@c", 1)
+    change(propagation, reader, b"$JS.S.2@unknown", 1)
+    for leaf in (again, late):
+        propagation.join(leaf, "A")
+    change(propagation, reader, b"$JS.S.1@c", -1)
+    for leaf in (site, other, again, late):
+        own = {b"LS+ $JS.S.1@c", b"LS- $JS.S.1@c"} if leaf in (site, again) else set()
+        assert {line for line in leaf.lines if b"@" in line} == {b"LS+ $JS.S.2@unknown", *own}
 
 
 def test_large_account_is_announced_in_steps_until_the_leaf_node_leaves() -> None:
