@@ -6,7 +6,7 @@ from heapq import nsmallest
 from typing import TYPE_CHECKING, Any
 
 from pubsub._release import VERSION
-from pubsub.health import STREAM_UNAVAILABLE, STREAM_UNOPENED
+from pubsub.health import CATCHING_UP, STREAM_UNAVAILABLE, STREAM_UNOPENED
 from pubsub.monitor.combined import combined
 from pubsub.monitor.dashboard.samples import FIGURES, figures
 from pubsub.monitor.dashboard.streams import storage
@@ -45,12 +45,11 @@ def own_server(state: IServerState) -> Steps[dict[str, Any]]:
         if cluster is not None:
             offline |= yield from incidents.offline_streams(cluster)
             no_quorum = incidents.lacks_quorum(cluster.meta)
-    warnings = [
-        each
-        for each in found
-        if not each.condition.fails
-        if each.condition is not STREAM_UNAVAILABLE or (each.account, each.stream) not in offline
-    ]
+    # These only repeat that a stream is offline. One error stays, as /healthz fails.
+    symptoms = {(each, *key) for key in offline for each in (STREAM_UNAVAILABLE, CATCHING_UP)}
+    found = [each for each in found if (each.condition, each.account, each.stream) not in symptoms]
+    errors = [each for each in found if each.condition.fails] or errors[:1]
+    warnings = [each for each in found if not each.condition.fails]
     sums = figures(state) if state.workers is None else (yield from combined(state, varz))
     return {
         "name": state.info.server_name,

@@ -155,7 +155,7 @@ def test_a_thousand_sources_are_listed_worst_first(chromium, tmp_path):
         page.go("streams")
         page.shows("tr.alarm .sources", "999 failing")
         page.click("1,000")
-        page.shows("tr.alarm", "s0 › S0none yet")
+        page.shows("tr.alarm", "s0 › S–none yet")
         page.log_in("sys")
         page.go("sources", account="SHOP", stream="HUB", offset=999)
         page.lists("tbody .first", ["A"])

@@ -21,7 +21,7 @@ const worstFirst = (a, b) => Boolean(b.error) - Boolean(a.error) || b.alarm - a.
 
 const COLUMNS = [
   { title: "Source", class: "name", tip: (row) => row.name, show: twoLines((row) => row.name, (row) => row.filter) },
-  { title: "Lag", text: (row) => exact(row.lag), sort: "lag", numeric: true, tip: () => "Messages that were left to copy at the last contact" },
+  { title: "Lag", text: (row) => (row.lag || row.silence < Infinity ? exact(row.lag) : "–"), sort: "lag", numeric: true, tip: () => "Messages that were left to copy at the last contact" },
   { title: "Last contact", text: (row) => (row.silence === Infinity ? "none yet" : `${duration(row.silence)} ago`), sort: "silence", numeric: true },
   { title: "Error", text: (row) => row.error, sort: "alarm", class: "error" },
 ];
