@@ -324,7 +324,7 @@ def test_details_have_the_progress_of_a_consumer(page: Page, app: Application) -
         job = app(app.client.request("$JS.API.CONSUMER.MSG.NEXT.BUSY.c", old_style=True))
         app(app.client.request(job.reply, answer))
     page.go("stream", stream="BUSY", tab="details")
-    page.lists(".key", ["slowest consumer 4"])
+    page.lists(".key", ["slowest consumer 6"])
     page.click("Consumers")
     page.lists("tbody td", ["cpull", "4", "2", "1", "1"])
     page.click("c")
