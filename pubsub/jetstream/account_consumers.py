@@ -29,6 +29,7 @@ from pubsub.jetstream.streams.config import MEMORY, WORK_QUEUE
 from pubsub.plugin_objects import check_stored
 from pubsub.store_interfaces import IConsumerStore
 from pubsub.values.levels import LEVEL_2
+from pubsub.values.marks import marks_of, with_marks_of
 from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:
@@ -66,6 +67,8 @@ class AccountConsumers:
         """
         activity = OwnRecord.ACTIVITY.each(hosted.stream.store)
         for name, (record, kept) in client_consumers(hosted.stream.store).items():
+            if name in hosted.consumers:
+                continue
             yield from self._resume(
                 hosted, name, ConsumerRecord.decode(record), kept, activity.get(name)
             )
@@ -253,6 +256,10 @@ class AccountConsumers:
         was_durable = before.durable_name or not before.inactive_threshold
         if not (config.durable_name or was_durable or config.inactive_threshold):
             config = config.changed(inactive_threshold=_EPHEMERAL)
+        if action == "create":
+            config = config.changed(metadata=with_marks_of(before.metadata, config.metadata))
+        elif marks := marks_of(before.metadata):
+            config = config.changed(metadata={**marks, **config.metadata})
         if config == before:
             return
         if action == "create":

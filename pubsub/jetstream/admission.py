@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from twisted.internet.defer import Deferred
@@ -22,6 +23,7 @@ from pubsub.jetstream.usage import (
 )
 from pubsub.steps import awaited, difference
 from pubsub.store_interfaces import ICompressingStore, StoreFailed
+from pubsub.values.marks import marks_of, with_marks_of
 from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:
@@ -32,6 +34,10 @@ if TYPE_CHECKING:
     from pubsub.store_interfaces import IStreamStore
 
 __all__ = ["StreamAdmission"]
+
+
+def _differs(known: StreamConfig, requested: StreamConfig) -> bool:
+    return known != replace(requested, metadata=with_marks_of(known.metadata, requested.metadata))
 
 
 class StreamAdmission:
@@ -59,7 +65,7 @@ class StreamAdmission:
         )
         known = account.streams.get(config.name)
         if known is not None:
-            if known.stream.config != config:
+            if _differs(known.stream.config, config):
                 raise ApiError(errors.STREAM_NAME_EXIST)
             # the stream may not be on disk yet if the disk was full when the stream was created
             known.stream.context.commits.changed()
@@ -156,7 +162,7 @@ class StreamAdmission:
         config = yield from check_stream(
             requested, *limits, pedantic=pedantic, find=self._config_of
         )
-        if account.catalog.find(config.name) not in (None, config):
+        if _differs(account.catalog.find(config.name) or config, config):
             raise ApiError(errors.STREAM_NAME_EXIST)
         # the leader of an identical stream answers
         account.catalog.is_responsible(config.name)
@@ -262,6 +268,7 @@ class StreamAdmission:
             raise ApiError(errors.STREAM_MISMATCH)
         hosted = account.find(name)
         before = hosted.stream.config
+        requested = replace(requested, metadata={**marks_of(before.metadata), **requested.metadata})
         config = yield from check_update(
             before, requested, *limits, pedantic=pedantic, find=self._config_of
         )

@@ -1,0 +1,27 @@
+"""The entries that ``pubsub-admin move`` and declared streams keep in metadata.
+
+They are no part of what a client has configured: a repeated creation ignores them, and an update
+keeps those that it does not name.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+__all__ = ["DECLARED_MARKS", "MOVE_MARK", "marks_of", "with_marks_of"]
+
+MOVE_MARK: Final = "pubsub-admin.move"
+#: a prefix
+DECLARED_MARKS: Final = "pubsub-config."
+
+
+def marks_of(metadata: Mapping[str, str]) -> dict[str, str]:
+    """Only those entries."""
+    return {k: v for k, v in metadata.items() if k == MOVE_MARK or k.startswith(DECLARED_MARKS)}
+
+
+def with_marks_of(stored: Mapping[str, str], requested: Mapping[str, str]) -> dict[str, str]:
+    """The requested metadata, with the stored marks in place of its own."""
+    own = marks_of(requested)
+    return {k: v for k, v in requested.items() if k not in own} | marks_of(stored)
