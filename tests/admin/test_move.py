@@ -9,8 +9,8 @@ from contextlib import ExitStack, closing
 import pytest
 
 from pubsub.admin.main import main
-from pubsub.admin.move import command, own_messages, side
-from pubsub.admin.move.streams import CopyMark
+from pubsub.admin.move import command, messages, own_messages, side, update
+from pubsub.admin.move.marks import CopyMark
 from tests.cluster.processes import command_of
 from tests.consensus.kit import needs_engine
 from tests.interop.conftest import version_of
@@ -20,7 +20,7 @@ from tests.patience import wait_for
 from tests.ports import free_port
 from tests.server.auth_nsc import Key, Operator, creds_file, user_token
 
-_USERS = "authorization { user: a, password: p }\n"
+USERS = "authorization { user: a, password: p }\n"
 _NAMES = ["A_MIRROR", "ALL", "EMPTY", "INTEREST", "JOBS", "KV_b", "ORDERS", "SEALED"]
 
 
@@ -33,13 +33,14 @@ def site(tmp_path):
 def start(site, **kinds):
     """Start servers, and return a client of each."""
     for name, kind in kinds.items():
-        site.start(name, kind, site.jetstream(name) + _USERS)
+        site.start(name, kind, site.jetstream(name) + USERS)
     return [site.client("a", name) for name in kinds]
 
 
 @pytest.fixture
-def move(site, capsys):
+def move(site, capsys, monkeypatch):
     """Runs the command; returns its exit code and what it has printed."""
+    monkeypatch.setenv("XDG_STATE_HOME", str(site.directory))
 
     def move(source, target, *flags, login="a:p@"):
         urls = [f"nats://{login}127.0.0.1:{site.servers[name].port}" for name in (source, target)]
@@ -102,6 +103,11 @@ def check_goes_on(source, target, replicas=1, is_rewound=False):
     assert (target.stored("ALL"), target.stored("A_MIRROR")) == (5, 5)
 
 
+def renewal(kinds):
+    """What the plan calls it."""
+    return "update" if kinds[1] == "native" else "copy again"
+
+
 def lines_with(output, start):
     return [
         line.split()[len(start.split())].strip(":")
@@ -153,7 +159,12 @@ def test_most_data_moves_before_the_clients_stop(site, move, kinds):
         source.request("KV_b", str(number))
     assert not source.consumer("late", "ORDERS")
     status, output = move("old", "new", "--yes")
-    assert (status, lines_with(output, "copy again")) == (0, ["ORDERS", "A_MIRROR", "ALL"]), output
+    assert (status, lines_with(output, renewal(kinds))) == (0, ["ORDERS", "A_MIRROR", "ALL"]), (
+        output
+    )
+    assert ("is deleted before the new one is verified" in output) == (kinds[1] != "native")
+    assert "the ids of removed messages, such as finished jobs, are lost" in output
+    assert not target.create("ALL", sources=[{"name": "A_MIRROR"}])
     assert sorted(lines_with(output, "keep")) == ["EMPTY", "INTEREST", "JOBS", "SEALED"]
     check_goes_on(source, target)
 
@@ -190,15 +201,18 @@ def test_whatever_goes_wrong_meanwhile_is_found_and_mended_by_the_next_run(site,
     assert status == 1
     assert output.splitlines()[-6:-2] == [
         "C: the target has a stream of this name that is no copy of it",
-        "A: it has changed at the source: its last sequence is 2, not 1",
-        "B: its copy had other messages, and is removed",
+        "A: its last sequence is 2, not 1",
+        "B: only the target has message 2",
         "D: it is new at the source",
     ]
 
-    async def interrupted(self, config, state, chunks):
+    assert "B: its copy has had message 3 deleted" in move("old", "new", "--yes", "B")[1]
+    target.api("STREAM.DELETE.B")
+
+    async def interrupted(self, config, state, chunks, **fields):
         if config["name"] == "B":
             raise KeyboardInterrupt
-        await restore(self, config, state, chunks)
+        return await restore(self, config, state, chunks, **fields)
 
     with monkeypatch.context() as patch:
         patch.setattr(side.Side, "restore", interrupted)
@@ -261,7 +275,7 @@ def test_archives_are_replaced_only_if_the_source_has_all_their_messages(
         patch.setattr(own_messages, "_MOST", 1)
         check_kept(2, *archives)
     status, output = move("old", "new", "--yes")
-    assert (status, len(lines_with(output, "copy again"))) == (0, 4), output
+    assert (status, sorted({*lines_with(output, "copy again")} - {"S"})) == (0, archives), output
 
     publish(target, 4)
     check_kept(4)
@@ -326,7 +340,7 @@ def test_mqtt_sessions_are_replaced_until_devices_use_the_target(site, move):
     ports = {name: free_port() for name in ("old", "new")}
     for name, port in ports.items():
         mqtt = f"mqtt {{ listen: 127.0.0.1:{port}, js_api_timeout: 30s }}"
-        site.start(name, "native", site.jetstream(name) + _USERS + mqtt)
+        site.start(name, "native", site.jetstream(name) + USERS + mqtt)
 
     def device(name, client_id=""):
         login = {"user": "a", "password": "p", "clean": not client_id}
@@ -365,13 +379,15 @@ def test_a_client_that_comes_after_the_plan_loses_nothing(site, move, kinds, mon
     monkeypatch.setattr(command, "_is_confirmed", confirm)
     monkeypatch.setattr(side.Side, "api", overtaken)
     status, output = move("old", "new")
-    assert (status, lines_with(output, "copy again")) == (1, [*"ABCD"])
-    assert sorted(output.splitlines()[-5:-2]) == [
+    assert (status, lines_with(output, renewal(kinds))) == (1, [*"ABCD"])
+    faults = sorted(output.splitlines()[-5:-2])
+    assert faults[:2] == [
         "A: its copy has got messages of its own",
         "B: its copy has a consumer c of its own",
-        "C: its copy has got messages of its own",
     ]
-    assert answers == {"STREAM.UPDATE.C": 0, "STREAM.DELETE.D": NO_RESPONDERS}
+    assert (faults[2][0], faults[2].endswith("has got messages of its own")) == ("C", True)
+    deletion = {} if kinds[1] == "native" else {"STREAM.DELETE.D": NO_RESPONDERS}
+    assert answers == {"STREAM.UPDATE.C": 0, **deletion}
     assert [target.request(name, "3")["seq"] for name in "ABCD"] == [2, 1, 2, 2]
 
 
@@ -403,23 +419,137 @@ def test_the_files_of_an_old_nats_server_are_compared_too(site, move):
     assert take(target, "S") == 1
 
 
-@needs_engine
-@pytest.mark.slow
-@pytest.mark.interop
-@pytest.mark.time_limit(240)
-@pytest.mark.parametrize("has_operator", [False, True])
-def test_a_cluster_moves_in_and_back(site, move, tmp_path, has_operator):
-    operator, account, user = Operator(), Key("A"), Key("U")
-    users, flags, login, who = _USERS, [], "a:p@", "a"
-    if has_operator:
-        users = operator.config(account_jwt(operator, account, disk_storage=-1, mem_storage=-1))
-        text = creds_file(user_token(user, account), user.seed).replace("\n", "\r\n")
-        (tmp_path / "creds").write_text(text, encoding="utf-8-sig")
-        flags, login, who = (
-            [f"--{each}-creds={tmp_path}/creds" for each in ("from", "to")],
-            "",
-            account,
-        )
+@both_directions
+def test_what_clients_have_done_at_the_target_stays(site, move, kinds):
+    source, target = start(site, old=kinds[0], new=kinds[1])
+    names = ["CONSUMED", "DELETED", "EDITED", "PURGED", "UNSUBSCRIBED"]
+    for name in names:
+        assert not source.create(name, max_age=3600 * 10**9) + source.consumer(stream=name)
+        for number in "123":
+            source.request(name, number)
+    assert move("old", "new", "--yes")[0] == 0
+    assert [take(each, "CONSUMED") for each in (target, source, source)] == [1, 1, 2]
+    target.api("STREAM.MSG.DELETE.DELETED", {"seq": 2})
+    target.api("STREAM.UPDATE.EDITED", {"name": "EDITED"})
+    target.api("STREAM.PURGE.PURGED")
+    target.api("CONSUMER.DELETE.UNSUBSCRIBED.c")
+    for name in names:
+        source.request(name, "4")
+    status, output = move("old", "new", "--yes")
+    assert (status, lines_with(output, "leave out"), "no copy" in output) == (1, names, False)
+    assert [*map(target.stored, names)] == [3, 2, 3, 0, 3]
+
+
+def test_a_later_run_reads_only_what_has_changed(site, move, monkeypatch):
+    source, target = start(site, old="native", new="native")
+    assert not source.create(republish={"src": "S", "dest": "again"})
+    assert not source.create("ALL", sources=[{"name": "S"}])
+    assert not source.consumer(ack_wait=3600 * 10**9) + source.consumer("gone")
+    target.send("SUB again again")
+
+    def publish(*numbers):
+        for number in numbers:
+            source.request("S", str(number), [f"Nats-Msg-Id: {number}"])
+        wait_for(lambda: source.stored("ALL") == numbers[-1], "the archive")
+
+    publish(1, 2, 3, 4)
+    assert move("old", "new", "--yes")[0] == 0
+    created = target.api("STREAM.INFO.S")["created"]
+    publish(5, 6, 7, 8)
+    assert [take(source, "S", answer) for answer in ("", "+ACK")] == [1, 2]
+    source.api("CONSUMER.DELETE.S.gone")
+    for seq in (3, 6, 8):
+        source.api("STREAM.MSG.DELETE.S", {"seq": seq})
+    with monkeypatch.context() as patch:
+        patch.delattr(command, "first_mismatch")
+        status, output = move("old", "new", "--yes")
+    assert (status, "new messages: 2" in output, "new messages: 4" in output) == (0, True, True)
+
+    async def interrupted(*arguments):
+        yield await anext(messages.messages_at(*arguments))
+        raise side.MoveFailed("interrupted", 1)
+
+    publish(9, 10)
+    with monkeypatch.context() as patch:
+        patch.setattr(update, "_CHUNK", 1)
+        patch.setattr(update, "messages_at", interrupted)
+        assert (move("old", "new", "--yes")[0], target.stored()) == (1, 6)
+    monkeypatch.setattr(messages, "_MOST_DELETED", 0)
+    status, output = move("old", "new", "--yes")
+    assert (status, "S" in lines_with(output, "update")) == (0, True), output
+    assert target.request("S", "9", ["Nats-Msg-Id: 9"])["duplicate"]
+    assert not target.messages
+
+    site.servers["new"].stop()
+    site.servers["new"].start()
+    target = site.client("a", "new")
+    assert target.api("STREAM.INFO.S")["created"] == created
+    assert [each["num_ack_pending"] for each in target.api("CONSUMER.LIST.S")["consumers"]] == [1]
+    assert [take(target, "S") for _ in range(5)] == [4, 5, 7, 9, 10]
+    assert target.request("S", "11")["seq"] == 11
+    wait_for(lambda: target.stored("ALL") > 10, "the archive")
+    assert target.api("STREAM.MSG.GET.ALL", {"seq": 11})["message"]["data"] == "MTE="
+    # no other stream takes old sequences and times
+    body = {"pubsub_original": created, "pubsub_update": True}
+    assert code(source.api("STREAM.RESTORE.S", body)) == 10130
+
+
+def test_contents_are_compared_however_soon_they_expire(site, move, monkeypatch):
+    source, target = start(site, old="native", new="native")
+    for name in "ST":
+        assert not source.create(name, max_age=60 * 10**9)
+        source.request(name, "1")
+    backup = side.Side.backup
+
+    def mistaken(self, name, *arguments):
+        return backup(self, "T" if self.is_target else name, *arguments)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(side.Side, "backup", mistaken)
+        status, output = move("old", "new", "--yes")
+    assert (status, "S: message 1 differs" in output, target.stored()) == (1, True, 1)
+    status, output = move("old", "new", "--yes")
+    assert (status, lines_with(output, "copy again")) == (0, ["S"])
+
+
+def test_a_declared_stream_is_a_target_until_it_has_had_a_message(site, move):
+    (source,) = start(site, old="native")
+    declared = (
+        "S { max_msgs: 9, consumers { c { max_deliver: 7 }, d {} } }, T { max_msgs: 1 }, U {}"
+    )
+    site.start("new", "native", f"{site.jetstream('new')}{USERS}streams {{ {declared} }}")
+    wait_for(lambda: not site.health("new"), "the declared streams")
+    target = site.client("a", "new")
+    target.request("U", "1")
+    for name in "STU":
+        assert not source.create(name) + source.consumer(stream=name)
+    for number in (1, 2):
+        for name in "SSTTU":
+            source.request(name, str(number))
+        assert take(source, "S") == 1
+        output = move("old", "new", "--yes")[1]
+        assert lines_with(output, "leave out") == ["T", "U"]
+        assert "its max_msgs becomes 9" in output
+        assert "the same on both sides: 1." in output
+    assert (target.api("CONSUMER.NAMES.S")["consumers"], take(target, "S")) == (["c", "d"], 2)
+
+    def metadata():
+        return [target.api(v)["config"]["metadata"] for v in ("STREAM.INFO.S", "CONSUMER.INFO.S.c")]
+
+    # for clients, the marks are no part of a configuration
+    marked = metadata()
+    assert all("pubsub-config.fields" in each for each in marked)
+    assert [target.create(max_msgs=9, metadata=each) for each in ({}, {"a": "b"})] == [0, 10058]
+    for most, action, error in ((7, "create", 0), (8, "create", 10148), (8, "update", 0)):
+        config = {"durable_name": "c", "ack_policy": "explicit", "max_deliver": most}
+        body = {"stream_name": "S", "config": config, "action": action}
+        assert code(target.api("CONSUMER.CREATE.S.c", body)) == error
+    assert not code(target.api("STREAM.UPDATE.S", {"name": "S"}))
+    assert metadata() == marked
+
+
+def start_clusters(site, users):
+    """Start ``old0`` to ``old2`` of nats-server, and ``new0`` to ``new2``."""
     for cluster, kind in (("old", "newer"), ("new", "native")):
         ports = [free_port() for _ in range(3)]
         routes = json.dumps([f"nats://127.0.0.1:{port}" for port in ports])
@@ -429,12 +559,31 @@ def test_a_cluster_moves_in_and_back(site, move, tmp_path, has_operator):
                 f"{cluster}{number}", kind, site.jetstream(f"{cluster}{number}") + block + users
             )
     wait_for(lambda: not any(map(site.health, site.servers)), "both clusters")
-    old, new = site.client(who, "old0"), site.client(who, "new0")
+
+
+@needs_engine
+@pytest.mark.slow
+@pytest.mark.interop
+@pytest.mark.time_limit(240)
+def test_a_cluster_moves_in_and_back(site, move, tmp_path):
+    """With messages in flight, and an operator."""
+    operator, account, user, login = Operator(), Key("A"), Key("U"), ""
+    text = creds_file(user_token(user, account), user.seed).replace("\n", "\r\n")
+    (tmp_path / "creds").write_text(text, encoding="utf-8-sig")
+    flags = [f"--{each}-creds={tmp_path}/creds" for each in ("from", "to")]
+    start_clusters(
+        site, operator.config(account_jwt(operator, account, disk_storage=-1, mem_storage=-1))
+    )
+    old, new = site.client(account, "old0"), site.client(account, "new0")
     fill(old, 3)
+    assert not old.consumer(stream="SEALED", deliver_policy="last", ack_wait=3600 * 10**9)
+    wait_for(lambda: take(old, "SEALED", "") == 5, "the last message")
     status, output = move("old1", "new1", "--yes", *flags, login=login)
-    assert status == 0, output
-    assert output.count("will deliver all after sequence 1 again") == 3
-    assert len(lines_with(move("old1", "new1", "--dry-run", *flags, login=login)[1], "keep")) == 8
+    assert (status, output.count("will deliver all after sequence 1 again")) == (1, 1), output
+    assert output.count("loses its delivery counts") == 4
+    assert "ORDERS: its consumer c would repeat acknowledged messages" in output
+    assert len(lines_with(move("old1", "new1", "--dry-run", *flags, login=login)[1], "keep")) == 5
+    assert take(new, "SEALED") == 5
     for name in reversed(_NAMES):
         assert not code(old.api(f"STREAM.DELETE.{name}"))
     assert not new.consumer("explicit", "ORDERS", num_replicas=3)

@@ -47,6 +47,9 @@ _NOT_SENT = {
     "the action ``restore`` sends what the server has answered to a snapshot request": (
         "_RestoreRequest.config _RestoreRequest.state"
     ),
+    "nats-server does not update a restored stream": (
+        "_RestoreRequest.pubsub_original _RestoreRequest.pubsub_update"
+    ),
     "mirrors and sources set it in their own requests": (
         "ConsumerConfig.direct ConsumerConfig.sourcing"
     ),

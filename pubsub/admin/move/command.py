@@ -1,7 +1,7 @@
 """Prints the plan, copies the streams, and compares both sides.
 
-The source only gets requests that read. A stream is the unit of the work: one that was interrupted
-or has changed is copied again as a whole, since no API adds messages with their old sequences.
+The source only gets requests that read. pubsub updates an existing copy in place. nats-server has
+no API that adds messages with their old sequences, so a stream that has changed is copied again.
 """
 
 from __future__ import annotations
@@ -11,28 +11,24 @@ import logging
 import os
 import sys
 import time
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from typing import TYPE_CHECKING
 
 from pubsub.admin.bar import ProgressBar
-from pubsub.admin.move.consumers import consumer_prefix, unsaved_consumers
-from pubsub.admin.move.contents import digest_of
-from pubsub.admin.move.plan import (
-    COPY,
-    REFUSE,
-    REPLACE,
-    MoveStep,
-    chosen_names,
-    describe,
-    difference,
-    make_plan,
-    use_of_copy,
-)
+from pubsub.admin.move.comparison import StreamPair
+from pubsub.admin.move.consumers import DescribedConsumer, filters_of, unsaved_consumers
+from pubsub.admin.move.contents import first_mismatch
+from pubsub.admin.move.marks import CopyMark, save_mark
+from pubsub.admin.move.plan import COPY, REFUSE, REPLACE, UPDATE, MoveStep, chosen_names, make_plan
 from pubsub.admin.move.side import MoveFailed, connected
+from pubsub.admin.move.streams import as_declared, describe, own_config
+from pubsub.admin.move.update import NeedsWholeCopy, StreamUpdate, archive_prefix
 from pubsub.admin.move.way_back import StagedRestore
 from pubsub.errors import UsageError
 from pubsub.jetstream import errors
+from pubsub.values.marks import MOVE_MARK, marks_of
 from pubsub.values.mqtt_streams import STATE_STREAM
 
 if TYPE_CHECKING:
@@ -47,6 +43,8 @@ _MIB = 2**20
 _ATTEMPTS, _PAUSE = 3, 3.0
 #: What replicas, or a comparison, get at least: seconds, and bytes per second.
 _LEAST_SECONDS, _LEAST_RATE = 60.0, 2 * _MIB
+#: How often, and after how many seconds, to compare again what may be about to settle.
+_LOOKS, _SETTLING = 4, 0.25
 _HINTS = {
     errors.STREAM_REPLICAS_NOT_SUPPORTED.number: "; use --replicas 1",
     errors.CLUSTER_NO_PEERS.number: "; see --replicas and --no-placement",
@@ -91,31 +89,38 @@ class _Move:
     def __init__(self, source: Side, target: Side, changes: Fields) -> None:
         self._source, self._target, self._changes = source, target, changes
         self.faults: dict[str, str] = {}
+        self._updates: dict[str, StreamUpdate] = {}
+
+    async def _attempt(self, name: str, work: Callable[[], Awaitable[object]]) -> None:
+        """Do something for a stream that has no fault yet, with retries."""
+        for left in reversed(range(_ATTEMPTS if name not in self.faults else 0)):
+            try:
+                await work()
+            except MoveFailed as error:
+                if not left or not self._may_pass(error):
+                    self.faults[name] = f"{error}{_HINTS.get(error.code, '')}"
+                    return
+                _print(f"{name}: {error}; trying again")
+                await asyncio.sleep(_PAUSE)
+            else:
+                return
 
     async def copy_all(self, steps: Sequence[MoveStep]) -> None:
-        """Replace the outdated copies, which go before their origins, and add the missing ones."""
-        for step in reversed(steps):
-            if step.action == REPLACE:
-                try:
-                    await self._remove_copy(step.name)
-                except MoveFailed as error:
-                    self.faults[step.name] = str(error)
-        for number, step in enumerate(steps, 1):
-            began = time.monotonic()
-            for left in reversed(range(_ATTEMPTS if step.name not in self.faults else 0)):
-                try:
-                    await self._copy(step.name, f"[{number}/{len(steps)}] {step.name}")
-                except MoveFailed as error:
-                    self.faults[step.name] = f"{error}{_HINTS.get(error.code, '')}"
-                    if not left or not self._may_pass(error):
-                        break
-                    _print(f"{step.name}: {error}; trying again")
-                    await asyncio.sleep(_PAUSE)
-                else:
-                    self.faults.pop(step.name, None)
-                    break
-            outcome = self.faults.get(step.name, f"copied in {time.monotonic() - began:.1f} s")
-            _print(f"[{number}/{len(steps)}] {step.name}: {outcome}")
+        """Update or replace the outdated copies, and add the missing ones."""
+        updated = [step for step in steps if step.action == UPDATE]
+        copied = [step for step in steps if step.action in (COPY, REPLACE)]
+        for step in reversed(copied):
+            # these would follow their new origins
+            if step.copy is not None and step.copy.origins:
+                await self._attempt(step.name, partial(self._remove_copy, step.name))
+        for step in updated:
+            await self._attempt(step.name, partial(self._prepare, step.name))
+        for number, step in enumerate(ordered := [*reversed(updated), *copied], 1):
+            label = f"[{number}/{len(ordered)}] {step.name}"
+            work = self._update if step.action == UPDATE else self._copy
+            await self._attempt(step.name, partial(work, step, label))
+            if step.name in self.faults:
+                _print(f"{label}: {self.faults[step.name]}")
 
     def _may_pass(self, error: MoveFailed) -> bool:
         passing = (
@@ -126,23 +131,35 @@ class _Move:
         is_connected = self._source.client.is_connected and self._target.client.is_connected
         return is_connected and error.code in passing
 
+    @staticmethod
+    async def _existing(side: Side, name: str) -> DescribedStream:
+        if (stream := await describe(side, name)) is None:
+            raise MoveFailed(f"it was deleted at {side.title}", errors.STREAM_NOT_FOUND.number)
+        return stream
+
+    async def _pair(self, name: str) -> StreamPair:
+        copy, stream = (
+            await self._existing(self._target, name),
+            await self._existing(self._source, name),
+        )
+        return StreamPair(self._source, self._target, stream, copy)
+
     async def _remove_copy(self, name: str) -> DescribedStream:
         """Make room for a stream, and describe it. Clients may have come since the plan."""
-        stream, copy = await describe(self._source, name), await describe(self._target, name)
-        if stream is None:
-            raise MoveFailed("it was deleted at the source", errors.STREAM_NOT_FOUND.number)
+        stream, copy = await self._existing(self._source, name), await describe(self._target, name)
         if copy is not None:
             await self._check_unused(stream, copy)
             async with self._without_publishers(copy):
                 if (latest := await describe(self._target, name)) is None:
                     return stream
                 if latest.state["last_seq"] != copy.state["last_seq"]:
+                    latest.config = copy.config
                     await self._check_unused(stream, latest)
                 await self._target.api(f"STREAM.DELETE.{name}")
         return stream
 
     async def _check_unused(self, stream: DescribedStream, copy: DescribedStream) -> None:
-        use = await use_of_copy(self._source, self._target, stream, copy)
+        use = await StreamPair(self._source, self._target, stream, copy).use()
         if not use and (stream.info["created"], stream.mark) == (copy.info["created"], copy.mark):
             use = "the source and the target may be the same system"
         if use:
@@ -169,119 +186,172 @@ class _Move:
                 await self._target.api(update, **copy.config)
             raise
 
-    async def _copy(self, name: str, label: str) -> None:
-        stream = await self._remove_copy(name)
+    async def _copy(self, step: MoveStep, label: str) -> None:
+        source, target, began = self._source, self._target, time.monotonic()
+        stream = await self._remove_copy(step.name)
         bar = ProgressBar(sys.stderr, stream.state["bytes"])
         bar.label = label
 
         async def counted(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-            yield consumer_prefix(stream, added)
+            if added:
+                yield archive_prefix(stream, added)
             async for chunk in chunks:
                 yield chunk
                 bar.add(len(chunk))
 
-        most = self._target.client.max_payload
-        added = unsaved_consumers(stream, self._source, self._target)
+        unsaved = unsaved_consumers(stream, source, target)
+        added = [await DescribedConsumer(source, stream, name).saved() for name in unsaved]
         wanted = len(added) < len(stream.consumers) or not added
         try:
-            async with self._source.backup(name, wanted, most) as (saved, data):
+            async with source.backup(step.name, wanted, target.client.max_payload) as (saved, data):
                 mark = stream.mark_for_copy(saved["state"]["last_seq"])
-                config = mark.added_to(saved["config"] | self._changes)
-                if config.get("sources") and self._target.forgets_origins:
-                    config["sources"] = stream.continued_sources()
-                if self._target.is_nats_server and self._target.has_archives:
-                    staged = StagedRestore(self._target, stream, config, _time_for(stream))
+                config = as_declared(saved["config"], step.copy.config if step.copy else {})
+                config = mark.added_to(config | self._changes)
+                if target.is_nats_server and target.has_archives:
+                    staged = StagedRestore(target, stream, config, _time_for(stream))
                     await staged.run(saved["state"], counted(data))
                 else:
-                    await self._target.restore(config, saved["state"], counted(data))
+                    await target.restore(config, saved["state"], counted(data))
         finally:
             bar.clear()
+        await self._finish(step, stream, mark)
+        _print(f"{label}: copied in {time.monotonic() - began:.1f} s")
+
+    async def _prepare(self, name: str) -> None:
+        stream = await self._existing(self._source, name)
+        self._updates[name] = await StreamUpdate.prepare(self._source, self._target, stream)
+
+    async def _update(self, step: MoveStep, label: str) -> None:
+        update, began = self._updates[step.name], time.monotonic()
+        stream, pair = update.stream, await self._pair(step.name)
+        await self._check_unused(pair.stream, copy := pair.copy)
+        if copy.mark is None or copy.mark.created != stream.info["created"]:
+            raise MoveFailed("it was created again", errors.STREAM_NAME_EXIST.number)
+        bar = ProgressBar(sys.stderr, max(stream.state["bytes"] - copy.state["bytes"], 0))
+        bar.label = label
+        try:
+            count = await update.send(copy, stream.config_for(copy, self._changes), bar.add)
+        except NeedsWholeCopy as error:
+            await self._write_mark(step.name, copy.mark._replace(settings="", fault=str(error)))
+            raise
+        except MoveFailed:
+            latest = await self._existing(self._target, step.name)
+            has_markers = copy.config.get("subject_delete_marker_ttl")
+            if not has_markers or latest.state["last_seq"] == latest.copied:
+                raise
+            await self._copy(step, label)
+            return
+        finally:
+            bar.clear()
+        # an interrupted update has not verified its messages
+        is_compared = copy.mark.is_compared and copy.mark.last_seq == copy.copied
+        mark = stream.mark_for_copy(stream.state["last_seq"])._replace(is_compared=is_compared)
+        await self._finish(step, stream, mark)
+        _print(f"{label}: updated in {time.monotonic() - began:.1f} s; new messages: {count:,}")
+
+    async def _finish(self, step: MoveStep, stream: DescribedStream, mark: CopyMark) -> None:
+        """Record the state of a new copy, by which the next run notices clients."""
+        copy = await self._settled_copy(stream)
+        if step.name == STATE_STREAM:
+            return
+        await self._adapt_consumers(copy, step.copy.declared_consumers if step.copy else {})
+        pair = await self._pair(step.name)
+        pair.copy.mark = mark
+        if not pair.stream.progress_beyond(pair.copy):
+            mark = mark._replace(settings=pair.copy.settings, deliveries=pair.copy.deliveries)
+        await self._write_mark(step.name, mark)
+
+    async def _adapt_consumers(self, copy: DescribedStream, declared: dict[str, Fields]) -> None:
+        """Apply what the target declares, and take our marks from those on nats-server."""
+        present = {name: each["config"] for name, each in copy.consumers.items()}
+        for name, config in (declared | present).items():
+            has_marks = self._target.is_nats_server and marks_of(config.get("metadata") or {})
+            if name not in declared and not has_marks:
+                continue
+            wanted, verb = (
+                as_declared(config, declared.get(name, {})),
+                f"CONSUMER.CREATE.{copy.name}.{name}",
+            )
+            reason = "its declared filter differs"
+            if filters_of(wanted) == filters_of(config):
+                try:
+                    await self._target.api(verb, stream_name=copy.name, config=wanted)
+                    continue
+                except MoveFailed as error:
+                    if has_marks or self._may_pass(error):
+                        raise
+                    reason = str(error)
+            _print(f"{copy.name}: its consumer {name} is not as the target declares: {reason}")
+
+    async def _write_mark(self, name: str, mark: CopyMark) -> None:
+        info = await self._target.api(f"STREAM.INFO.{name}")
+        config = mark.added_to(info["config"])
+        if self._target.has_mark_files:
+            if error := save_mark(info, mark):
+                self._target.unsaved_marks[name] = mark
+                _print(f"{name}: another run will not recognize its copy: {error}")
+            if MOVE_MARK not in (info["config"].get("metadata") or ()):
+                return
+            config = own_config(config)
+        await self._target.api(f"STREAM.UPDATE.{name}", **config)
 
     async def _settled_copy(self, stream: DescribedStream) -> DescribedStream:
         """A cluster adds the replicas of a restored stream afterwards, and may add its consumers
         then, too. The source is still needed until that has ended."""
-        began, pause = time.monotonic(), 0.05
+        began, pause = time.monotonic(), 0.02
         while True:
             waited = time.monotonic() - began
             try:
-                copy = await describe(self._target, stream.name)
-            except MoveFailed:
-                if waited > _LEAST_SECONDS or not self._target.client.is_connected:
+                copy = await self._existing(self._target, stream.name)
+            except MoveFailed as error:
+                if waited > _LEAST_SECONDS or not self._may_pass(error):
                     raise
             else:
-                if copy is None:
-                    raise MoveFailed("the target lacks it")
-                is_alike = not difference(stream, copy, self._changes)
-                if copy.is_replicated and (
-                    is_alike or waited > _PAUSE or not self._may_settle(stream, copy)
-                ):
+                has_all = stream.lasting.keys() <= copy.consumers.keys()
+                if copy.is_replicated and (has_all or waited > _PAUSE):
                     return copy
                 if waited > _time_for(stream):
                     raise MoveFailed("the replicas of its copy are not current")
             await asyncio.sleep(pause := min(2 * pause, 1.0))
 
-    @staticmethod
-    def _may_settle(stream: DescribedStream, copy: DescribedStream) -> bool:
-        is_unchanged = copy.mark is not None and copy.mark.last_seq == stream.state["last_seq"]
-        return is_unchanged and "cluster" in copy.info and copy.config.get("num_replicas", 1) > 1
+    async def _verify(self, name: str) -> None:
+        """Compare the contents unless an earlier run has. That need not wait for the downtime."""
+        copy = await self._settled_copy(await self._existing(self._target, name))
+        if (mark := copy.mark) is None or name == STATE_STREAM:
+            return
+        if not mark.is_compared:
+            bar = ProgressBar(sys.stderr, copy.state["bytes"])
+            bar.label = f"Comparing {name}"
+            try:
+                seq = await first_mismatch(self._source, self._target, name, copy.copied, bar.add)
+            finally:
+                bar.clear()
+            fault = f"message {seq} differs" if seq else ""
+            mark = mark._replace(last_seq=copy.copied, is_compared=not seq, fault=fault)
+        if mark != copy.mark or self._target.has_mark_files:
+            await self._write_mark(name, mark)
 
-    async def compare(self, name: str) -> None:
-        """Compare a stream with its copy, and the messages unless an earlier run has."""
-        try:
-            if (stream := await describe(self._source, name)) is None:
-                raise MoveFailed("it was deleted at the source")
-            copy = await self._settled_copy(stream)
-            if text := difference(stream, copy, self._changes):
-                raise MoveFailed(f"it has changed at the source: {text}")
-            mark = copy.mark
-            assert mark is not None, "that is a difference"
-            if name == STATE_STREAM or (mark.is_compared and stream.has_messages_of(copy)):
+    async def _compare(self, name: str) -> None:
+        """Compare all but the contents. Expiry, and removals after acknowledgements, reach the
+        two sides at different moments."""
+        for left in reversed(range(_LOOKS)):
+            pair = await self._pair(name)
+            if not (text := await pair.difference(self._changes)):
                 return
-            if not await self._has_same_messages(stream):
-                await self.check_unchanged(name)
-                if name not in self.faults:
-                    await self._remove_copy(name)
-                    raise MoveFailed("its copy had other messages, and is removed")
-            elif not copy.config.get("sealed"):
-                config = mark._replace(is_compared=True).added_to(copy.config)
-                await self._target.api(f"STREAM.UPDATE.{name}", **config)
-        except MoveFailed as error:
-            self.faults[name] = str(error)
-
-    async def _has_same_messages(self, stream: DescribedStream) -> bool:
-        since, max_age = 0, stream.config.get("max_age")
-        if max_age:
-            # the others may expire between the two readings
-            since = time.time_ns() - max_age + int(_time_for(stream) * 1e9)
-        bar = ProgressBar(sys.stderr, 2 * stream.state["bytes"])
-        bar.label = f"Comparing {stream.name}"
-        try:
-            ours = await digest_of(self._source, stream.name, since, bar.add)
-            return ours == await digest_of(self._target, stream.name, since, bar.add)
-        finally:
-            bar.clear()
-
-    async def check_unchanged(self, name: str) -> None:
-        """Look at both infos once more, since reading takes long."""
-        try:
-            stream, copy = await describe(self._source, name), await describe(self._target, name)
-            if stream is None or copy is None:
-                raise MoveFailed("it was deleted")
-            if text := difference(stream, copy, self._changes):
-                raise MoveFailed(f"it has changed at the source: {text}")
-        except MoveFailed as error:
-            self.faults[name] = str(error)
+            if not left or text.startswith("its last sequence"):
+                self.faults[name] = text
+                return
+            await asyncio.sleep(_SETTLING)
 
     async def run(self, plan: Sequence[MoveStep], patterns: Sequence[str]) -> int:
         """Do what the plan says; return the number of streams that are alike on both sides."""
         self.faults = {step.name: step.reason for step in plan if step.action == REFUSE}
-        await self.copy_all([step for step in plan if step.action in (COPY, REPLACE)])
+        await self.copy_all(plan)
         names = [step.name for step in plan if step.stream is not None]
         _print("Comparing both sides")
-        for check in (self.compare, self.check_unchanged):
+        for check in (self._verify, self._compare):
             for name in names:
-                if name not in self.faults:
-                    await check(name)
+                await self._attempt(name, partial(check, name))
         for name in await chosen_names(self._source, patterns):
             if name not in names:
                 self.faults.setdefault(name, "it is new at the source")
@@ -295,6 +365,8 @@ async def _move(
         connected("the source", endpoints[0]) as source,
         connected("the target", endpoints[1]) as target,
     ):
+        target.is_target = True
+        target.has_mark_files = target.is_nats_server and not source.is_nats_server
         plan = await make_plan(source, target, patterns, changes)
         _print_plan(plan)
         _print("Users, permissions, exports and limits of the account are not part of a move.")
@@ -310,7 +382,7 @@ async def _move(
         _print(f"{name}: {fault}")
     _print(f"Streams that are the same on both sides: {count}. Others: {len(run.faults)}.")
     if run.faults:
-        _print("Another run copies only the streams that are missing or have changed.")
+        _print("Another run copies only what is missing or has changed.")
     return not run.faults
 
 

@@ -1,78 +1,90 @@
-"""Computes one digest of all messages of a stream, from its archive in any format."""
+"""Compares the contents of the messages that both sides have, from their archives in any format.
+
+A message that only one side has does not count here, so this works while the source is in use.
+"""
 
 from __future__ import annotations
 
-import hashlib
-from collections.abc import Callable
+import re
+from collections import deque
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing
 from typing import TYPE_CHECKING
 
 from pubsub.admin.move.side import MoveFailed
 from pubsub.jetstream.backups.archive import MAGIC, ArchiveEntry, ArchiveReader, pack_entry
-from pubsub.jetstream.backups.contents import Content, MessageRun, Removal
+from pubsub.jetstream.backups.contents import Content, MessageRun
 from pubsub.jetstream.backups.formats import BackupReader
-from pubsub.jetstream.store.files.ranges import SequenceRanges
 from pubsub.store_interfaces import StoredMessage
 
 if TYPE_CHECKING:
     from pubsub.admin.move.side import Side
 
-__all__ = ["digest_of"]
+__all__ = ["SOURCED", "contents_of", "first_mismatch"]
+
+#: Servers agree only on the first two fields: the origin, and the sequence there.
+SOURCED = re.compile(rb"(\r\nNats-Stream-Source: \S+ \d+)[^\r]*")
+#: Small, since one backup waits while a chunk of the other is compared, and may time out.
+_CHUNK = 256 * 1024
 
 
-class _Digest:
-    """The digest of sequences, times, subjects, headers and payloads, as an archive encodes them.
-
-    :param since: the messages before the first one of this time are left out.
-    :param removed: further ones to leave out; it gets those that the archive removes later.
-    """
-
-    def __init__(self, since: int, removed: SequenceRanges) -> None:
-        self.hash = hashlib.sha256()
-        self.has_removed = False
-        self._since, self._removed = since, removed
-
-    def add(self, content: Content) -> None:
-        if isinstance(content, Removal):
-            for first, last in content.ranges:
-                self._removed.add(first, last)
-                self.has_removed = True
-        elif isinstance(content, StoredMessage):
-            seq, time, subject, headers, payload = content
-            self._add(ArchiveEntry(subject, time, seq, headers, payload))
-        elif isinstance(content, MessageRun) and self._since:
-            for entry in ArchiveReader().feed(MAGIC + content.entries):
-                self._add(entry)
-        elif isinstance(content, MessageRun):
-            self.hash.update(content.entries)
-
-    def _add(self, entry: ArchiveEntry) -> None:
-        if entry.time >= self._since and entry.seq not in self._removed:
-            self._since = 0
-            self.hash.update(pack_entry(entry))
-
-
-async def digest_of(
-    side: Side, stream: str, since: int, progress: Callable[[int], object]
-) -> bytes:
+async def contents_of(
+    side: Side, name: str, *, joined: bool = True, consumers: bool = False
+) -> AsyncGenerator[Content, None]:
     """Read a stream with bounded memory.
 
-    :param since: the time of the first message that counts, in nanoseconds since 1970.
-    :raises MoveFailed: its archive is incomplete or damaged.
+    :raises MoveFailed: its archive is incomplete or corrupt.
     """
-    removed = SequenceRanges()
-    # The files of nats-server 2.14 and earlier name a removal only after its message.
-    for _ in range(2):
-        reader, digest = BackupReader(joined=True), _Digest(since, removed)
-        async with side.backup(stream, consumers=False) as (_, chunks):
-            async for chunk in chunks:
-                try:
-                    for content in reader.feed(chunk):
-                        digest.add(content)
-                except ValueError as error:
-                    raise MoveFailed(f"the backup of {side.title} is invalid: {error}") from None
-                progress(len(chunk))
-        if not reader.is_complete:
-            raise MoveFailed(f"the backup of {side.title} is incomplete")
-        if not digest.has_removed:
-            break
-    return digest.hash.digest()
+    reader = BackupReader(joined=joined)
+    async with side.backup(name, consumers, _CHUNK) as (_, chunks):
+        async for chunk in chunks:
+            try:
+                for content in reader.feed(chunk):
+                    yield content
+            except ValueError as error:
+                raise MoveFailed(f"the backup of {side.title} is invalid: {error}") from None
+    if not reader.is_complete:
+        raise MoveFailed(f"the backup of {side.title} is incomplete")
+
+
+async def _next_entries(contents: AsyncGenerator[Content, None]) -> bytes:
+    async for content in contents:
+        if isinstance(content, MessageRun):
+            return content.entries
+        if isinstance(content, StoredMessage):
+            seq, time, subject, headers, payload = content
+            return pack_entry(ArchiveEntry(subject, time, seq, headers, payload))
+    return b""
+
+
+def _comparable(entry: ArchiveEntry) -> ArchiveEntry:
+    return entry._replace(headers=SOURCED.sub(rb"\1", entry.headers))
+
+
+async def first_mismatch(
+    source: Side, target: Side, name: str, last: int, progress: Callable[[int], object]
+) -> int:
+    """The first sequence up to ``last`` with another message on each side; 0 if there is none."""
+    ours = theirs = b""
+    async with (
+        aclosing(contents_of(source, name)) as originals,
+        aclosing(contents_of(target, name)) as copies,
+    ):
+        while (ours := ours or await _next_entries(originals)) and (
+            theirs := theirs or await _next_entries(copies)
+        ):
+            progress(size := min(len(ours), len(theirs)))
+            # both consist of whole entries, so the usual case needs no decoding
+            if ours.startswith(theirs) or theirs.startswith(ours):
+                ours, theirs = ours[size:], theirs[size:]
+                continue
+            left, right = (deque(ArchiveReader().feed(MAGIC + each)) for each in (ours, theirs))
+            while left and right:
+                if (seq := left[0].seq) != right[0].seq:
+                    (left if seq < right[0].seq else right).popleft()
+                elif _comparable(left.popleft()) != _comparable(right.popleft()) and seq <= last:
+                    return seq
+            ours, theirs = (b"".join(map(pack_entry, each)) for each in (left, right))
+        while await _next_entries(originals) or await _next_entries(copies):
+            pass
+    return 0

@@ -2,37 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import json
+import time
+from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from graphlib import CycleError, TopologicalSorter
 from typing import TYPE_CHECKING
 
-from pubsub.admin.move.consumers import unsaved_consumers
-from pubsub.admin.move.own_messages import own_messages
+from pubsub.admin.move.comparison import StreamPair
+from pubsub.admin.move.consumers import DescribedConsumer, unsaved_consumers
 from pubsub.admin.move.side import MoveFailed
-from pubsub.admin.move.streams import DescribedStream
+from pubsub.admin.move.streams import DescribedStream, describe
+from pubsub.declared.changes import stream_loss
 from pubsub.errors import UsageError
-from pubsub.jetstream import errors
+from pubsub.jetstream.fields import render_moment
 from pubsub.values.mqtt_streams import STATE_STREAM
 
 if TYPE_CHECKING:
     from pubsub.admin.move.side import Fields, Side
 
-__all__ = [
-    "COPY",
-    "KEEP",
-    "REFUSE",
-    "REPLACE",
-    "MoveStep",
-    "chosen_names",
-    "describe",
-    "difference",
-    "make_plan",
-    "use_of_copy",
-]
+__all__ = ["COPY", "KEEP", "REFUSE", "REPLACE", "UPDATE", "MoveStep", "chosen_names", "make_plan"]
 
-COPY, REPLACE, KEEP, REFUSE = "copy", "copy again", "keep", "leave out"
+COPY, UPDATE, REPLACE, KEEP, REFUSE = "copy", "update", "copy again", "keep", "leave out"
 
 
 @dataclass
@@ -41,6 +33,7 @@ class MoveStep:
 
     :ivar reason: why it is copied again, or left out.
     :ivar notes: what cannot be carried over, or needs the operator.
+    :ivar copy: the stream of this name at the target.
     """
 
     name: str
@@ -48,60 +41,13 @@ class MoveStep:
     stream: DescribedStream | None = None
     reason: str = ""
     notes: list[str] = field(default_factory=list)
-
-
-async def describe(side: Side, name: str) -> DescribedStream | None:
-    """``None`` if the side has no such stream."""
-    try:
-        info = await side.api(f"STREAM.INFO.{name}")
-        consumers = await side.pages(f"CONSUMER.LIST.{name}", "consumers")
-    except MoveFailed as error:
-        if error.code == errors.STREAM_NOT_FOUND.number:
-            return None
-        raise
-    return DescribedStream(info, {each["name"]: each for each in consumers})
+    copy: DescribedStream | None = None
 
 
 async def chosen_names(side: Side, patterns: Sequence[str]) -> list[str]:
     """The streams that match a pattern; all without one."""
     names = await side.pages("STREAM.NAMES", "streams")
     return sorted(n for n in names if not patterns or any(fnmatchcase(n, p) for p in patterns))
-
-
-def _is_copy(stream: DescribedStream, copy: DescribedStream) -> bool:
-    return copy.mark is not None and copy.mark.created == stream.info["created"]
-
-
-async def use_of_copy(
-    source: Side, target: Side, stream: DescribedStream, copy: DescribedStream
-) -> str:
-    """Why a stream of the target must not be replaced; ``""`` if it may."""
-    if copy.mark is None or not _is_copy(stream, copy):
-        return "the target has a stream of this name that is no copy of it"
-    use = (
-        await own_messages(source, target, stream, copy)
-        or await _use_of_origins(source, target, copy, {copy.name})
-        or stream.progress_beyond(copy, copy.mark)
-    )
-    return use and f"its copy {use}"
-
-
-async def _use_of_origins(source: Side, target: Side, copy: DescribedStream, seen: set[str]) -> str:
-    """Contents cannot tell two messages apart if publishers have sent the same to both sides."""
-    assert copy.mark is not None
-    for each in copy.origins if copy.state["last_seq"] > copy.mark.last_seq else ():
-        if each.get("external") or (name := each["name"]) in seen:
-            continue
-        seen.add(name)
-        stream, origin = await describe(source, name), await describe(target, name)
-        if origin is not None and (
-            stream is None
-            or not _is_copy(stream, origin)
-            or await own_messages(source, target, stream, origin)
-            or await _use_of_origins(source, target, origin, seen)
-        ):
-            return f"has got messages from {name}, which is in use at the target"
-    return ""
 
 
 def _notes(stream: DescribedStream, present: set[str], changes: Fields) -> Iterator[str]:
@@ -119,9 +65,60 @@ def _notes(stream: DescribedStream, present: set[str], changes: Fields) -> Itera
     if any((config.get("placement") or {}).values()):
         yield "the target needs servers for its placement; --no-placement leaves that out"
     if config.get("allow_msg_schedules"):
-        yield "its schedules run on both sides from now on"
+        yield "its schedules run on both sides from now on, and what they publish counts as use"
     if stream.name == STATE_STREAM:
         yield "only pubsub can use these MQTT sessions, and their contents are not compared"
+
+
+def _notes_on_copy(step: MoveStep, stream: DescribedStream, copy: DescribedStream) -> Iterator[str]:
+    if step.action == REPLACE:
+        yield "its copy is deleted before the new one is verified: the target cannot hold both"
+    elif step.action == COPY:
+        yield "it takes the place of the empty stream that the target declares"
+    elif copy.config.get("subject_delete_marker_ttl"):
+        yield "if its copy stores a delete marker meanwhile, that is deleted and copied again"
+    for key, value in stream.config_for(copy, {}).items():
+        if key != "metadata" and (value or None) != (stream.config.get(key) or None):
+            yield f"its {key} becomes {json.dumps(value)}, as the target declares"
+
+
+async def _losses(
+    source: Side, target: Side, stream: DescribedStream, action: str
+) -> AsyncIterator[str]:
+    """What these two systems cannot pass on."""
+    config, state = stream.config, stream.state
+    has_ids = action != UPDATE and not (source.is_nats_server or target.is_nats_server)
+    has_removed = state["last_seq"] - max(config.get("first_seq", 0), 1) >= state["messages"]
+    if not has_ids and has_removed and (window := config.get("duplicate_window")):
+        yield (
+            "the ids of removed messages, such as finished jobs, are lost: a duplicate within"
+            f" {window / 1e9:g} s is stored again"
+        )
+    for name, each in unsaved_consumers(stream, source, target).items():
+        if each["num_ack_pending"]:
+            seq, is_exact = await DescribedConsumer(source, stream, name).restart()
+            which = "them" if is_exact else f"all after sequence {seq}"
+            yield f"its consumer {name} has unacknowledged messages, and will deliver {which} again"
+        if each["num_ack_pending"] or each["num_redelivered"]:
+            yield f"its consumer {name} loses its delivery counts and redelivery delays"
+    for name, each in stream.consumers.items():
+        is_lost = target.is_nats_server or (source.is_nats_server and each["num_ack_pending"])
+        if (
+            each["config"]["deliver_policy"] == "last_per_subject"
+            and each["num_pending"]
+            and is_lost
+        ):
+            yield f"its consumer {name} may also deliver older messages than the last of a subject"
+    if target.is_nats_server:
+        configs = [config, *(each["config"] for each in stream.consumers.values())]
+        keys = {key for each in configs for key in each.get("metadata") or ()}
+        for key in sorted(key for key in keys if key.startswith("pubsub.")):
+            yield f"nats-server ignores the setting {key}"
+    if any(stream.source_positions) and target.forgets_origins:
+        which = "a source of which it has no message" if stream.shows_positions else "each source"
+        yield f"{which} gets an opt_start_seq, which clients that create the stream have to repeat"
+    if source.has_archives and not target.has_archives:
+        yield "the target restores it only if the source has backup_format: 2.9"
 
 
 def _local_origins(step: MoveStep) -> list[str]:
@@ -147,20 +144,43 @@ async def _step(source: Side, target: Side, name: str, changes: Fields) -> MoveS
             return MoveStep(name, REFUSE, reason="it was deleted just now")
         if copy is None:
             return MoveStep(name, COPY, stream)
-        if use := await use_of_copy(source, target, stream, copy):
+        pair = StreamPair(source, target, stream, copy)
+        if use := await pair.use():
             note = "to move it anyway, back up the target's stream and delete it there"
             return MoveStep(name, REFUSE, stream, use, [note])
+        info = {"ts": render_moment(time.time_ns())} | stream.info
+        if copy.is_declared and (key := stream_loss(info, stream.config_for(copy, changes))):
+            return MoveStep(name, REFUSE, stream, f"its declared {key} may remove messages")
+        if copy.mark is None or copy.mark.created != stream.info["created"]:
+            return MoveStep(name, COPY, stream, copy=copy)
+        if not (reason := await pair.difference(changes)):
+            return MoveStep(name, KEEP, stream, copy=copy)
+        is_update = _takes_update(source, stream, copy) and not await pair.missing()
+        return MoveStep(name, UPDATE if is_update else REPLACE, stream, reason, copy=copy)
     except MoveFailed as error:
         return MoveStep(name, REFUSE, reason=str(error))
-    reason = difference(stream, copy, changes)
-    return MoveStep(name, REPLACE if reason else KEEP, stream, reason)
 
 
-def difference(stream: DescribedStream, copy: DescribedStream, changes: Fields) -> str:
-    """See :meth:`DescribedStream.difference`. The session store changes its stream at once."""
-    if stream.name == STATE_STREAM and copy.mark is not None:
-        return "" if copy.mark.last_seq == stream.state["last_seq"] else "its sessions have changed"
-    return stream.difference(copy, changes)
+def _takes_update(source: Side, stream: DescribedStream, copy: DescribedStream) -> bool:
+    return (
+        copy.takes_updates
+        and copy.state["last_seq"] == copy.copied <= stream.state["last_seq"]
+        and not (copy.mark is None or copy.mark.fault or stream.other_structure(copy))
+        # earlier versions do not show the positions in sources
+        and (source.has_archives or not stream.config.get("sources"))
+        and stream.name != STATE_STREAM
+    )
+
+
+def _follow_origins(source: Side, step: MoveStep, steps: dict[str, MoveStep]) -> None:
+    for origin in filter(None, map(steps.get, _local_origins(step))):
+        if step.stream is None or step.copy is None or step.action not in (KEEP, UPDATE):
+            return
+        if origin.action == REPLACE:
+            # what it has copied from the old copy of an origin may be gone at the source
+            step.action, step.reason = REPLACE, f"its origin {origin.name} is copied again"
+        elif origin.action == UPDATE and _takes_update(source, step.stream, step.copy):
+            step.action, step.reason = UPDATE, step.reason or f"its origin {origin.name} is updated"
 
 
 async def make_plan(
@@ -177,26 +197,15 @@ async def make_plan(
             raise UsageError(f"the source has no stream {pattern}")
     steps = {name: await _step(source, target, name, changes) for name in names}
     for step in (plan := _in_order(steps)):
-        # what it has copied from the old copy of an origin may be gone at the source
-        renewed = [n for n in _local_origins(step) if n in steps and steps[n].action == REPLACE]
-        if renewed and step.action == KEEP:
-            step.action, step.reason = REPLACE, f"its origin {renewed[0]} is copied again"
-        if step.stream is not None and step.action in (COPY, REPLACE):
-            step.notes += _notes(step.stream, {*names, *existing}, changes)
-            if step.stream.config.get("storage") == "memory" and not source.has_archives:
-                step.action, step.reason = REFUSE, "nats-server before 2.15 backs up no memory"
-            for name, each in unsaved_consumers(step.stream, source, target).items():
-                if each["num_ack_pending"]:
-                    step.notes.append(
-                        f"its consumer {name} has unacknowledged messages, and will deliver all"
-                        f" after sequence {each['ack_floor']['stream_seq']} again"
-                    )
-            if step.stream.config.get("sources") and target.forgets_origins:
-                step.notes.append("its sources get an opt_start_seq, or they would be read again")
-            if source.has_archives and not target.has_archives:
-                step.notes.append(
-                    "the target restores it only if the source has backup_format: 2.9"
-                )
+        _follow_origins(source, step, steps)
+        if (stream := step.stream) is None or step.action in (KEEP, REFUSE):
+            continue
+        if stream.config.get("storage") == "memory" and not source.has_archives:
+            step.action, step.reason = REFUSE, "nats-server before 2.15 backs up no memory"
+            continue
+        step.notes += _notes_on_copy(step, stream, step.copy) if step.copy else ()
+        step.notes += _notes(stream, {*names, *existing}, changes)
+        step.notes += [note async for note in _losses(source, target, stream, step.action)]
     for name in sorted({*await chosen_names(target, patterns)} - {*names}):
         if (copy := await describe(target, name)) is not None and copy.mark is not None:
             note = "an earlier run has copied it, but the source lacks it; delete it if it is gone"

@@ -6,10 +6,11 @@ import asyncio
 import base64
 import json
 import ssl
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from importlib.metadata import version
-from typing import Any, NamedTuple, TypeAlias
+from itertools import count
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 from urllib.parse import urlsplit
 
 import nats
@@ -19,6 +20,12 @@ from pubsub.credentials.jwt import split_credentials
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.errors import PubSubError, UsageError
 from pubsub.text_files import read_file
+
+if TYPE_CHECKING:
+    from nats.aio.msg import Msg
+
+    from pubsub.admin.move.marks import CopyMark
+    from pubsub.jetstream.store.files.ranges import SequenceRanges
 
 __all__ = ["Endpoint", "Fields", "MoveFailed", "Side", "connected"]
 
@@ -59,6 +66,13 @@ class Endpoint(NamedTuple):
     tls_first: bool = False
 
 
+class _Batch(NamedTuple):
+    reply: str
+    size: int
+    answers: list[bytes]
+    done: asyncio.Event
+
+
 class Side:
     """A connection.
 
@@ -70,6 +84,14 @@ class Side:
         self._prefix = f"$JS.{domain}.API" if domain else "$JS.API"
         #: a refused subject shows only here, and its request would just time out
         self._last_error = ""
+        self._inbox, self._numbers = self.client.new_inbox(), count()
+        self._batch: _Batch | None = None
+        #: whether it is the target, and whether the marks of its copies are in files
+        self.is_target = self.has_mark_files = False
+        #: by stream: those whose files could not be written
+        self.unsaved_marks: dict[str, CopyMark] = {}
+        #: by stream: a state, and the sequences that it had then
+        self.sequences: dict[str, tuple[object, SequenceRanges]] = {}
 
     async def note_error(self, error: Exception) -> None:
         """Keep an error of the connection for the next failure."""
@@ -120,14 +142,40 @@ class Side:
             raise self.failure(f"has no JetStream that answers {subject}") from None
         except (nats.errors.Error, asyncio.TimeoutError, ValueError):
             raise self.failure(f"has not answered {subject}") from None
+        return self._checked(answer)
+
+    def _checked(self, answer: Fields) -> Fields:
         if error := answer.get("error"):
             raise MoveFailed(f"{self.title}: {error.get('description')}", error.get("err_code", 0))
-        return dict(answer)
+        return answer
 
     async def api(self, verb: str, **fields: object) -> Fields:
         """The same for the API."""
         data = json.dumps(fields).encode() if fields else b""
         return await self.send(f"{self._prefix}.{verb}", data)
+
+    async def listen(self) -> None:
+        """Subscribe for :meth:`api_all`: early, so that all servers of a cluster know it."""
+        await self.client.subscribe(f"{self._inbox}.*", cb=self._collect)
+
+    async def _collect(self, message: Msg) -> None:
+        if (batch := self._batch) is not None and message.subject == batch.reply:
+            batch.answers.append(message.data)
+            if len(batch.answers) == batch.size:
+                batch.done.set()
+
+    async def api_all(self, verb: str, bodies: Sequence[bytes], ignored: int) -> list[Fields]:
+        """Send requests together; return the answers without those with one error, in any order."""
+        subject, reply = f"{self._prefix}.{verb}", f"{self._inbox}.{next(self._numbers)}"
+        self._batch = batch = _Batch(reply, len(bodies), [], asyncio.Event())
+        try:
+            for body in bodies:
+                await self.client.publish(subject, body, reply)
+            await asyncio.wait_for(batch.done.wait(), _PATIENCE)
+            answers = [*map(json.loads, batch.answers)]
+        except (nats.errors.Error, asyncio.TimeoutError, ValueError):
+            raise self.failure(f"has not answered {subject}") from None
+        return [self._checked(a) for a in answers if a.get("error", {}).get("err_code") != ignored]
 
     async def pages(self, verb: str, member: str) -> list[Any]:
         """All items of a list."""
@@ -169,16 +217,19 @@ class Side:
             if self.client.is_connected:
                 await inbox.unsubscribe()
 
-    async def restore(self, config: Fields, state: Fields, chunks: AsyncIterator[bytes]) -> None:
-        """Create a stream from an archive."""
-        begun = await self.api(f"STREAM.RESTORE.{config['name']}", config=config, state=state)
+    async def restore(
+        self, config: Fields, state: Fields, chunks: AsyncIterator[bytes], **fields: object
+    ) -> Fields:
+        """Create a stream from an archive; return the last answer."""
+        verb = f"STREAM.RESTORE.{config['name']}"
+        begun = await self.api(verb, config=config, state=state, **fields)
         subject, most, is_sent = begun["deliver_subject"], self.client.max_payload, False
         try:
             async for chunk in chunks:
                 for start in range(0, len(chunk), most):
                     await self.send(subject, chunk[start : start + most])
             is_sent = True
-            await self.send(subject, b"", _LAST_CHUNK)
+            return await self.send(subject, b"", _LAST_CHUNK)
         except BaseException as error:
             # A cluster of nats-server keeps the name of a failed restore until it is deleted.
             # Without an answer to the last chunk, the stream may be running.
@@ -248,6 +299,7 @@ async def connected(title: str, endpoint: Endpoint) -> AsyncIterator[Side]:
             await side.note_error(error)
         raise side.failure(f"at {place} cannot be reached") from None
     try:
+        await side.listen()
         await side.api("INFO")
         yield side
     finally:

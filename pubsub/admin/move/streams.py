@@ -1,36 +1,61 @@
-"""A stream as one side describes it, and how it differs from its copy. No I/O.
-
-A copy has a *mark* in its metadata, which says what it was made from. So the command keeps no state
-of its own, and replaces nothing else.
-"""
+"""A stream as one side describes it, and what the infos tell about its copy."""
 
 from __future__ import annotations
 
 import json
+import time
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple
+from functools import cached_property
+from typing import TYPE_CHECKING
+from urllib.parse import unquote
 
+from pubsub.admin.move.marks import CopyMark, load_mark, read_mark
+from pubsub.admin.move.side import MoveFailed
+from pubsub.jetstream import errors
+from pubsub.jetstream.fields import parse_moment
+from pubsub.jetstream.streams import headers as h
 from pubsub.values.digests import short_hash
+from pubsub.values.marks import DECLARED_MARKS, MOVE_MARK, with_marks_of
+from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
-    from pubsub.admin.move.side import Fields
+    from pubsub.admin.move.side import Fields, Side
+    from pubsub.jetstream.backups.archive import ArchiveEntry
 
-__all__ = ["CopyMark", "DescribedStream"]
+__all__ = ["DescribedStream", "as_declared", "describe", "own_config"]
 
-_KEY = "pubsub-admin.move"
 #: Metadata that a server adds for itself.
 _OF_SERVERS = "_nats."
+#: Nanoseconds by which our estimate of a server's clock may be behind.
+_SLACK = 10**9
 
 
 def _digest(value: object) -> str:
     return short_hash(json.dumps(value, sort_keys=True), 12).decode()
 
 
-def _own(config: Fields) -> Fields:
+def own_config(config: Fields) -> Fields:
     """A configuration as its owner wrote it."""
-    metadata = (config.get("metadata") or {}).items()
-    kept = {key: text for key, text in metadata if key != _KEY and not key.startswith(_OF_SERVERS)}
-    return config | {"metadata": kept}
+    metadata = with_marks_of({}, config.get("metadata") or {}).items()
+    return config | {"metadata": {k: v for k, v in metadata if not k.startswith(_OF_SERVERS)}}
+
+
+def _declaration(config: Fields) -> dict[str, str]:
+    return {k: v for k, v in (config.get("metadata") or {}).items() if k.startswith(DECLARED_MARKS)}
+
+
+def as_declared(config: Fields, declared: Fields) -> Fields:
+    """A configuration with the fields that the target's configuration file has set in another."""
+    config, marks = own_config(config), _declaration(declared)
+    for field in marks.get(DECLARED_MARKS + "fields", "").partition("@")[0].split():
+        block, _, member = map(unquote, field.partition("."))
+        if not member:
+            config[block] = own_config(declared).get(block)
+        elif member in (declared.get(block) or ()):
+            config[block] = (config.get(block) or {}) | {member: declared[block][member]}
+    if 0 < (config.get("max_age") or 0) < (config.get("duplicate_window") or 0):
+        config["duplicate_window"] = config["max_age"]
+    return config | {"metadata": config["metadata"] | marks}
 
 
 def _lacks(wanted: object, found: object) -> bool:
@@ -63,26 +88,14 @@ def _is_rewound(own: Fields, copy: Fields) -> bool:
     return bool(is_unused and own["num_ack_pending"] and theirs["stream_seq"] < ours["stream_seq"])
 
 
-class CopyMark(NamedTuple):
-    """The original of a copy."""
-
-    created: str
-    last_seq: int
-    #: digests of the names of its consumers, and of all configurations
-    consumers: str
-    configs: str
-    #: whether the messages of both were compared
-    is_compared: bool = False
-
-    def added_to(self, config: Fields) -> Fields:
-        """The configuration with this mark in place of an earlier one."""
-        config = _own(config)
-        return config | {"metadata": config["metadata"] | {_KEY: json.dumps(self)}}
-
-
 @dataclass
 class DescribedStream:
-    """The info of a stream, and those of its consumers by their names."""
+    """The info of a stream, and those of its consumers by their names.
+
+    :ivar mark: ``None`` unless it is a copy.
+    :ivar copied: the last sequence that a copy has from its original.
+    :ivar takes_updates: whether its server can add to that.
+    """
 
     info: Fields
     all_consumers: dict[str, Fields]
@@ -98,26 +111,69 @@ class DescribedStream:
             if each["config"].get("durable_name") or not each["config"].get("inactive_threshold")
             if not each["config"].get("direct") and not each["config"].get("sourcing")
         }
+        #: those of them that never expire
+        self.lasting = {
+            n: each
+            for n, each in self.consumers.items()
+            if not each["config"].get("inactive_threshold")
+        }
+        self.mark = read_mark((self.config.get("metadata") or {}).get(MOVE_MARK, ""))
+        self.copied, self.takes_updates = 0, False
+        now = parse_moment(self.info["ts"]) if "ts" in self.info else time.time_ns()
+        self._clock = now - time.monotonic_ns()
 
     @property
     def origins(self) -> list[Fields]:
         """Its mirror or its sources."""
         return [*filter(None, [self.config.get("mirror")]), *(self.config.get("sources") or ())]
 
-    def continued_sources(self) -> list[Fields]:
-        """Its sources, each starting after the last message that it has got from there."""
+    @property
+    def source_positions(self) -> list[int]:
+        """For each source, the last sequence that it has got from there; 0 if unknown."""
         positions = {_source_key(each): each.get("seq") for each in self.info.get("sources") or ()}
+        return [positions.get(_source_key(each)) or 0 for each in self.config.get("sources") or ()]
+
+    def continued_sources(self) -> list[Fields]:
+        """Its sources, each starting after that."""
         return [
             _without_start(each) | {"opt_start_seq": position + 1}
-            if (position := positions.get(_source_key(each))) and not each.get("consumer")
+            if position and not each.get("consumer")
             else each
-            for each in self.config["sources"]
+            for each, position in zip(self.config["sources"], self.source_positions, strict=True)
         ]
 
     @property
-    def expires(self) -> bool:
-        """Whether messages go by themselves, so that two sides seldom have the same ones."""
-        return bool(self.config.get("max_age") or self.config.get("allow_msg_ttl"))
+    def shows_positions(self) -> bool:
+        """Whether the last message that it has of a source is the last one that it has got."""
+        return self.config["retention"] == "limits" and not self.state.get("num_deleted")
+
+    def has_expired(self, message: ArchiveEntry) -> bool:
+        """Whether a message is too old for this stream, by the clock of its server."""
+        ages = [self.config.get("max_age")]
+        ttl = get_header(message.headers, h.TTL) or b""
+        if self.config.get("allow_msg_ttl") and h.is_ttl(ttl):
+            ages.append(h.read_ttl(ttl))
+        age = self._clock + time.monotonic_ns() + _SLACK - message.time
+        return h.NO_EXPIRY not in ages and any(most and most <= age for most in ages)
+
+    @property
+    def is_declared(self) -> bool:
+        """Whether the configuration file of its server has it."""
+        return bool(_declaration(self.config))
+
+    @cached_property
+    def declared_consumers(self) -> dict[str, Fields]:
+        """The configurations of the consumers in that file."""
+        configs = {name: each["config"] for name, each in self.consumers.items()}
+        return {
+            name: each for name, each in configs.items() if self.is_declared and _declaration(each)
+        }
+
+    @property
+    def is_placeholder(self) -> bool:
+        """Whether it has nothing but what is declared, and has never had a message."""
+        is_new = self.state["last_seq"] < max(self.config.get("first_seq", 0), 1)
+        return is_new and self.is_declared and len(self.declared_consumers) == len(self.consumers)
 
     @property
     def is_replicated(self) -> bool:
@@ -127,63 +183,104 @@ class DescribedStream:
         return bool(current >= self.config.get("num_replicas", 1) - 1)
 
     @property
-    def mark(self) -> CopyMark | None:
-        """``None`` unless it is a copy."""
-        try:
-            mark = CopyMark(*json.loads(self.config["metadata"][_KEY]))
-        except (KeyError, TypeError, ValueError):
-            return None
-        return mark if isinstance(mark.last_seq, int) else None
+    def settings(self) -> str:
+        """Digests of the declarations, and of the configurations that clients may change."""
+        configs = [self.config, *(each["config"] for each in self.lasting.values())]
+        # an upgrade of the server adds empty fields
+        fields = [{k: v for k, v in own_config(each).items() if v} for each in configs]
+        return f"{_digest([*filter(None, map(_declaration, configs))])} {_digest(fields)}"
+
+    @property
+    def deliveries(self) -> int:
+        """A number that grows when clients consume."""
+        return sum(each["delivered"]["consumer_seq"] for each in self.lasting.values())
 
     def mark_for_copy(self, last_seq: int) -> CopyMark:
         """The mark of a copy that ends at a sequence."""
-        configs = [_own(self.config), *(_own(each["config"]) for each in self.consumers.values())]
-        return CopyMark(
-            self.info["created"], last_seq, _digest([*self.consumers]), _digest(configs)
-        )
+        configs = [self.config, *(each["config"] for each in self.consumers.values())]
+        digests = _digest([*self.consumers]), _digest([*map(own_config, configs)])
+        return CopyMark(self.info["created"], last_seq, *digests)
 
-    def has_messages_of(self, other: DescribedStream) -> bool:
-        """Whether the numbers of its messages are those of another stream."""
-        names = ("last_seq", "messages", "first_seq")[: 3 if self.state["messages"] else 2]
-        return all(self.state[name] == other.state[name] for name in names)
+    def config_for(self, copy: DescribedStream | None, changes: Fields) -> Fields:
+        """The configuration that its copy should have."""
+        return as_declared(self.config, copy.config if copy else {}) | changes
 
-    def difference(self, copy: DescribedStream, changes: Fields) -> str:
-        """What a copy lacks, as far as the infos tell; ``""`` if nothing.
-
-        :param changes: what the copy's configuration should have instead.
-        """
-        if self.state["last_seq"] != copy.state["last_seq"]:
-            return f"its last sequence is {self.state['last_seq']}, not {copy.state['last_seq']}"
-        if not self.expires and not self.has_messages_of(copy):
-            return f"it has {self.state['messages']} messages, not {copy.state['messages']}"
-        if names := self.consumers.keys() ^ copy.consumers.keys():
+    def other_settings(self, copy: DescribedStream, changes: Fields) -> str:
+        """How the configurations of a copy differ; ``""`` if they do not."""
+        extra = copy.consumers.keys() - self.consumers.keys() - copy.declared_consumers.keys()
+        if names := extra | (self.consumers.keys() - copy.consumers.keys()):
             return f"only one side has the consumer {min(names)}"
         if copy.mark is None or copy.mark.configs != self.mark_for_copy(0).configs:
             return "a configuration has changed"
-        sources = {"sources": [*map(_without_start, self.config.get("sources") or ())]}
-        for key, value in (_own(self.config) | sources | changes).items():
+        wanted = self.config_for(copy, changes)
+        wanted["sources"] = [*map(_without_start, wanted.get("sources") or ())]
+        for key, value in wanted.items():
             if _lacks(value, copy.config.get(key)):
                 return f"its {key} is {json.dumps(value)}, not {json.dumps(copy.config.get(key))}"
-        for name, each in self.consumers.items():
-            other = copy.consumers[name]
-            is_at_floor = other["delivered"]["stream_seq"] >= each["ack_floor"]["stream_seq"]
-            if _is_rewound(each, other) and is_at_floor:
-                continue
-            if self._position(each) != self._position(other):
-                return f"its consumer {name} is at another position"
         return ""
 
-    def _position(self, consumer: Fields) -> tuple[int, ...]:
-        # Servers differ in the stream sequences that they show between two selected messages.
-        position = consumer["delivered"]["consumer_seq"], consumer["num_ack_pending"]
-        return position if self.expires else (*position, consumer["num_pending"])
+    def other_structure(self, copy: DescribedStream) -> str:
+        """A field whose change an update of the copy cannot follow; ``""`` if there is none."""
+        wanted = self.config_for(copy, {})
+        for key in ("retention", "storage", "mirror", "sources"):
+            if _lacks(wanted.get(key), copy.config.get(key)) or _lacks(
+                copy.config.get(key), wanted.get(key)
+            ):
+                return key
+        return ""
 
-    def progress_beyond(self, copy: DescribedStream, mark: CopyMark) -> str:
-        """What clients have done with the consumers of a copy; ``""`` if nothing."""
+    def has_passing_interest(self, copy: DescribedStream) -> bool:
+        """Whether it may keep messages for a consumer that has ended in its copy."""
+        ended = self.all_consumers.keys() - self.lasting.keys() - copy.all_consumers.keys()
+        return bool(ended) and self.config["retention"] == "interest"
+
+    def progress_beyond(self, copy: DescribedStream) -> str:
+        """What clients have done with the consumers and settings of a copy; ``""`` if nothing."""
+        mark, settings = copy.mark, copy.settings
+        assert mark is not None
+        # a reload of the target's file changes settings without any client
+        is_known = mark.settings.split()[:1] == settings.split()[:1]
+        is_same = (mark.settings, mark.deliveries) == (settings, copy.deliveries)
         for name, used in copy.consumers.items():
-            if (own := self.consumers.get(name)) is None:
-                if _digest([*copy.consumers]) != mark.consumers:
-                    return f"has a consumer {name} of its own"
-            elif _advance(used) > _advance(own) and not _is_rewound(own, used):
-                return f"has a consumer {name} that is ahead of the source's"
-        return ""
+            if is_same and name in copy.lasting and not used["ack_floor"].get("last_active"):
+                continue
+            if (own := self.consumers.get(name)) is not None:
+                if _advance(used) > _advance(own) and not _is_rewound(own, used):
+                    return f"has a consumer {name} that is ahead of the source's"
+            elif (
+                name not in copy.declared_consumers and _digest([*copy.consumers]) != mark.consumers
+            ):
+                return f"has a consumer {name} of its own"
+        if is_known and mark.settings != settings:
+            return "has had a configuration changed, or a consumer added or deleted"
+        return (
+            "has delivered messages" if mark.settings and mark.deliveries != copy.deliveries else ""
+        )
+
+
+async def describe(side: Side, name: str) -> DescribedStream | None:
+    """``None`` if the side has no such stream."""
+    try:
+        info = await side.api(f"STREAM.INFO.{name}")
+        consumers = await side.pages(f"CONSUMER.LIST.{name}", "consumers")
+    except MoveFailed as error:
+        if error.code == errors.STREAM_NOT_FOUND.number:
+            return None
+        raise
+    stream = DescribedStream(info, {each["name"]: each for each in consumers})
+    if side.has_mark_files:
+        stream.mark = stream.mark or side.unsaved_marks.get(name) or load_mark(info)
+    if stream.mark is None or not side.is_target:
+        return stream
+    stream.copied = stream.mark.last_seq
+    if not side.is_nats_server:
+        # the mark does not know how far an interrupted update has come
+        try:
+            answer = await side.api(f"STREAM.RESTORE.{name}", pubsub_original=stream.mark.created)
+        except MoveFailed as error:
+            if error.code != errors.STREAM_NAME_EXIST_RESTORE_FAILED.number:
+                raise
+        else:
+            stream.takes_updates = "pubsub_copied" in answer
+            stream.copied = answer.get("pubsub_copied", stream.copied)
+    return stream

@@ -7,20 +7,27 @@ consumers on all replicas while these still catch up. That goes wrong in two way
   So the stream is restored with one replica, which stays the leader of all while it is scaled.
 * With interest retention, a replica drops what its first consumer has acknowledged, before it has
   the others. So the stream gets that retention last.
+
+It also takes a restored origin for a new stream, and would read a source again from its start. So
+the headers of sourced messages lose the identity of their origin. Where those do not show the
+position, the source gets an ``opt_start_seq``.
 """
 
 from __future__ import annotations
 
 import asyncio
 import json
+import re
 import time
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING
 
-from pubsub.admin.move.plan import describe
 from pubsub.admin.move.side import MoveFailed
+from pubsub.admin.move.streams import describe
 from pubsub.jetstream.backups.archive import CONSUMERS, END, MAGIC, ArchiveReader, pack_entry
 from pubsub.jetstream.backups.contents import MessageRun
+from pubsub.jetstream.origins.names import index_name, read_source
+from pubsub.jetstream.streams.config import StreamSource
 from pubsub.wire.s2 import S2Reader, frames
 
 if TYPE_CHECKING:
@@ -29,6 +36,8 @@ if TYPE_CHECKING:
     from pubsub.jetstream.backups.archive import ArchiveEntry
 
 __all__ = ["StagedRestore"]
+
+_IDENTITY = re.compile(rb"(\r\nNats-Stream-Source: ((?:\S+ ){4}\S+))[^\r]*")
 
 
 def _leader(info: Fields) -> str:
@@ -53,6 +62,11 @@ class StagedRestore:
         self, target: Side, stream: DescribedStream, config: Fields, seconds: float
     ) -> None:
         self._target, self._stream, self._config, self._seconds = target, stream, config, seconds
+        self._strips = bool(config.get("sources")) and stream.shows_positions
+        #: the sources whose positions are in messages
+        self._found: set[str] = set()
+        #: by consumer: the leader that it was asked to take
+        self._leaders: dict[str, str] = {}
         #: a consumer cannot have more replicas than its stream, so these get theirs afterwards
         self._scaled = {
             name: min(count, config["num_replicas"])
@@ -68,8 +82,13 @@ class StagedRestore:
                 stages.insert(0, stages[0] | {"retention": "limits"})
             if "R1" in ((await target.api("INFO")).get("tiers") or ["R1"]):
                 stages.insert(0, stages[0] | {"num_replicas": 1})
-        await target.restore(stages[0], state, self._rewritten(chunks) if self._scaled else chunks)
+        sources = {"sources": self._sources()} if self._config.get("sources") else {}
+        stages = [each | sources for each in stages]
+        is_rewritten = self._scaled or self._strips
+        await target.restore(stages[0], state, self._rewritten(chunks) if is_rewritten else chunks)
         copy = await self._settled(stages[0])
+        if self._found:
+            stages.append(self._config | {"sources": self._sources()})
         for config in stages[1:]:
             await target.api(f"STREAM.UPDATE.{name}", **config)
             copy = await self._settled(config)
@@ -79,6 +98,15 @@ class StagedRestore:
         if stages[0]["num_replicas"] > 1:
             await self._recount(copy)
 
+    def _sources(self) -> list[Fields]:
+        pairs = zip(self._stream.config["sources"], self._stream.continued_sources(), strict=True)
+        return [
+            plain
+            if index_name(StreamSource.from_json(plain, unknown=len)) in self._found
+            else continued
+            for plain, continued in pairs
+        ]
+
     async def _recount(self, copy: DescribedStream) -> None:
         """Let the server that has had all messages from the start lead the consumers."""
         leader = _leader(copy.info)
@@ -86,6 +114,7 @@ class StagedRestore:
             if leader in [peer["name"] for peer in each["cluster"].get("replicas") or ()]:
                 verb = f"CONSUMER.LEADER.STEPDOWN.{copy.name}.{name}"
                 await self._target.api(verb, placement={"preferred": leader})
+                self._leaders[name] = leader
         await self._settled(self._config)
 
     async def _settled(self, config: Fields) -> DescribedStream:
@@ -105,15 +134,14 @@ class StagedRestore:
 
     def _is_settled(self, copy: DescribedStream, config: Fields) -> bool:
         count = config["num_replicas"]
-        wanted = self._stream.consumers.items()
-        lasting = {name for name, each in wanted if not each["config"].get("inactive_threshold")}
         return not self._target.is_clustered or (
             copy.config["retention"] == config["retention"]
             and _has_replicas(copy.info, count)
-            and lasting <= copy.consumers.keys()
+            and self._stream.lasting.keys() <= copy.consumers.keys()
             and all(
                 _has_replicas(each, each["config"].get("num_replicas") or count)
-                for each in copy.consumers.values()
+                and self._leaders.get(name) in (None, _leader(each))
+                for name, each in copy.consumers.items()
             )
         )
 
@@ -124,7 +152,7 @@ class StagedRestore:
             decoder.add(chunk)
             try:
                 while (part := decoder.read()) is not None:
-                    entries = map(self._rewrite, archive.feed_runs(part, joined=True))
+                    entries = map(self._rewrite, archive.feed_runs(part, joined=not self._strips))
                     yield frames(b"".join(entries), first=False)
             except ValueError as error:
                 raise MoveFailed(f"the backup of the source is invalid: {error}") from None
@@ -139,4 +167,8 @@ class StagedRestore:
             if saved["config"].get("num_replicas", 0) > 1:
                 saved["config"]["num_replicas"] = 0
             entry = entry._replace(payload=json.dumps(saved).encode())
+        elif self._strips and (match := _IDENTITY.search(entry.headers)):
+            if (position := read_source(match[2])) is not None:
+                self._found.add(position.source)
+            entry = entry._replace(headers=_IDENTITY.sub(rb"\1", entry.headers))
         return pack_entry(entry)

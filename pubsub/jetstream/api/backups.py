@@ -84,14 +84,18 @@ def _advise(request: ApiRequest, kind: str, stream: str, fields: dict[str, Any])
 class _RestoreRequest(JsonFields):
     go_name: ClassVar[str] = "JSApiStreamRestoreRequest"
     config: StreamConfig = f.always_there("config", StreamConfig)
+    #: When the original of an existing copy was created. The answer says how far the copy goes.
+    pubsub_original: int = f.moment("pubsub_original")
+    #: whether an archive follows that updates the copy, see ``backups/updating.py``
+    pubsub_update: bool = f.flag("pubsub_update")
 
 
 def _restore(request: ApiRequest) -> Steps[dict[str, Any]]:
     from pubsub.jetstream.backups.receiving import Restore
 
     # ``state`` is ignored: the archive contains it, too
-    config = request.read(_RestoreRequest, lenient=True).config
-    config = replace(config, name=config.name or request.names[0])
+    body = request.read(_RestoreRequest, lenient=True)
+    config = replace(body.config, name=body.config.name or request.names[0])
     if config.name != request.names[0]:
         raise ApiError(errors.STREAM_MISMATCH)
     check_file_name(config.name, errors.STREAM_NAME_CONTAINS_PATH_SEPARATORS)
@@ -115,8 +119,17 @@ def _restore(request: ApiRequest) -> Steps[dict[str, Any]]:
         info.pop("cluster", None)
         return {**kind, **info}
 
-    restored = yield from account.admission.check_restored(with_level(config), request.cluster)
-    restore = Restore(account, restored, finished)
+    restore: Restore
+    if body.pubsub_original or body.pubsub_update:
+        from pubsub.jetstream.backups.updating import CopyUpdate, copied_through
+
+        copied = copied_through(hosted := request.stream(), body.pubsub_original)
+        if not body.pubsub_update:
+            return {"deliver_subject": "", "pubsub_copied": copied}
+        restore = CopyUpdate(account, hosted, body.pubsub_original, finished)
+    else:
+        restored = yield from account.admission.check_restored(with_level(config), request.cluster)
+        restore = Restore(account, restored, finished)
     _advise(request, "restore_create", name, {"stream": name, "client": client})
     return {"deliver_subject": restore.subject}
 

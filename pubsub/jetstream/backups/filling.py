@@ -49,7 +49,7 @@ from pubsub.jetstream.limits import MAX_SEQ
 from pubsub.jetstream.names import MAX_NAME, is_valid_name
 from pubsub.jetstream.origins.identity import add_ancestor
 from pubsub.jetstream.store.server_records import InBackup, OwnRecord, is_record
-from pubsub.jetstream.streams.config import INCOMPLETE
+from pubsub.jetstream.streams.config import INCOMPLETE, LIMITS
 from pubsub.router.subjects import escape_line_breaks, is_publishable
 from pubsub.store_interfaces import ConsumerProgress, StoredMessage
 from pubsub.wire.long_json import decode_long, release
@@ -66,7 +66,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.limits import ServerLimits
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.steps import Steps
-    from pubsub.store_interfaces import IStreamStore
+    from pubsub.store_interfaces import IConsumerStore, IStreamStore
     from pubsub.values.jetstream import JetStreamLimits
 
 __all__ = ["INCOMPLETE", "StreamFiller"]
@@ -294,6 +294,9 @@ class StreamFiller:
         if number or last:
             kept.passed(number, min(last, store.last_seq))
 
+    def _create_consumer(self, store: IStreamStore, name: str, record: bytes) -> IConsumerStore:
+        return store.add_consumer(name, record)
+
     def _add_consumer(self, store: IStreamStore, saved: _ReadConsumer) -> Steps[None]:
         name, text, pending, again = saved
         # No limit for names: the object "redelivered" has one for each message.
@@ -307,7 +310,9 @@ class StreamFiller:
         self._counted += not config.is_for_copies
         if 0 < self._limits[0].max_consumers < self._counted:
             raise ApiError(errors.MAXIMUM_CONSUMERS_LIMIT)
-        if config.num_replicas != self._config.num_replicas:
+        replicas = self._config.num_replicas
+        fewest = 1 if self._config.retention == LIMITS else replicas
+        if not fewest <= config.num_replicas <= replicas:
             # the stream had replicas in a cluster
             config = replace(config, num_replicas=0)
         config = yield from check_consumer(config, self._config, *self._limits)
@@ -317,8 +322,8 @@ class StreamFiller:
         # in the older format, they are among the fields of the configuration
         seqs = (fields.get(mark) or as_json_object(given).get(mark) for mark in MARKS)
         marks = [seq if type(seq) is int and 0 <= seq <= MAX_SEQ else 0 for seq in seqs]
-        consumer = store.add_consumer(
-            name, go_json(ConsumerRecord(moment, config, marks[0], marks[1]).to_json())
+        consumer = self._create_consumer(
+            store, name, go_json(ConsumerRecord(moment, config, marks[0], marks[1]).to_json())
         )
         state = fields.get(EXACT_STATE) or fields.get("state") or {}
         yield from store_progress(state, pending, consumer, self._commit, again)

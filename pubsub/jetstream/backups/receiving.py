@@ -99,7 +99,7 @@ class Restore:
         self._account = account
         self._config = config
         self._finished = finished
-        bounds = Bounds(account.free_space(config.storage, config.num_replicas))
+        self._bounds = bounds = Bounds(account.free_space(config.storage, config.num_replicas))
         self._backup = BackupReader(bounds, joined=True)
         self._filler = StreamFiller(
             config,

@@ -274,6 +274,13 @@ class StreamOrigins:
             if index:
                 each.position.commit(self._stream.context.commits)
 
+    def advance(self, positions: Iterable[tuple[str, int]]) -> None:
+        """Set positions by index name, since the messages have come another way; 0 keeps one."""
+        for index, seq in dict(positions).items():
+            if seq and index and (origin := self._origins.get(index)):
+                origin.position.seq = seq
+                origin.position.commit(self._stream.context.commits)
+
     def _plan_renewal(self) -> None:
         self._timer = self._stream.context.clock.callLater(_RENEWAL, self._renew_later)
 

@@ -12,6 +12,7 @@ from pubsub.jetstream.compiled import compiled_copies
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.counters import add_copied
 from pubsub.jetstream.streams.fetching import load_now
+from pubsub.jetstream.streams.timeline import Setback
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -53,6 +54,27 @@ class Copies:
         allowed = self._allowed(given)
         interest = self._intake.checks.limits(subject, headers, payload, allowed)
         return self._intake.keep(subject, headers, payload, time, allowed, interest=interest)
+
+    def restore(self, message: StoredMessage) -> None:
+        """Store a later message of the stream from which this one was restored, unchanged. That
+        stream has republished it, and has applied its rollup and the limits."""
+        stream, store = self._stream, self._stream.store
+        seq, time, subject, headers, payload = message
+        given: Mapping[bytes, bytes] = h.read_headers(headers) if headers else {}
+        allowed = self._allowed(given)
+        message_id = allowed.get(h.MSG_ID, b"")
+        ids = self._intake.known_ids() if message_id else stream.ids.recent
+        if seq > store.last_seq + 1:
+            store.skip(seq - store.last_seq - 1)
+        if time < store.last_time:
+            stream.set_back(Setback(store.last_seq, store.last_time, time))
+        store.append(time, subject, headers, payload)
+        ids.add(message_id, seq, time)
+        if h.TTL in allowed:
+            self.expiry.add(seq, time, h.read_ttl(allowed[h.TTL]))
+        if stream.config.allow_msg_schedules:
+            self._intake.scheduler.stored(seq, subject, given, time)
+        self.expiry.plan()
 
     def _last_of(self, subject: bytes) -> StoredMessage | None:
         known = self._stream.store.subject_state(subject)
