@@ -108,6 +108,7 @@ class _Accounts:
     def __init__(self, names: Sequence[str]) -> None:
         self._names = list(names)
         self.leafs = 0
+        self.default_domains: dict[str, str] = {}
         self.listeners: list[Callable[[str], None]] = []
 
     def names(self) -> Sequence[str]:
