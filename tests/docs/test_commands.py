@@ -280,6 +280,26 @@ def mirrors_and_sources(blocks: list[str], start: Start) -> None:
         terminal.see("one tea")
 
 
+@session("docs/howto/fleet.rst")
+def fleet(blocks: list[str], start: Start) -> None:
+    site, store, hub, read, command, work = lines(blocks[0])
+    with start("fleet") as terminal:
+        terminal.type(site)
+        terminal.see("OUTBOX is created")
+        terminal.run(store)
+        terminal.type(hub)
+        for each in (read, command, work):
+            terminal.run(f"until {each}; do sleep 0.5; done")
+        terminal.see("\n71.5\n")
+        terminal.see("\nclose valve\n")
+        terminal.see("tries: 1 / cons seq: 1 / str seq: 1 / pending: 0")
+        for info in (
+            "stream info OUTBOX -j | grep 'messages",
+            "c info COMMANDS worker -j | grep 'k_pending",
+        ):
+            terminal.run(f"until nats {info}\": 0'; do sleep 0.5; done")
+
+
 @session("docs/howto/compress-streams.rst")
 def compress_streams(blocks: list[str], start: Start) -> None:
     (add,) = blocks

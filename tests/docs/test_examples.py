@@ -183,6 +183,8 @@ VARIABLES = {
     "PASSWORD": "secret",
     "JETSTREAM_KEY": "c2VjcmV0+/8=",
     "NAME": "e1",
+    "SITE": "oslo",
+    "HUB": "nats://127.0.0.1:7422",
     "CLUSTER": "east",
     "EAST": "nats://e:7222",
     "WEST": "nats://w:7222",
