@@ -3,6 +3,7 @@
     python -m tests.simulation --minutes 30
     python -m tests.simulation --seed 17 --log 300
     python -m tests.simulation --mqtt --minutes 30
+    python -m tests.simulation --fleet --minutes 20
 
 A seed always gives the same history. Each finding is printed with the command that repeats it, and
 the search goes on. The exit status is 1 after a finding. ``simulation.py`` lists the invariants.
@@ -23,23 +24,26 @@ import traceback
 from collections import Counter
 from collections.abc import Sequence
 from itertools import count
+from typing import Any
 
 from twisted.logger import globalLogBeginner
 
 from tests.simulation.controls import CONTROLS
+from tests.simulation.fleet.controls import FLEET_CONTROLS
+from tests.simulation.fleet.simulation import FleetSimulation
 from tests.simulation.model import Violation
 from tests.simulation.mqtt.controls import MQTT_CONTROLS
 from tests.simulation.mqtt.simulation import MqttSimulation
 from tests.simulation.simulation import Simulation
 
-_CONTROLS = CONTROLS | MQTT_CONTROLS
+_CONTROLS: dict[str, Any] = {**CONTROLS, **MQTT_CONTROLS, **FLEET_CONTROLS}
 #: Seconds between two lines of progress.
 _PROGRESS = 30.0
 #: Seconds of CPU time after which a history counts as an endless loop.
 _ENDLESS = 60.0
 #: the lines of each start, and those about routes
 _ROUTINE = re.compile(
-    r" n\d (  [A-Z]|Starting|Plaintext|Cluster name|Listening|Error trying|192\.)"
+    r" [ns]\d (  [A-Z]|Starting|Plaintext|Cluster name|Listening|Error trying|192\.)"
 )
 
 
@@ -61,12 +65,16 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--seed", type=int, help="the first seed; by default a random one")
     parser.add_argument("--minutes", type=float, default=0, help="go on with the next seeds")
     parser.add_argument("--mqtt", action="store_true", help="the clients are MQTT devices")
+    parser.add_argument("--fleet", action="store_true", help="a hub with leaf nodes as its sites")
     parser.add_argument("--first", action="store_true", help="stop at the first finding")
     parser.add_argument("--log", type=int, default=0, metavar="LINES", help="print the last lines")
     parser.add_argument("--details", action="store_true", help="log requests and entries, too")
     parser.add_argument("--control", choices=_CONTROLS, help="build a fault into the servers")
     options = parser.parse_args(arguments)
     options.mqtt |= options.control in MQTT_CONTROLS
+    options.fleet |= options.control in FLEET_CONTROLS
+    if options.mqtt and options.fleet:
+        parser.error("choose either --mqtt or --fleet")
     globalLogBeginner.beginLoggingTo([], redirectStandardIO=False)
     first = random.randrange(10**9) if options.seed is None else options.seed
     totals: Counter[str] = Counter()
@@ -105,7 +113,9 @@ def _examine(
     seed: int, options: argparse.Namespace, totals: Counter[str], findings: dict[str, list[int]]
 ) -> None:
     """Run one history, and add its seed to the findings of its kind if it has one."""
-    create = MqttSimulation if options.mqtt else Simulation
+    create: Any = (
+        FleetSimulation if options.fleet else MqttSimulation if options.mqtt else Simulation
+    )
     simulation, text = create(seed, details=options.details), ""
     signal.signal(signal.SIGVTALRM, _interrupt)
     signal.setitimer(signal.ITIMER_VIRTUAL, _ENDLESS, 1)
@@ -126,7 +136,8 @@ def _examine(
         lines = text.strip().splitlines()
         line = lines[-1] if "Traceback" in text else lines[0]
         kind = re.sub(r"(?<!invariant )\b(\w*\d\w*|LOG|KV|QUEUE|INTEREST|ORIGIN)", "#", line)[:100]
-        flags = " --mqtt" * options.mqtt + f" --control {options.control}" * bool(options.control)
+        flags = " --mqtt" * options.mqtt + " --fleet" * options.fleet
+        flags += f" --control {options.control}" * bool(options.control)
         _say(f"seed {seed}, at {simulation.now:.4f} s; {simulation}")
         _say(f"  as seed {findings[kind][0]}: {line}" if kind in findings else "\n".join(lines))
         _say(f"  repeat: python -m tests.simulation --seed {seed} --log 200{flags}\n")

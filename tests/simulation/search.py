@@ -29,7 +29,7 @@ def is_exposed(
 
     def only_its_faults(simulation: Simulation) -> None:
         with pytest.MonkeyPatch.context() as undone:
-            undone.setattr(simulation.watch.hooks, "_patch", undone)
+            undone.setattr(getattr(simulation, "watch", simulation).hooks, "_patch", undone)
             control(simulation)
 
     for seed in seeds:

@@ -18,7 +18,7 @@
 
 No server may log an exception either. ``workloads`` and ``model`` check what clients see, and
 ``watch`` what happens inside the servers; ``trials`` has 17 and 18, and ``routine`` 19.
-``mqtt.simulation`` has the invariants 10 to 16, for devices.
+``mqtt.simulation`` has the invariants 10 to 16, for devices, and ``fleet.simulation`` 20 to 24.
 """
 
 from __future__ import annotations

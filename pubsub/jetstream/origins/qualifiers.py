@@ -1,8 +1,8 @@
 """Chooses the *qualifier* of each source, which is part of the name of its consumer.
 
 nats-server takes the index name of the source while the stream has several origins of one name, and
-otherwise none. So a second site renames the consumer at the first one, where the old consumer stays
-and keeps messages. Here that rule applies only once: the qualifier is stored with the position.
+otherwise none. So a second site renames the consumer at the first one, which loses messages or
+leaves a consumer behind. Here that rule applies once: the qualifier is stored with the position.
 """
 
 from __future__ import annotations

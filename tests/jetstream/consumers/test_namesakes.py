@@ -5,9 +5,12 @@ from __future__ import annotations
 import pytest
 from twisted.internet.defer import Deferred
 
+from pubsub.interfaces import RouterSettings
 from pubsub.jetstream.consumers import namesakes
+from pubsub.jetstream.consumers.acks import Delivery, write_delivery
 from pubsub.jetstream.streams.fetching import NotCached
 from tests.jetstream.world import START, World
+from tests.router.recording import native_backend
 from tests.simulation.cluster import Cluster
 
 
@@ -88,6 +91,29 @@ def test_a_check_that_waits_for_the_disk_delays_no_other(monkeypatch: pytest.Mon
     ready.callback(None)
     world.advance()
     assert [*map(len, answers)] == [0, 1, 1]
+
+
+@pytest.mark.parametrize("zeros", [b"", bytes([31, 0, 7, 2])])
+def test_compiled_code_marks_and_checks_by_itself(
+    zeros: bytes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    begin = namesakes.OwnDeliveries.__init__
+
+    def as_on_a_mirror(own, stream):
+        begin(own, stream)
+        own.zeros = zeros
+
+    monkeypatch.setattr(namesakes.OwnDeliveries, "__init__", as_on_a_mirror)
+    world = World(domain="a", router=native_backend().create(RouterSettings(seed=1)))
+    world.stream(storage="memory")
+    world.consumer()
+    world.publish("S.a")
+    (job,) = world.pull()
+    assert job.reply == f"$JS.ACK.S.c.{write_delivery(Delivery(1, 1, 1), START, 0, zeros).decode()}"
+    for other in (job.reply + "0", job.reply.replace("c.", "c.0")):
+        assert not world.send(other)
+    monkeypatch.delattr(namesakes.OwnDeliveries, "includes")
+    assert len(world.send(job.reply)) == 1
 
 
 def test_the_remembered_times_are_bounded() -> None:
