@@ -178,6 +178,7 @@ def _announce(direction: DirectionPermissions) -> Callable[[bytes], bool]:
     allow = None if listed is None else encode(listed)
     # most subjects differ from most entries before the first wildcard
     denied_starts = tuple(map(_start, deny))
+    doubtful = *denied_starts, *COPIES
     allowed_starts = [(_start(each), each) for each in allow or ()]
 
     def is_listed(subject: bytes) -> bool:
@@ -190,6 +191,8 @@ def _announce(direction: DirectionPermissions) -> Callable[[bytes], bool]:
         return bool(near) and _covered(near, subject)
 
     def may_announce(subject: bytes) -> bool:
+        if allow is None and not subject.startswith(doubtful):
+            return True
         if subject.startswith(COPIES):
             return is_listed(subject) and is_listed(split_carrier(subject)[1])
         return subject.startswith(_ALWAYS_ANNOUNCED) or is_listed(subject)
