@@ -174,3 +174,4 @@ def test_nats_server_is_the_hub(fleet: MixedFleet, followed_server: str) -> None
     fleet.publish()
     fleet.check()
     fleet.work(*fleet.sites)
+    assert "Not sending" not in fleet.sites[0].server.log_path.read_text()

@@ -20,6 +20,8 @@ __all__ = ["refuse_input", "reporting_deliver"]
 _PAUSE = 60.0
 #: the bytes of a subject that a line shows
 _SHOWN = 256
+#: The last ones are for the local JetStream, though a nats-server may announce interest in them.
+_UNREPORTED = (*COPIES, b"$JS.API.", b"$KV.", b"$OBJ.")
 
 
 def refuse_input(leaf: LeafProtocol, action: str, subject: bytes) -> None:
@@ -43,7 +45,7 @@ def reporting_deliver(leaf: LeafProtocol) -> Callable[[bytes, bytes], bool] | No
         nonlocal quiet_until
         if allows(subject, queue):
             return True
-        if not (user_allows(subject, b"") or subject.startswith(COPIES)):
+        if not (user_allows(subject, b"") or subject.startswith(_UNREPORTED)):
             leaf.table.forbidden += 1
             if (now := leaf.context.monotonic()) >= quiet_until:
                 quiet_until = now + _PAUSE
