@@ -48,7 +48,8 @@ class Unauthenticated:
 
     def shed_one(self) -> None:
         """Close the oldest connection of the host that has the most."""
-        channel = next(iter(max(self._hosts.values(), key=len)))
+        most = max(self._hosts.values(), key=len)
+        channel = next(iter(most))
         self.discard(channel)
         self.shed += 1
         channel.shed()

@@ -446,7 +446,9 @@ class JetStream:
     def _may_refuse(self, name: str) -> bool:
         """Whether an account without JetStream is told so. Clients of one that imports
         ``$JS.API.INFO`` take "no responders" to mean that they may skip a request."""
-        if self._is_silent or self._server.accounts.default_domains.get(name) == "":
+        # an optional member of the accounts
+        default_domains = getattr(self._server.accounts, "default_domains", {})
+        if self._is_silent or default_domains.get(name) == "":
             return False
         if name == self._server.system_account and self.has_peers and self.cluster is None:
             # Other servers import requests into it, which only a cluster takes from there. Their

@@ -102,7 +102,7 @@ class StagedRestore:
         pairs = zip(self._stream.config["sources"], self._stream.continued_sources(), strict=True)
         return [
             plain
-            if index_name(StreamSource.from_json(plain, unknown=len)) in self._found
+            if index_name(StreamSource.from_json(plain, unknown=lambda _: None)) in self._found
             else continued
             for plain, continued in pairs
         ]

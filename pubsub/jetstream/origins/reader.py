@@ -59,8 +59,9 @@ from pubsub.jetstream.status import LAST_CONSUMER, LAST_STREAM
 from pubsub.jetstream.streams.fetching import NotCached, arrival
 from pubsub.jetstream.streams.headers import add_headers, read_number
 from pubsub.router.subjects import is_publishable
-from pubsub.steps import TURN, complete
+from pubsub.steps import complete
 from pubsub.store_interfaces import StoreFailed
+from pubsub.values.links import TURN
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
