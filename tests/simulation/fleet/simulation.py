@@ -107,7 +107,7 @@ class FleetSimulation:
             self.join()
             self._settle()
             first = self.sites[0]
-            before = first.connections, first.consumers("LOG")
+            connections, consumers = first.connections, first.consumers("LOG")
             self._bystander = first if set(self.events) <= set(_AT_SITES) else None
             self._is_active = True
             self._act()
@@ -118,8 +118,10 @@ class FleetSimulation:
                 self.run(self.chance.uniform(0, 5))
             self._is_active = False
             self._settle()
-            is_same = before == (first.connections, self._bystander and first.consumers("LOG"))
-            require(is_same or not self._bystander, 22, "s1 was interrupted by other sites")
+            if self._bystander:
+                is_same = self._leaders("LOG") > 1 or first.consumers("LOG") == consumers
+                is_same &= first.connections == connections
+                require(is_same, 22, "s1 was interrupted by other sites")
             if self.large:
                 self._send_large()
             self._finish()
@@ -169,6 +171,10 @@ class FleetSimulation:
     def _wait_for_repairs(self) -> None:
         self._wait(20, lambda: self._faulty and f"{self._faulty} do not start")
 
+    def _leaders(self, stream: str) -> int:
+        """How many a stream has had. The hub balances them, and each requests new consumers."""
+        return sum(f"> {stream}: this server is its leader" in line for line in self.cluster.log)
+
     def _send_large(self) -> None:
         site = self.chance.choice(self.sites)
         # a connection that a fault has broken may not have been replaced yet
@@ -179,10 +185,12 @@ class FleetSimulation:
         self.cluster.note(f"A LARGE MESSAGE for {self.large}", site.name)
         self.totals["large messages"] += 1
         connections, carried = site.connections, site.carried
+        leaders = self._leaders(name := self.large.replace("RAW", "LOG"))
 
         def obstacle() -> str:
             require(site.connections == connections, 24, f"the link of {site.name} has closed")
-            require(site.carried - carried < 2 * MAX_PAYLOAD, 23, "a large message is sent again")
+            most = (2 + self._leaders(name) - leaders) * MAX_PAYLOAD
+            require(site.carried - carried < most, 23, "a large message is sent again")
             return site.uncopied()
 
         site.publish(self.large, MAX_PAYLOAD)
@@ -202,10 +210,14 @@ class FleetSimulation:
         for name in DOWN:
             self._wait(21, partial(surplus, name))
         lost = sum(len(site.missing(name)) for site in self._all.values() for name in UP)
+        self.totals["messages in reported gaps"] += lost
+        # the hub collects gaps for a while before it logs them
+        self._wait(20, partial(self._unreported, lost))
+
+    def _unreported(self, lost: int) -> str:
         gaps = filter(None, map(_GAP.search, self.cluster.log))
         reported = sum(int(gap[3] or int(gap[2]) - int(gap[1]) + 1) for gap in gaps)
-        require(lost <= reported, 20, f"{lost} messages are lost, and {reported} are reported")
-        self.totals["messages in reported gaps"] += lost
+        return f"{lost} messages are lost, and {reported} are reported" * (lost > reported)
 
     def _written(self, end: _End, data: bytes) -> None:
         if site := self._all.get(end.host.host) or self._all.get(end.peer.host.host):
