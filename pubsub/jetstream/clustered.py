@@ -20,11 +20,11 @@ from twisted.internet.task import deferLater
 from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import Advisories
 from pubsub.jetstream.api.routing import RequestRouter, has_entered
-from pubsub.jetstream.catalog.members import CatalogMembers
-from pubsub.jetstream.catalog.replicated import ReplicatedCatalog
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.lag_watch import LagWatch
+from pubsub.jetstream.lifecycle.members import CatalogMembers
 from pubsub.jetstream.replicas.assignments import Assignments
+from pubsub.jetstream.replicas.cluster_homes import ReplicatedCatalog
+from pubsub.jetstream.replicas.lag_watch import LagWatch
 from pubsub.jetstream.replicas.replica import NO_QUORUM, ReplicaSite
 from pubsub.jetstream.replicas.room import Room
 from pubsub.jetstream.replicas.tap import TapSite
@@ -35,12 +35,12 @@ if TYPE_CHECKING:
 
     from pubsub.consensus.interfaces import IHost
     from pubsub.interfaces import IServerAccess
-    from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.api.dispatcher import Dispatcher
     from pubsub.jetstream.catalog.meta import MetaGroup
-    from pubsub.jetstream.host import HostedStream
     from pubsub.jetstream.interfaces import LinkFlush
-    from pubsub.jetstream.owners import StreamOwners
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.host import HostedStream
+    from pubsub.jetstream.lifecycle.owners import StreamOwners
     from pubsub.jetstream.service import JetStream
     from pubsub.steps import Slices, Steps
 

@@ -25,8 +25,8 @@ from pubsub.store_interfaces import StoreProblem
 
 if TYPE_CHECKING:
     from pubsub.consensus.log import RaftLog
-    from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.catalog.meta import MetaGroup
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.store_interfaces import IStore
 
 __all__ = ["DiskWatch"]

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
     from pubsub.interfaces import IStreamHook
-    from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.router.internal import Entrance
     from pubsub.steps import Steps

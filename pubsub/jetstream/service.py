@@ -15,19 +15,19 @@ from pubsub.connection.rate_limited_log import RateLimitedLog
 from pubsub.health import ACCOUNT_UNKNOWN, PART_FAILED, STORE_FAULT
 from pubsub.interfaces import ISubscriptionListener
 from pubsub.jetstream import errors
-from pubsub.jetstream.account import JetStreamAccount
 from pubsub.jetstream.advisories import Advisories, describe_client
 from pubsub.jetstream.api.account_purge import AccountPurge
 from pubsub.jetstream.api.dispatcher import Dispatcher, Refusals, audit
 from pubsub.jetstream.clock_watch import ClockWatch
 from pubsub.jetstream.consumers.namesakes import Namesakes
 from pubsub.jetstream.disk_watch import DiskWatch
+from pubsub.jetstream.lifecycle.account import JetStreamAccount
+from pubsub.jetstream.lifecycle.owners import StreamOwners
+from pubsub.jetstream.lifecycle.singles import SingleStreams, problems_of
+from pubsub.jetstream.lifecycle.unserved import UnservedStream
 from pubsub.jetstream.limits import API_LEVEL
-from pubsub.jetstream.owners import StreamOwners
 from pubsub.jetstream.service_rules import stored_conflict
-from pubsub.jetstream.singles import SingleStreams, problems_of
 from pubsub.jetstream.streams.config import FILE
-from pubsub.jetstream.unserved import UnservedStream
 from pubsub.jetstream.usage import Usage
 from pubsub.router.subjects import is_subset
 from pubsub.steps import Slices
@@ -39,12 +39,12 @@ if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
     from pubsub.interfaces import ILink, InternalMessage, IServerAccess, IStreamHook
-    from pubsub.jetstream.account import CreateService
     from pubsub.jetstream.api.requests import Row
-    from pubsub.jetstream.catalog.members import CatalogMembers
     from pubsub.jetstream.catalog.meta import MetaGroup
     from pubsub.jetstream.clustered import ClusteredJetStream
     from pubsub.jetstream.interfaces import LinkFlush
+    from pubsub.jetstream.lifecycle.account import CreateService
+    from pubsub.jetstream.lifecycle.members import CatalogMembers
     from pubsub.jetstream.limits import ServerLimits
     from pubsub.jetstream.shards.catalog import Shards
     from pubsub.store_interfaces import IStore
@@ -128,7 +128,7 @@ class JetStream:
         self._shards = shards
         self._members: CatalogMembers | None = None
         if shards is not None:
-            from pubsub.jetstream.catalog.members import CatalogMembers
+            from pubsub.jetstream.lifecycle.members import CatalogMembers
             from pubsub.jetstream.shards.catalog import SUBJECT
 
             self._members = CatalogMembers(
@@ -413,7 +413,7 @@ class JetStream:
             self._clock_watch,
         )
         if self._shards is not None and self._members is not None:
-            from pubsub.jetstream.shards.account import ShardedCatalog
+            from pubsub.jetstream.shards.homes import ShardedCatalog
 
             account.catalog = ShardedCatalog(account, self._shards, self._members)
         account.unserved = self.singles.of(name)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
-    from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.jetstream.streams.config import StreamConfig
 
 __all__ = [

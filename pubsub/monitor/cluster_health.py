@@ -1,7 +1,7 @@
 """What ``/healthz`` checks on a member of a cluster: the catalog, and the streams assigned to it.
 
 A server has caught up when it could take over each of its streams; brief exceptions are left to
-:mod:`pubsub.jetstream.lag_watch`. The texts begin as those of nats-server 2.15 do
+:mod:`pubsub.jetstream.replicas.lag_watch`. The texts begin as those of nats-server 2.15 do
 (``server/monitor.go``, ``healthz``).
 """
 

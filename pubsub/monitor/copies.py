@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from pubsub.jetstream.store.server_records import client_consumers
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.jetstream.replicas.replica import Replica
     from pubsub.jetstream.service import JetStream
     from pubsub.jetstream.streams.config import StreamConfig

@@ -21,7 +21,7 @@ from pubsub.values.digests import short_hash
 from pubsub.wire.gotime import rfc3339
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.jetstream.replicas.replica import Replica
     from pubsub.jetstream.service import JetStream
     from pubsub.steps import Steps

@@ -21,10 +21,10 @@ if TYPE_CHECKING:
 
     from pubsub.config.options import Options
     from pubsub.interfaces import IStreamHook
-    from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.catalog.meta import MetaGroup
-    from pubsub.jetstream.host import HostedStream
     from pubsub.jetstream.interfaces import IStreamService
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.jetstream.service import JetStream
     from pubsub.jetstream.shards.catalog import Shards
     from pubsub.part_interfaces import Reload

@@ -6,8 +6,8 @@ from typing import cast
 
 from zope.interface.verify import verifyObject
 
-from pubsub.jetstream.catalog.own import OwnCatalog
 from pubsub.jetstream.interfaces import IStreamCatalog
+from pubsub.jetstream.lifecycle.local import OwnCatalog
 from pubsub.steps import complete
 from tests.jetstream.world import World
 

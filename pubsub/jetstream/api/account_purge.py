@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
     from pubsub.interfaces import IInternalClient, InternalMessage
-    from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.clustered import ClusteredJetStream
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
 
 __all__ = ["AccountPurge"]
 

@@ -25,7 +25,7 @@ from pubsub.jetstream.consumers.consumer import Consumer
 from pubsub.jetstream.consumers.rules import GROUP_NAME
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import JsonFields, render_moment
-from pubsub.jetstream.host import HostedStream
+from pubsub.jetstream.lifecycle.host import HostedStream
 from pubsub.jetstream.names import random_name
 from pubsub.jetstream.origins.identity import IDENTITY, identity_at, shared_with
 from pubsub.jetstream.streams.config import LIMITS

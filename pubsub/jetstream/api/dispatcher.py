@@ -27,10 +27,10 @@ from pubsub.values.jetstream import API_SUBJECTS
 
 if TYPE_CHECKING:
     from pubsub.interfaces import IInternalClient, InternalMessage
-    from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.api.forwarding import Passage
     from pubsub.jetstream.api.routing import RequestRouter
     from pubsub.jetstream.interfaces import IAdvisories
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.router_interfaces import IOutlet
     from pubsub.steps import Steps
 

@@ -29,9 +29,9 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
     from pubsub.interfaces import ILinkHandler
-    from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.api.forwarding import Passage
-    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.router_interfaces import IOutlet
     from pubsub.steps import Steps
 

@@ -32,9 +32,9 @@ from pubsub.jetstream.api.dispatcher import find_row
 from pubsub.jetstream.api.forwarding import Forwarding, Passage
 from pubsub.jetstream.api.requests import NO_PAGE
 from pubsub.jetstream.api.streams import with_versions
-from pubsub.jetstream.catalog.replicated import MayBeStale, Misdirected
 from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
+from pubsub.jetstream.replicas.cluster_homes import MayBeStale, Misdirected
 from pubsub.jetstream.replicas.replica import NO_QUORUM
 from pubsub.steps import result_of
 from pubsub.values.jetstream import API_SUBJECTS

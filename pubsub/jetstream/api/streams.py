@@ -28,7 +28,7 @@ from pubsub.jetstream.api.requests import (
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import JsonFields, render_moment
 from pubsub.jetstream.filters import make_filter
-from pubsub.jetstream.host import HostedStream
+from pubsub.jetstream.lifecycle.host import HostedStream
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.direct import GetRequest

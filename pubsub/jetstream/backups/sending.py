@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from pubsub.interfaces import IInternalClient, InternalMessage
     from pubsub.jetstream.backups.packing import Parts
-    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.steps import Steps
 
 __all__ = ["Backup"]

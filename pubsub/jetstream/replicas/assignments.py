@@ -17,13 +17,13 @@ from pubsub.health import CATCHING_UP
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog.quota import Quota, Share
 from pubsub.jetstream.catalog.records import Delete, StreamRecord
-from pubsub.jetstream.catalog.replicated import Misdirected
 from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.interfaces import IStreamHomes
 from pubsub.jetstream.replicas.adoption import Adoption
 from pubsub.jetstream.replicas.balance import LeaderBalance
+from pubsub.jetstream.replicas.cluster_homes import Misdirected
 from pubsub.jetstream.replicas.creation import FOUNDING, StreamCreation
 from pubsub.jetstream.replicas.home import Home
 from pubsub.jetstream.replicas.scrub import Scrub
@@ -33,10 +33,10 @@ from pubsub.store_interfaces import StoreFailed, StoreProblem
 if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
-    from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.catalog.meta import MetaGroup
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.singles import SingleStreams
     from pubsub.jetstream.replicas.replica import Replica, ReplicaSite
-    from pubsub.jetstream.singles import SingleStreams
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IStreamStore

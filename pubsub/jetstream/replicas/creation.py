@@ -18,13 +18,13 @@ from typing import TYPE_CHECKING, Any
 from pubsub.consensus.interfaces import ConsensusError, server_of
 from pubsub.consensus.members import FIRST_ENTRY
 from pubsub.jetstream import errors
-from pubsub.jetstream.catalog.replicated import Misdirected
 from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.lifecycle.unserved import UnservedStream
+from pubsub.jetstream.replicas.cluster_homes import Misdirected
 from pubsub.jetstream.replicas.home import draw_group, stored_fields
 from pubsub.jetstream.replicas.reservations import reservations, reserve, unrepresented
-from pubsub.jetstream.unserved import UnservedStream
 from pubsub.store_interfaces import StoreFailed
 from pubsub.values.levels import LEVEL_2
 
@@ -49,7 +49,7 @@ _SLOW = 2.0
 class StreamCreation:
     """One new stream. When a Deferred fires, it runs, unless its account is gone.
 
-    The Deferreds fail with :class:`~pubsub.jetstream.catalog.replicated.Misdirected` if another
+    The Deferreds fail with :class:`~pubsub.jetstream.replicas.cluster_homes.Misdirected` if another
     request has created one of that name.
     """
 

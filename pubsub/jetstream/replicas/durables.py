@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from pubsub.jetstream.catalog.meta import MetaGroup
     from pubsub.jetstream.catalog.records import StreamRecord
-    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.jetstream.replicas.home import Home
     from pubsub.steps import Slices, Steps
     from pubsub.store_interfaces import IStreamStore

@@ -43,7 +43,7 @@ from pubsub.values.levels import LEVEL_3
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
 
-    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.jetstream.replicas.replica import Replica
     from pubsub.router.internal import Entrance
     from pubsub.steps import Result, Steps

@@ -1,7 +1,7 @@
 """What this server has of one stream name, and how that follows the catalog.
 
 Theory of operation. A server has at most one *copy* of a name: a single stream, which is in
-:class:`~pubsub.jetstream.singles.SingleStreams`, or a :class:`Replica`. :meth:`Home._step` compares
+:class:`~pubsub.jetstream.lifecycle.singles.SingleStreams`, or a :class:`Replica`. :meth:`Home._step` compares
 it with the record, and does one thing. Each step is durable before the next one begins, so a
 restart goes on wherever the last process has ended:
 
@@ -46,19 +46,19 @@ from pubsub.consensus.interfaces import ConsensusError, server_of
 from pubsub.consensus.members import first_position
 from pubsub.gojson import decode_object
 from pubsub.jetstream.catalog.records import GONE, Confirm, Delete
-from pubsub.jetstream.catalog.replicated import Misdirected, ReplicatedCatalog
 from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.lifecycle.singles import group_of
+from pubsub.jetstream.lifecycle.unserved import UnservedStream
+from pubsub.jetstream.replicas.cluster_homes import Misdirected, ReplicatedCatalog
 from pubsub.jetstream.replicas.comparison import CopySummary
 from pubsub.jetstream.replicas.durables import DurableConsumers, restore_consumers
 from pubsub.jetstream.replicas.info import advise
 from pubsub.jetstream.replicas.replica import Replica
 from pubsub.jetstream.replicas.reservations import reservations, reserve, unrepresented
-from pubsub.jetstream.singles import group_of
 from pubsub.jetstream.store.interfaces import IReplicatedStream, IReplicatingStore
 from pubsub.jetstream.streams.config import FILE, MEMORY
-from pubsub.jetstream.unserved import UnservedStream
 from pubsub.store_interfaces import StoreFailed
 from pubsub.values.levels import LEVEL_2, LEVEL_3
 

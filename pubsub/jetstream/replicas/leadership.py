@@ -25,8 +25,8 @@ from pubsub.jetstream.replicas import info
 
 if TYPE_CHECKING:
     from pubsub.consensus.interfaces import IGroup
-    from pubsub.jetstream.account import JetStreamAccount
-    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.jetstream.replicas.replica import Replica
     from pubsub.jetstream.store.interfaces import IReplicatedStream
     from pubsub.jetstream.streams.notes import MessageNotes

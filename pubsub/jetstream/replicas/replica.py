@@ -62,9 +62,9 @@ if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
     from pubsub.consensus.interfaces import IGroup, IHost, Position
-    from pubsub.jetstream.account import JetStreamAccount
-    from pubsub.jetstream.host import HostedStream
     from pubsub.jetstream.interfaces import IAdvisories
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.jetstream.replicas.tap import TapSite
     from pubsub.jetstream.store.interfaces import Headed, IReplicatedStream, IReplicatingStore
     from pubsub.jetstream.usage import Usage

@@ -33,8 +33,8 @@ from pubsub.wire.traces import DEST, disable_trace
 
 if TYPE_CHECKING:
     from pubsub.interfaces import InternalMessage, IRouter
-    from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.interfaces import LinkFlush
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.router.internal import Entrance
     from pubsub.steps import Steps
 

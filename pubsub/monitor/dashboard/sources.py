@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from pubsub.monitor.copies import find_copy
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.monitor.query import Query
     from pubsub.server_interfaces import IServerState
     from pubsub.steps import Steps

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
     from pubsub.jetstream.catalog.meta import MetaGroup
-    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.jetstream.replicas.replica import Replica
     from pubsub.monitor.query import Query
     from pubsub.server_interfaces import IServerState

@@ -23,8 +23,8 @@ from pubsub.monitor.metrics.table import (
 from pubsub.store_interfaces import IMeasuredStore
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.account import JetStreamAccount
-    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.jetstream.streams.config import StreamSource
     from pubsub.monitor.metrics.table import Rows, Scrape
     from pubsub.server_interfaces import IServerState

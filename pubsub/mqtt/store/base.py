@@ -18,7 +18,7 @@ from pubsub.steps import awaited
 if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
-    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.router.internal import Entrance
     from pubsub.steps import Steps
     from pubsub.store_interfaces import StoredMessage

@@ -15,9 +15,9 @@ if TYPE_CHECKING:
     from pubsub.accounts.registry import Accounts
     from pubsub.config.options import Options
     from pubsub.interfaces import IRouter
-    from pubsub.jetstream.account import JetStreamAccount
-    from pubsub.jetstream.host import HostedStream
     from pubsub.jetstream.interfaces import IStreamService
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.host import HostedStream
 
 __all__ = ["create_service"]
 

@@ -23,7 +23,7 @@ from pubsub.wire.headers import get_header
 from pubsub.wire.mqtt.headers import qos_of, to_headers
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.mqtt.publisher import Publisher
     from pubsub.mqtt.store.sessions import SessionStore
     from pubsub.steps import Steps

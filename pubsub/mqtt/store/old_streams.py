@@ -18,7 +18,7 @@ from pubsub.store_interfaces import StoredMessage, StoreFailed
 
 if TYPE_CHECKING:
     from pubsub.interfaces import InternalMessage
-    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.mqtt.publisher import Publisher
     from pubsub.steps import Steps
 

@@ -35,7 +35,7 @@ from pubsub.wire.mqtt.topics import Filter
 
 if TYPE_CHECKING:
     from pubsub.interfaces import InternalMessage
-    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.mqtt.publisher import Publisher
     from pubsub.steps import Steps
     from pubsub.store_interfaces import StoredMessage

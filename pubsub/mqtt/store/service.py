@@ -59,8 +59,8 @@ if TYPE_CHECKING:
 
     from pubsub.config.options import Options
     from pubsub.interfaces import IRouter
-    from pubsub.jetstream.account import JetStreamAccount
-    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.router_interfaces import Batch
     from pubsub.steps import Steps
 

@@ -16,7 +16,7 @@ from pubsub.values.mqtt_streams import CHANGED_STREAMS
 
 if TYPE_CHECKING:
     from pubsub.interfaces import InternalMessage
-    from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.mqtt.channel import Operation
     from pubsub.mqtt.publisher import Publisher
     from pubsub.mqtt.store.state import ClientServer

@@ -14,7 +14,7 @@ from pubsub.jetstream.backups.contents import Content, SavedConsumer, SequenceRa
 from pubsub.jetstream.backups.formats import BackupReader
 from pubsub.jetstream.backups.packing import FILES, PACKERS, Parts
 from pubsub.jetstream.backups.tar import TarReader
-from pubsub.jetstream.host import HostedStream
+from pubsub.jetstream.lifecycle.host import HostedStream
 from pubsub.jetstream.natsfiles import writing
 from pubsub.jetstream.natsfiles.blocks import ERASED
 from pubsub.store_interfaces import StoredMessage

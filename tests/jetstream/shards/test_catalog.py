@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from pubsub.jetstream.catalog.members import INTERVAL
+from pubsub.jetstream.lifecycle.members import INTERVAL
 from pubsub.jetstream.shards.catalog import Shards
 from pubsub.steps import Steps, complete
 from pubsub.store_interfaces import CatalogRecord, StoreFailed

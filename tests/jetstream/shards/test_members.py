@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from pubsub.jetstream.catalog.members import PATIENCE
+from pubsub.jetstream.lifecycle.members import PATIENCE
 from tests.jetstream.shards.database import Database, ShardedWorld
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from pubsub.config.build import configure
 from pubsub.health import CHANGE_REJECTED, PART_FAILED, HealthCheck
-from pubsub.jetstream import lag_watch
+from pubsub.jetstream.replicas import lag_watch
 from pubsub.monitor.dashboard.servers import own_server
 from pubsub.store_interfaces import StoreProblem
 from tests.consensus.kit import needs_engine

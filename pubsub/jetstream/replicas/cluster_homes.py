@@ -12,21 +12,21 @@ from pubsub.gojson import InvalidJson, go_json, omit_empty
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog import moves
 from pubsub.jetstream.catalog.quota import NO_QUOTA, STREAMS, Quota
-from pubsub.jetstream.catalog.shared import SharedCatalog
 from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
 from pubsub.jetstream.fields import InvalidField
 from pubsub.jetstream.interfaces import IStreamCatalog
+from pubsub.jetstream.lifecycle.shared import SharedCatalog
 from pubsub.jetstream.store.interfaces import IReplicatedStream
 from pubsub.jetstream.usage import FIELDS
 from pubsub.steps import awaited
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.account import JetStreamAccount
-    from pubsub.jetstream.catalog.members import CatalogMembers
     from pubsub.jetstream.catalog.meta import MetaGroup
     from pubsub.jetstream.catalog.records import StreamRecord
     from pubsub.jetstream.claims import SubjectClaims
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.members import CatalogMembers
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.jetstream.streams.stream import Stream
     from pubsub.steps import Steps

@@ -13,24 +13,24 @@ from zope.interface import implementer
 
 from pubsub.gojson import decode_plain
 from pubsub.jetstream import errors
-from pubsub.jetstream.account_consumers import AccountConsumers
-from pubsub.jetstream.admission import StreamAdmission
-from pubsub.jetstream.catalog.own import OwnCatalog
 from pubsub.jetstream.claims import SubjectClaims
 from pubsub.jetstream.consumers.inbox import ConsumerInbox
 from pubsub.jetstream.consumers.namesakes import Namesakes
 from pubsub.jetstream.consumers.subjects import scope_of
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
-from pubsub.jetstream.host import HostedStream
 from pubsub.jetstream.interest import InterestObservers
 from pubsub.jetstream.interfaces import IStreamAccount
+from pubsub.jetstream.lifecycle.consumers import AccountConsumers
+from pubsub.jetstream.lifecycle.host import HostedStream
+from pubsub.jetstream.lifecycle.local import OwnCatalog
+from pubsub.jetstream.lifecycle.operations import StreamAdmission
+from pubsub.jetstream.lifecycle.unserved import UnservedStreams
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.origins.held import BlockedOrigins
 from pubsub.jetstream.origins.stream import StreamOrigins
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.stream import Stream
 from pubsub.jetstream.streams.subject_pages import SubjectPages
-from pubsub.jetstream.unserved import UnservedStreams
 from pubsub.jetstream.usage import (
     UNLIMITED,
     AccountUsage,

@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred
 
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
-from pubsub.jetstream.host import HostedStream
+from pubsub.jetstream.lifecycle.host import HostedStream
 from pubsub.jetstream.streams.config import FILE, StreamConfig
 from pubsub.jetstream.streams.rules import check_stream, check_update
 from pubsub.jetstream.streams.stream import Stream
@@ -27,9 +27,9 @@ from pubsub.values.marks import marks_of, with_marks_of
 from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.api.forwarding import Passage
     from pubsub.jetstream.interfaces import IStreamHomes
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IStreamStore
 
@@ -137,7 +137,7 @@ class StreamAdmission:
 
         :raises ApiError: the stream cannot be created, or not by this server.
         """
-        from pubsub.jetstream.catalog.replicated import MayBeStale, Misdirected
+        from pubsub.jetstream.replicas.cluster_homes import MayBeStale, Misdirected
 
         account = self._account
         assert account.homes is not None

@@ -11,15 +11,15 @@ from zope.interface import implementer
 
 from pubsub.gojson import go_json
 from pubsub.jetstream import errors
-from pubsub.jetstream.catalog.shared import SharedCatalog
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.interfaces import IStreamCatalog
+from pubsub.jetstream.lifecycle.shared import SharedCatalog
 from pubsub.store_interfaces import CatalogRecord, StoreFailed
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.account import JetStreamAccount
-    from pubsub.jetstream.catalog.members import CatalogMembers
     from pubsub.jetstream.claims import SubjectClaims
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.members import CatalogMembers
     from pubsub.jetstream.shards.catalog import KnownStreams, Shards
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.steps import Steps

@@ -7,13 +7,13 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Any
 
-from pubsub.jetstream.catalog.own import account_totals, own_infos
+from pubsub.jetstream.lifecycle.local import account_totals, own_infos
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.account import JetStreamAccount
-    from pubsub.jetstream.catalog.members import CatalogMembers
     from pubsub.jetstream.claims import SubjectClaims
     from pubsub.jetstream.interfaces import StreamInfos
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.members import CatalogMembers
     from pubsub.steps import Steps
 
 __all__ = ["SharedCatalog"]

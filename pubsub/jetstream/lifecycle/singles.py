@@ -2,7 +2,7 @@
 
 Stores are read once, but accounts come and go: a JWT arrives late or expires, a reload takes
 JetStream away and gives it back. So each recovered stream first waits in
-:mod:`~pubsub.jetstream.unserved`, runs while its account has JetStream, and then waits again.
+:mod:`~pubsub.jetstream.lifecycle.unserved`, runs while its account has JetStream, and then waits again.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ from twisted.python.failure import Failure
 from pubsub.gojson import InvalidJson
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField
+from pubsub.jetstream.lifecycle.unserved import UnservedStream, UnservedStreams
 from pubsub.jetstream.streams.config import INCOMPLETE
-from pubsub.jetstream.unserved import UnservedStream, UnservedStreams
 from pubsub.plugin_objects import check_stored
 from pubsub.store_interfaces import IReportingStore, IStreamStore, StoreFailed, StoreProblem
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
-    from pubsub.jetstream.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.jetstream.usage import Usage
     from pubsub.store_interfaces import IStore
 

@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import LoopingCall
 
 from pubsub.gojson import decode_object, go_json
-from pubsub.jetstream.catalog.own import account_totals, own_infos
+from pubsub.jetstream.lifecycle.local import account_totals, own_infos
 from pubsub.jetstream.names import random_name
 from pubsub.steps import awaited, collect
 from pubsub.wire.json_pieces import go_json_pieces
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
     from pubsub.interfaces import IInternalClient, InternalMessage
-    from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.interfaces import CatalogParts
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.jetstream.usage import AccountUsage
     from pubsub.steps import Slices, Steps
 

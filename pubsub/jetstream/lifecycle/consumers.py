@@ -33,10 +33,10 @@ from pubsub.values.marks import marks_of, with_marks_of
 from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.consumers.config import ConsumerConfig
     from pubsub.jetstream.consumers.consumer import Consumer
-    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.steps import Steps
     from pubsub.store_interfaces import StoreFailed
 

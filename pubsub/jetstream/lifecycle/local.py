@@ -14,8 +14,8 @@ from pubsub.jetstream.streams.fetching import first_time_fetched
 from pubsub.steps import wait_until
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.interfaces import StreamInfos
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.steps import Steps
 

@@ -1,0 +1,1 @@
+"""The life of a stream: its creation, start, update, restore and deletion."""
