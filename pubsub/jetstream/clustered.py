@@ -1,8 +1,8 @@
 """What JetStream has in addition when its server is one of a cluster::
 
-    request ──▶ Dispatcher ──▶ RequestRouter ──▶ the server that answers
-                                     │
-                  MetaGroup ◀── ReplicatedCatalog ──▶ CatalogMembers ──▶ the others
+    request ──▶ Dispatcher ──▶ ClusterHomes ──▶ RequestRouter ──▶ the server that answers
+                                 │       │
+                  MetaGroup ◀────┘       └────▶ CatalogMembers ──▶ the others
                       │
                       └───────▶ Assignments ──▶ Home ──▶ a single stream, or a Replica
 
@@ -17,22 +17,18 @@ from typing import TYPE_CHECKING, Any, cast
 from twisted.internet.defer import Deferred, gatherResults, succeed
 from twisted.internet.task import deferLater
 
-from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import Advisories
-from pubsub.jetstream.api.routing import RequestRouter, has_entered
-from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.api.routing import RequestRouter
 from pubsub.jetstream.lifecycle.members import CatalogMembers
 from pubsub.jetstream.replicas.assignments import Assignments
-from pubsub.jetstream.replicas.cluster_homes import ReplicatedCatalog
+from pubsub.jetstream.replicas.cluster_homes import ClusterHomes
 from pubsub.jetstream.replicas.lag_watch import LagWatch
-from pubsub.jetstream.replicas.replica import NO_QUORUM, ReplicaSite
+from pubsub.jetstream.replicas.replica import ReplicaSite
 from pubsub.jetstream.replicas.room import Room
 from pubsub.jetstream.replicas.tap import TapSite
 from pubsub.steps import wait_until
 
 if TYPE_CHECKING:
-    from twisted.python.failure import Failure
-
     from pubsub.consensus.interfaces import IHost
     from pubsub.interfaces import IServerAccess
     from pubsub.jetstream.api.dispatcher import Dispatcher
@@ -130,11 +126,10 @@ class ClusteredJetStream:
         record = self.meta.catalog.servers.get(server)
         return record is not None and record.cluster != self.meta.cluster
 
-    def add_account(self, account: JetStreamAccount) -> None:
+    def homes_of(self, account: JetStreamAccount) -> ClusterHomes:
         """Let a new account keep its streams in the cluster."""
-        account.catalog = ReplicatedCatalog(account, self.meta, self.members)
-        account.homes, account.cluster = self.homes, self.meta.cluster
-        account.level = self.meta.level
+        account.cluster, account.level = self.meta.cluster, self.meta.level
+        return ClusterHomes(account, self.homes, self.members, self.router.received)
 
     def keep_silent(self, silent: bool) -> None:
         """Leave all requests to the other servers, or take a share of them."""
@@ -186,23 +181,6 @@ class ClusteredJetStream:
     def _flush_gateways(self) -> Deferred[Any]:
         return succeed(None) if self._service.flush is None else self._service.flush.gateways()
 
-    def answers_operator(self) -> bool:
-        """Whether this server answers the current request in the system account, which all servers
-        get: the meta leader does, and without one the server at which it has entered."""
-        if self.meta.leaderless < NO_QUORUM:
-            return self.meta.leads
-        return has_entered(self._server.router.requester())
-
-    def purge(self, account: str) -> Deferred[Any]:
-        """Delete all streams of an account, on all servers."""
-
-        def delete_all(_: None) -> Deferred[Any]:
-            names = [*self.meta.catalog.account(account).records]
-            deletions = [self.homes.delete(account, name).addErrback(_is_gone) for name in names]
-            return gatherResults(deletions, consumeErrors=True)
-
-        return self.meta.refresh().addCallback(delete_all)
-
     # for CatalogMembers
 
     @property
@@ -239,9 +217,3 @@ class ClusteredJetStream:
     def leave(self) -> None:
         """Stop publishing, after all replicas are closed."""
         self._client.close()
-
-
-def _is_gone(failure: Failure) -> None:
-    """Another request may have deleted the stream."""
-    if not isinstance(failure.value, ApiError) or failure.value.problem != errors.STREAM_NOT_FOUND:
-        failure.raiseException()

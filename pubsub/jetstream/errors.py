@@ -57,6 +57,21 @@ class OutcomeUnknown(ApiError):
         super().__init__(CLUSTER_NOT_LEADER)
 
 
+class Misdirected(ApiError):
+    """A request has had no effect here, and has to find its server again.
+
+    :ivar server: the one that is chosen for a new stream; 0 to ask the catalog.
+    """
+
+    def __init__(self, server: int = 0) -> None:
+        super().__init__(CLUSTER_NOT_AVAIL)
+        self.server = server
+
+
+class MayBeStale(Misdirected):
+    """A creation has to be tried again on this server, when its catalog is up to date."""
+
+
 ACCOUNT_RESOURCES_EXCEEDED = Problem(10002, 400, "resource limits exceeded for account")
 BAD_REQUEST = Problem(10003, 400, "bad request")
 CLUSTER_INCOMPLETE = Problem(10004, 503, "incomplete results")

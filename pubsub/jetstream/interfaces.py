@@ -14,11 +14,9 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
     from pubsub.interfaces import IStreamHook
-    from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.router.internal import Entrance
     from pubsub.steps import Steps
-    from pubsub.store_interfaces import IStreamStore
 
     #: ``StreamInfo`` of several streams, and the names of those whose servers did not answer.
     StreamInfos: TypeAlias = "tuple[Sequence[dict[str, Any]], Sequence[str]]"
@@ -29,7 +27,6 @@ __all__ = [
     "IReplication",
     "IStreamAccount",
     "IStreamCatalog",
-    "IStreamHomes",
     "IStreamObserver",
     "IStreamReader",
     "IStreamService",
@@ -159,10 +156,15 @@ class IStreamAccount(Interface):
     server_limits = Attribute("ServerLimits")
     faults = Attribute("RateLimitedLog: limits the log lines about all streams of the server")
     advisories = Attribute("IAdvisories")
-    catalog = Attribute("IStreamCatalog")
+    homes = Attribute("IStreamCatalog")
+    streams = Attribute("Container[str]: the names of the streams that run on this server")
+    client = Attribute("IInternalClient: subscribes and publishes in the account")
     clock_watch = Attribute("ClockWatch: that of the server")
     failed = Attribute("set[str]: the names of the streams in which a commit has failed")
     open_batches = Attribute("OpenBatches: those of all streams of the server")
+
+    def has_stream(name: str) -> bool:
+        """Whether this server or another has a stream."""
 
     def has_interest_in(account: str, subject: bytes) -> bool:
         """Whether anybody listens on a subject of another account."""
@@ -193,28 +195,11 @@ class IStreamCatalog(Interface):
     They raise :class:`~pubsub.jetstream.errors.ApiError` if these do not answer.
     """
 
-    def is_responsible(stream: str) -> bool:
-        """Whether this server answers the requests about a stream, which may not exist.
-
-        :param stream: ``""`` for requests about all streams.
-        :raises pubsub.jetstream.errors.ApiError: no server can answer them at present.
-        """
-
     def refresh() -> Steps[None]:
         """Read the latest changes of other servers, before :meth:`find`."""
 
     def find(stream: str) -> StreamConfig | None:
         """Return the configuration of a stream on another server; ``None`` if there is none."""
-
-    def add(config: StreamConfig) -> Steps[None]:
-        """Add a stream that this server will create, or replace its configuration.
-
-        :raises pubsub.jetstream.errors.ApiError: another server has a stream that excludes it.
-        """
-
-    def remove(stream: str) -> Steps[None]:
-        """Return steps that remove a stream. They have no effect if a new one of this name has been
-        added since this call."""
 
     def names(subject: str) -> Steps[Sequence[str]]:
         """Return the sorted names of all streams, or of those that can store a message with a
@@ -237,55 +222,6 @@ class IStreamCatalog(Interface):
 
     def totals() -> Steps[dict[str, int]]:
         """Return the numbers of ``$JS.API.INFO`` for all streams."""
-
-
-class IStreamHomes(Interface):
-    """Creates and deletes the streams of a cluster. The Deferreds may fail with
-    :class:`~pubsub.jetstream.errors.ApiError`."""
-
-    def place(config: StreamConfig, cluster: str | None) -> tuple[int, ...]:
-        """Choose the servers of a new stream, of which this one is the first.
-
-        :param cluster: that of the client; ``None`` if another server has chosen this one.
-        :raises pubsub.jetstream.errors.ApiError: there are none, or the request has to go to the
-            first one.
-        """
-
-    def redirect(server: int) -> Deferred[Any]:
-        """Fails with the error that sends a request to the first server of its stream, when that
-        has answered. If it has frozen, the error lets the stream be placed again."""
-
-    def check_quota(account: JetStreamAccount, config: StreamConfig) -> None:
-        """Check that the limits of an account allow another stream, as far as this server knows.
-
-        :raises pubsub.jetstream.errors.ApiError: they do not.
-        """
-
-    def check_subjects(account: str, config: StreamConfig) -> Steps[None]:
-        """Check early that no other stream has the subjects of a new one."""
-
-    def create(
-        account: JetStreamAccount, config: StreamConfig, servers: Sequence[int], failed: list[int]
-    ) -> Deferred[None]:
-        """Create a stream, whose configuration is complete and valid.
-
-        :param failed: the servers that could not store it. If this one cannot, it is added, and the
-            request has to go to another one.
-        """
-
-    def restore(
-        account: JetStreamAccount, config: StreamConfig, store: IStreamStore
-    ) -> Deferred[None]:
-        """Add a stream whose store is complete."""
-
-    def scaled(account: str, name: str) -> Deferred[None]:
-        """Fires when a stream has its new number of replicas, or after a short time."""
-
-    def delete(account: str, name: str) -> Deferred[None]:
-        """Delete a stream, also if its servers are offline."""
-
-    def durables_changed(account: str, name: str) -> None:
-        """A durable consumer of a stream in memory was added, updated or deleted."""
 
 
 class IStreamObserver(Interface):

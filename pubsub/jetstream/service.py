@@ -22,6 +22,7 @@ from pubsub.jetstream.clock_watch import ClockWatch
 from pubsub.jetstream.consumers.namesakes import Namesakes
 from pubsub.jetstream.disk_watch import DiskWatch
 from pubsub.jetstream.lifecycle.account import JetStreamAccount
+from pubsub.jetstream.lifecycle.local import LocalHomes
 from pubsub.jetstream.lifecycle.owners import StreamOwners
 from pubsub.jetstream.lifecycle.singles import SingleStreams, problems_of
 from pubsub.jetstream.lifecycle.unserved import UnservedStream
@@ -44,6 +45,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.clustered import ClusteredJetStream
     from pubsub.jetstream.interfaces import LinkFlush
     from pubsub.jetstream.lifecycle.account import CreateService
+    from pubsub.jetstream.lifecycle.interfaces import IStreamHomes
     from pubsub.jetstream.lifecycle.members import CatalogMembers
     from pubsub.jetstream.limits import ServerLimits
     from pubsub.jetstream.shards.catalog import Shards
@@ -127,9 +129,11 @@ class JetStream:
         self._is_open = False
         self._shards = shards
         self._members: CatalogMembers | None = None
+        self._homes_of: Callable[[JetStreamAccount], IStreamHomes] = LocalHomes
         if shards is not None:
             from pubsub.jetstream.lifecycle.members import CatalogMembers
             from pubsub.jetstream.shards.catalog import SUBJECT
+            from pubsub.jetstream.shards.homes import ShardedHomes
 
             self._members = CatalogMembers(
                 server.internal_client(server.system_account),
@@ -140,6 +144,7 @@ class JetStream:
                 SUBJECT,
                 lambda: self._slices.run(shards.reconcile()),
             )
+            self._homes_of = partial(ShardedHomes, shards=shards, members=self._members)
 
     def open(self) -> None:
         """Recover the streams, and start to answer requests.
@@ -170,6 +175,7 @@ class JetStream:
         self.cluster = ClusteredJetStream(
             self, self._server, meta, self._dispatchers, self._owners, self._slices, self._now
         )
+        self._homes_of = self.cluster.homes_of
         for name in names:
             self._disable(self.accounts[name], errors.CLUSTER_NOT_AVAIL)
             self.account_changed(name)
@@ -178,7 +184,7 @@ class JetStream:
 
     def _start(self, cluster: ClusteredJetStream) -> None:
         assert self._purge is not None, "a cluster has a system account"
-        self._purge.cluster = cluster
+        self._purge.cluster = cluster.router
         self.account_changed(self._server.system_account)
         cluster.keep_silent(self._is_silent)
         cluster.homes.start()
@@ -267,9 +273,7 @@ class JetStream:
     # shards
 
     def _answers_for_all(self) -> bool:
-        """Whether this server answers requests that are about no single stream."""
-        if self.cluster is not None:
-            return self.cluster.meta.leads
+        """Whether this server, which is in no cluster, answers requests about no single stream."""
         return self._shards is None or self._shards.is_first
 
     def add_shard(self, number: int, store: IStore) -> None:
@@ -411,25 +415,17 @@ class JetStream:
             self._slices,
             self._faults,
             self._clock_watch,
+            self._homes_of,
         )
-        if self._shards is not None and self._members is not None:
-            from pubsub.jetstream.shards.homes import ShardedCatalog
-
-            account.catalog = ShardedCatalog(account, self._shards, self._members)
         account.unserved = self.singles.of(name)
         account.namesakes = self.namesakes
         account.cluster_name = lambda: self._server.server_info().get("cluster", "")
         account.create_service = self.create_service
         self.accounts[name] = account
         self._dispatchers[name] = Dispatcher(
-            account,
-            advisories,
-            strict=self._strict,
-            is_addressed=partial(self._is_addressed, name),
-            router=self.cluster.router if self.cluster is not None else None,
+            account, advisories, strict=self._strict, is_addressed=partial(self._is_addressed, name)
         )
         if self.cluster is not None:
-            self.cluster.add_account(account)
             self.cluster.homes.account_changed(name)
         self._serve(name)
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
-    from pubsub.jetstream.lifecycle.account import JetStreamAccount
+    from pubsub.jetstream.interfaces import IStreamAccount
     from pubsub.jetstream.streams.config import StreamConfig
 
 __all__ = [
@@ -36,7 +36,7 @@ class ServiceRules(NamedTuple):
     refuses_when_full: bool = False
     #: Called with the name of any stream that a request has created, changed or deleted, in an
     #: account that has the service's stream. The answer waits for the result, which must not fail.
-    stream_changed: Callable[[JetStreamAccount, str], Deferred[object] | None] | None = None
+    stream_changed: Callable[[IStreamAccount, str], Deferred[object] | None] | None = None
 
 
 _NO_RULES = ServiceRules()
@@ -64,7 +64,7 @@ def is_service_subject(subject: bytes) -> bool:
     return any(rules.is_reserved(subject) for rules in _REGISTERED.values())
 
 
-def announce_change(account: JetStreamAccount, stream: str) -> list[Deferred[object]]:
+def announce_change(account: IStreamAccount, stream: str) -> list[Deferred[object]]:
     """Report a changed stream to the services of its account; return what the answer waits for."""
     results = [
         rules.stream_changed(account, stream)

@@ -18,6 +18,7 @@ __all__ = [
     "AccountUsage",
     "Usage",
     "check_reservation",
+    "check_tier",
     "count_reserved",
     "most_in_memory",
     "most_on_disk",
@@ -156,6 +157,15 @@ def most_on_disk(directory: str, stored: int) -> int:
 def most_in_memory() -> int:
     """The default limit for memory."""
     return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // 4 * 3
+
+
+def check_tier(limits: JetStreamLimits, replicas: int) -> None:
+    """Check that an account has limits for streams with so many replicas.
+
+    :raises ApiError: its JWT has only other tiers.
+    """
+    if not limits.allows(replicas):
+        raise ApiError(errors.NO_LIMITS)
 
 
 def no_space(storage: str) -> ApiError:

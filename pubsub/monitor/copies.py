@@ -83,15 +83,15 @@ def find_copy(service: JetStream, account: str, name: str) -> StreamCopy | None:
 
 def stream_copies(service: JetStream, account: str | None = None) -> Iterator[StreamCopy]:
     """Those of one account, or of all. Streams can be created and deleted in the meantime."""
-    homes = service.cluster.homes if service.cluster is not None else None
+    cluster = service.cluster
     owners = [account] if account is not None else [*service.accounts]
-    if account is None and homes is not None:
-        owners += [owner for owner in homes.owners() if owner not in service.accounts]
+    if account is None and cluster is not None:
+        owners += [owner for owner in cluster.homes.owners() if owner not in service.accounts]
     for owner in owners:
         known = service.accounts.get(owner)
         names = dict.fromkeys(known.streams if known is not None else ())
-        if homes is not None:
-            names.update(dict.fromkeys(replica.name for replica in homes.replicas(owner)))
+        if cluster is not None:
+            names.update(dict.fromkeys(replica.name for replica in cluster.homes.replicas(owner)))
         for name in names:
             if (copy := find_copy(service, owner, name)) is not None:
                 yield copy

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
     from twisted.python.failure import Failure
 
-    from pubsub.jetstream.lifecycle.account import JetStreamAccount
+    from pubsub.jetstream.interfaces import IStreamAccount
     from pubsub.jetstream.streams.config import StreamConfig
 
 __all__ = ["register_stream_rules"]
@@ -74,7 +74,7 @@ def _retained_conflict(config: StreamConfig) -> str:
     return _RETAINED if is_harmful else ""
 
 
-def _inform_servers(account: JetStreamAccount, stream: str) -> Deferred[object] | None:
+def _inform_servers(account: IStreamAccount, stream: str) -> Deferred[object] | None:
     """Fires when the PUBACKs of all servers wait for a stream as it is now."""
     # a single server has told its store, its workers and its leaf nodes already
     is_single = account.cluster is None and STATE_STREAM in account.streams
@@ -91,4 +91,5 @@ def _inform_servers(account: JetStreamAccount, stream: str) -> Deferred[object] 
             )
 
     subject = CHANGED_STREAMS + account.scope.encode()
-    return account.client.request(subject, stream.encode(), _WAIT).addErrback(unconfirmed)
+    request: Deferred[object] = account.client.request(subject, stream.encode(), _WAIT)
+    return request.addErrback(unconfirmed)

@@ -6,8 +6,8 @@ from typing import cast
 
 from zope.interface.verify import verifyObject
 
-from pubsub.jetstream.interfaces import IStreamCatalog
-from pubsub.jetstream.lifecycle.local import OwnCatalog
+from pubsub.jetstream.lifecycle.interfaces import IStreamHomes
+from pubsub.jetstream.lifecycle.local import LocalHomes
 from pubsub.steps import complete
 from tests.jetstream.world import World
 
@@ -17,8 +17,8 @@ def test_catalog_describes_the_streams_of_the_account() -> None:
     world.stream("B")
     world.stream("A", "x", storage="memory", max_bytes=100)
     world.publish("x", b"1")
-    catalog = cast("OwnCatalog", world.jetstream.accounts["A"].catalog)
-    verifyObject(IStreamCatalog, catalog)
+    catalog = cast("LocalHomes", world.jetstream.accounts["A"].homes)
+    verifyObject(IStreamHomes, catalog)
     assert complete(catalog.names("")) == ["A", "B"]
     assert complete(catalog.names("x")) == ["A"]
     infos, missing = complete(catalog.infos(["B", "gone"]))
@@ -32,9 +32,9 @@ def test_catalog_describes_the_streams_of_the_account() -> None:
 def test_nothing_waits_for_other_servers() -> None:
     world = World()
     world.stream()
-    catalog = world.jetstream.accounts["A"].catalog
+    catalog = world.jetstream.accounts["A"].homes
     config = world.jetstream.accounts["A"].find("S").stream.config
-    for steps in (catalog.refresh(), catalog.add(config), catalog.remove("S")):
+    for steps in (catalog.refresh(), catalog.record(config), catalog.remove("S")):
         assert list(steps) == []
     assert catalog.is_responsible("S")
     assert catalog.is_responsible("")

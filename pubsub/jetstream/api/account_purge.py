@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
     from pubsub.interfaces import IInternalClient, InternalMessage
-    from pubsub.jetstream.clustered import ClusteredJetStream
+    from pubsub.jetstream.api.routing import RequestRouter
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
 
 __all__ = ["AccountPurge"]
@@ -46,7 +46,7 @@ class AccountPurge:
         answers: Callable[[], bool] = lambda: True,
         purge_waiting: Callable[[str], Sequence[Deferred[None]]] = lambda name: (),
     ) -> None:
-        self.cluster: ClusteredJetStream | None = None
+        self.cluster: RequestRouter | None = None
         self._client = client
         self._answers = answers
         self._purge_waiting = purge_waiting
@@ -74,7 +74,7 @@ class AccountPurge:
             return self._delete_streams(account)
         self._log.info("The system account deletes all streams of account {account}", account=name)
         if self.cluster is not None:
-            return self.cluster.purge(name)
+            return self.cluster.homes.purge(name)
         return gatherResults(self._purge_waiting(name), consumeErrors=True)
 
     def _delete_streams(self, account: JetStreamAccount) -> Deferred[Any]:
@@ -84,11 +84,11 @@ class AccountPurge:
             streams=", ".join(account.streams),
         )
         deletions = [
-            hosted.stream.context.work.run_request(account.delete_stream, name).addErrback(_is_gone)
+            hosted.stream.context.work.run_request(account.homes.delete, name).addErrback(_is_gone)
             for name, hosted in list(account.streams.items())
         ]
         deletions += [
-            account.slices.begin(account.delete_stream(stream.name)) for stream in account.unserved
+            account.slices.begin(account.homes.delete(stream.name)) for stream in account.unserved
         ]
         return gatherResults(deletions, consumeErrors=True)
 

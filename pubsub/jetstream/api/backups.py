@@ -12,6 +12,7 @@ from pubsub.jetstream.api.requests import ApiRequest, Body, Row, check_file_name
 from pubsub.jetstream.api.streams import describe_stream, with_level
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import JsonFields, render_moment
+from pubsub.jetstream.lifecycle.operations import check_restored
 from pubsub.jetstream.names import is_reserved
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.fetching import first_time_fetched
@@ -128,7 +129,7 @@ def _restore(request: ApiRequest) -> Steps[dict[str, Any]]:
             return {"deliver_subject": "", "pubsub_copied": copied}
         restore = CopyUpdate(account, hosted, body.pubsub_original, finished)
     else:
-        restored = yield from account.admission.check_restored(with_level(config), request.cluster)
+        restored = yield from check_restored(account, with_level(config), request.cluster)
         restore = Restore(account, restored, finished)
     _advise(request, "restore_create", name, {"stream": name, "client": client})
     return {"deliver_subject": restore.subject}

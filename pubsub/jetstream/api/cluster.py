@@ -21,6 +21,7 @@ from pubsub.jetstream.api.streams import describe_stream
 from pubsub.jetstream.catalog.info import peer_id
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import JsonFields, is_empty
+from pubsub.jetstream.lifecycle.operations import update_stream
 from pubsub.jetstream.store.interfaces import IReplicatedStream
 from pubsub.jetstream.streams.config import Placement
 from pubsub.jetstream.streams.fetching import first_time_fetched
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.catalog.meta import MetaGroup
     from pubsub.jetstream.catalog.records import StreamRecord
     from pubsub.jetstream.replicas.assignments import Assignments
+    from pubsub.jetstream.replicas.cluster_homes import ClusterHomes
     from pubsub.jetstream.replicas.replica import Replica
     from pubsub.steps import Steps
 
@@ -70,11 +72,11 @@ def _homes(request: ApiRequest) -> Assignments:
 
     :raises ApiError: JetStream is not clustered, or the request names another account.
     """
-    if request.account.homes is None:
+    if not request.account.homes.replicates:
         raise ApiError(errors.CLUSTER_REQUIRED)
     if request.row.names_account and request.names[1] != request.account.name:
         raise ApiError(errors.NO_ACCOUNT)
-    return cast("Assignments", request.account.homes)
+    return cast("ClusterHomes", request.account.homes).assignments
 
 
 def _check_consumer(request: ApiRequest) -> None:
@@ -251,7 +253,7 @@ def _cancel_move(request: ApiRequest) -> Steps[dict[str, Any]]:
     yield from _change(request, change)
     if config != hosted.stream.config:
         # the catalog has this configuration, so the update chooses no servers
-        yield from request.account.admission.update(config.name, config, pedantic=False)
+        yield from update_stream(request.account, config.name, config, pedantic=False)
     return describe_stream(hosted)
 
 

@@ -8,7 +8,7 @@ from functools import cache, lru_cache, partial
 from types import GeneratorType
 from typing import TYPE_CHECKING, Any, cast
 
-from twisted.internet.defer import Deferred, fail, gatherResults, succeed
+from twisted.internet.defer import Deferred, fail, gatherResults
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
@@ -27,11 +27,8 @@ from pubsub.values.jetstream import API_SUBJECTS
 
 if TYPE_CHECKING:
     from pubsub.interfaces import IInternalClient, InternalMessage
-    from pubsub.jetstream.api.forwarding import Passage
-    from pubsub.jetstream.api.routing import RequestRouter
     from pubsub.jetstream.interfaces import IAdvisories
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
-    from pubsub.router_interfaces import IOutlet
     from pubsub.steps import Steps
 
 __all__ = ["PREFIX", "ROWS", "Dispatcher", "Refusals", "audit", "find_row"]
@@ -145,7 +142,6 @@ class Dispatcher:
 
     :param strict: refuse requests with unknown fields.
     :param is_addressed: whether the current request, with this subject, is for this JetStream.
-    :param router: chooses the server that answers, if JetStream is clustered.
     """
 
     _log = Logger()
@@ -157,10 +153,8 @@ class Dispatcher:
         *,
         strict: bool = True,
         is_addressed: Callable[[bytes], bool] = bool,
-        router: RequestRouter | None = None,
     ) -> None:
         self.account = account
-        self._router = router
         self._is_addressed = is_addressed
         self._advisories = advisories
         self._strict = strict
@@ -197,46 +191,23 @@ class Dispatcher:
         found = find_row(message.subject)
         if found is None:
             return
-        if self._router is not None:
-            self._router.received(self.account.name, message, self._is_addressed)
-            return
-        if not self._is_addressed(message.subject):
-            return
         row, names = found
         try:
-            if not self.account.catalog.is_responsible(names[0] if names else ""):
+            if not self.account.homes.route(names[0] if names else "", message, self._is_addressed):
                 return
         except ApiError as error:
             if message.reply:
                 self.account.client.publish(message.reply, _refusal(row, error))
             return
-        self.answer(message, row, names)
+        self.answer(ApiRequest(row, self.account, names, message))
 
-    def answer(
-        self,
-        message: InternalMessage,
-        row: Row,
-        names: Sequence[str],
-        passage: Passage | None = None,
-        outlet: IOutlet | None = None,
-    ) -> None:
-        """Answer a request that is this server's.
-
-        :param outlet: publishes the answer, if that does not go to the account.
-        """
-        request = ApiRequest(
-            row, self.account, names, message.headers, message.payload, strict=self._strict
-        )
-        request.requester = self.account.requester()
-        request.passage, request.outlet = passage, outlet or request.outlet
-        request.began = self.account.clock.seconds()
-        self._open[request] = message
+    def answer(self, request: ApiRequest) -> None:
+        """Answer a request that is this server's."""
+        row, names, request.strict = request.row, request.names, self._strict
+        self._open[request] = request.message
         hosted = self.account.streams.get(names[0]) if names else None
         work = hosted.stream.context.work if hosted is not None else self._work
-        succeeded, failed = (
-            partial(self._end, message, request),
-            partial(self._recover, message, request),
-        )
+        succeeded, failed = partial(self._end, request), partial(self._recover, request)
         work.submit(self._answer, (row, request, work), succeeded, failed)
 
     def _answer(self, row: Row, request: ApiRequest, work: StreamWork) -> Any:
@@ -270,17 +241,17 @@ class Dispatcher:
         finally:
             yield from request.release()
 
-    def _end(self, message: InternalMessage, request: ApiRequest, fields: Any) -> None:
+    def _end(self, request: ApiRequest, fields: Any) -> None:
         """Answer a request whose work has succeeded."""
         try:
-            sent = self._send(fields, message, request)
+            sent = self._send(fields, request)
         except Exception:  # noqa: BLE001  the client needs an answer
-            self._failed(Failure(), message, request)
+            self._failed(Failure(), request)
         else:
             if sent is not None:
-                sent.addErrback(self._failed, message, request)
+                sent.addErrback(self._failed, request)
 
-    def _recover(self, message: InternalMessage, request: ApiRequest, failure: Failure) -> None:
+    def _recover(self, request: ApiRequest, failure: Failure) -> None:
         """Answer a request whose work has failed. A short one that is not JSON is decoded again, in
         steps, to explain its first error."""
         answer: Deferred[Any] = fail(failure)
@@ -293,8 +264,8 @@ class Dispatcher:
             failure.trap(ApiError, StoreFailed)
             return self._refuse(cast("ApiError | StoreFailed", failure.value), request)
 
-        answer.addErrback(refuse).addCallback(self._send, message, request)
-        answer.addErrback(self._failed, message, request)
+        answer.addErrback(refuse).addCallback(self._send, request)
+        answer.addErrback(self._failed, request)
 
     def _encode_long(self, request: ApiRequest, answer: Steps[Any]) -> Steps[Any]:
         """Encode the answer in steps if it contains a configuration with many subjects."""
@@ -316,7 +287,7 @@ class Dispatcher:
 
     def _is_taken_back(self, error: object, request: ApiRequest) -> bool:
         """Whether a request that has failed gets no answer from here."""
-        is_taken = self._router is not None and self._router.takes_back(request, error)
+        is_taken = request.is_taken_back(error)
         if is_taken:
             self._open.pop(request, None)
         return is_taken
@@ -330,10 +301,7 @@ class Dispatcher:
         return {"error": error.to_json(), **request.row.always}
 
     def _send(
-        self,
-        fields: dict[str, Any] | EncodedAnswer | None,
-        message: InternalMessage,
-        request: ApiRequest,
+        self, fields: dict[str, Any] | EncodedAnswer | None, request: ApiRequest
     ) -> Deferred[None] | None:
         if fields is None:
             return None
@@ -343,23 +311,10 @@ class Dispatcher:
             answer = go_json({"type": request.row.full_type, **fields})
         headers = request.error_headers if "error" in fields else request.answer_headers
         audited = request.row.type not in (_NEVER_AUDITED if "error" in fields else _NOT_AUDITED)
-        send = partial(self._send_answer, message, request, answer, headers, audited=audited)
+        send = partial(self._send_answer, request, answer, headers, audited=audited)
         if request.row.type in _CHANGE_SUBJECTS and "error" not in fields:
             send = partial(self._inform_services, request.names[-1], send)
-        hosted, begun = request.hosted, request.commits_before
-        if self._router is None:
-            # only a replicated stream can end without knowing the outcome
-            if hosted is None:
-                send()
-            else:
-                lost = partial(self._refuse_lost, message, request)
-                hosted.stream.context.commits.after(send, lost, begun)
-            return None
-        stored = succeed(None) if hosted is None else hosted.stream.context.commits.outcome(begun)
-        if request.has_subscribed:
-            announced, cluster = self._router.announced, request.describe_requester().get("cluster")
-            stored.addCallback(lambda _: announced(self.account.name, cluster))
-        return stored.addCallbacks(lambda _: send(), partial(self._not_stored, message, request))
+        return request.when_stored(send, partial(self._not_stored, request))
 
     def _inform_services(self, stream: str, then: Callable[[], object]) -> None:
         """Call a function when the services of the account know a stream as it is now."""
@@ -368,27 +323,19 @@ class Dispatcher:
         else:
             then()
 
-    def _not_stored(self, message: InternalMessage, request: ApiRequest, failure: Failure) -> None:
+    def _not_stored(self, request: ApiRequest, error: Exception) -> None:
         """Answer with an error if the changes that the request made were lost."""
-        if not self._is_taken_back(failure.value, request):
-            failure.trap(StoreFailed)
-            self._refuse_lost(message, request, cast("StoreFailed", failure.value))
-
-    def _refuse_lost(
-        self, message: InternalMessage, request: ApiRequest, failure: StoreFailed
-    ) -> None:
+        if self._is_taken_back(error, request):
+            return
+        if not isinstance(error, StoreFailed):
+            raise error
         self.account.refused += 1
-        self._send_answer(message, request, _refusal(request.row, errors.not_stored(failure)))
+        self._send_answer(request, _refusal(request.row, errors.not_stored(error)))
 
     def _send_answer(
-        self,
-        message: InternalMessage,
-        request: ApiRequest,
-        answer: bytes,
-        headers: bytes = b"",
-        *,
-        audited: bool = True,
+        self, request: ApiRequest, answer: bytes, headers: bytes = b"", *, audited: bool = True
     ) -> None:
+        message = request.message
         self._open.pop(request, None)
         self.account.requests += audited
         if (seconds := self.account.clock.seconds() - request.began) >= NOTICEABLE:
@@ -400,7 +347,7 @@ class Dispatcher:
             server = self.account.server_name
             audit(self._advisories, server, request.describe_requester, message, answer)
 
-    def _failed(self, failure: Failure, message: InternalMessage, request: ApiRequest) -> None:
-        self._log.failure("Request {subject} failed", failure, subject=message.subject)
+    def _failed(self, failure: Failure, request: ApiRequest) -> None:
+        self._log.failure("Request {subject} failed", failure, subject=request.message.subject)
         error = ApiError(errors.BAD_REQUEST)
-        self._send_answer(message, request, go_json({"error": error.to_json()}))
+        self._send_answer(request, go_json({"error": error.to_json()}))

@@ -16,20 +16,20 @@ from __future__ import annotations
 
 import json
 from collections import Counter, OrderedDict, deque
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
 from pubsub.interfaces import InternalMessage
+from pubsub.jetstream.lifecycle.interfaces import Passage
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
     from pubsub.interfaces import IInternalClient
 
-__all__ = ["Forwarding", "Passage"]
+__all__ = ["Forwarding"]
 
 #: Seconds that a request waits for its copy. None comes if the account was unknown here.
 _COPY = 0.25
@@ -41,33 +41,6 @@ _GLANCE = 0.002
 _COPIES = 8192
 #: Seconds for which duplicates of a hub's request are expected: as long as its client waits.
 _DUPLICATES = 5.0
-
-
-@dataclass
-class Passage:
-    """An API request on its way to the server that answers it."""
-
-    account: str
-    message: InternalMessage
-    #: nats-server's ``ClientInfo`` of the requester
-    client: Mapping[str, Any]
-    #: the cluster of the requester; ``None`` when the first server of a new stream is chosen
-    cluster: str | None
-    #: until when it is held for a leader, in seconds of this server's clock
-    deadline: float
-    #: It comes from a server without JetStream, and its answer goes to the system account.
-    is_imported: bool = False
-    #: how often it was passed on, or has come back from its handler
-    hops: int = 0
-    #: the servers that could not store a new stream
-    failed: list[int] = field(default_factory=list)
-    #: whether this server's catalog has been current since it has the request
-    is_refreshed: bool = False
-    is_refreshing: bool = False
-    #: whether a creation may be tried before that
-    may_be_stale: bool = True
-    #: the server that has received it from a hub, until duplicates are ruled out; else 0
-    from_hub_at: int = 0
 
 
 def _key(account: str, message: InternalMessage) -> int:

@@ -28,10 +28,10 @@ from pubsub.wire.long_json import LONG, InvalidSyntax, decode_long, release
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
-    from pubsub.interfaces import ILinkHandler
-    from pubsub.jetstream.api.forwarding import Passage
+    from pubsub.interfaces import InternalMessage
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.jetstream.lifecycle.host import HostedStream
+    from pubsub.jetstream.lifecycle.interfaces import Passage
     from pubsub.router_interfaces import IOutlet
     from pubsub.steps import Steps
 
@@ -123,21 +123,13 @@ class ApiRequest:
     """
 
     def __init__(
-        self,
-        row: Row,
-        account: JetStreamAccount,
-        names: Sequence[str],
-        headers: bytes,
-        payload: bytes,
-        *,
-        strict: bool = True,
+        self, row: Row, account: JetStreamAccount, names: Sequence[str], message: InternalMessage
     ) -> None:
         self.account = account
         self.names = names
-        self.headers = headers
-        self.payload = payload
+        self.message, self.headers, self.payload = message, message.headers, message.payload
         self.answer_headers = self.error_headers = b""
-        self.requester: ILinkHandler | None = None
+        self.requester = account.requester()
         self.passage: Passage | None = None
         self.outlet: IOutlet = account.client
         #: whether the request has changed subscriptions to which the client will send
@@ -145,19 +137,18 @@ class ApiRequest:
         #: whether its handler was called
         self.has_begun = False
         #: when it arrived, in seconds of the reactor's clock
-        self.began = 0.0
+        self.began = account.clock.seconds()
         self.hosted: HostedStream | None = None
         #: the number of commits of an existing stream before the request
         self.commits_before = 0
         self.row = row
-        self._strict = strict
+        #: whether unknown fields are refused
+        self.strict = True
         #: the payload, if :meth:`prepare` has decoded it
         self._decoded: Any = None
 
     def describe_requester(self) -> Mapping[str, Any]:
         """nats-server's ``ClientInfo`` of the requester; empty if it is the server itself."""
-        if self.passage is not None:
-            return self.passage.client
         account = self.account
         return describe_client(self.requester, self.headers, account.name, account.server_name)
 
@@ -165,6 +156,20 @@ class ApiRequest:
     def cluster(self) -> str | None:
         """The cluster of the requester; ``None`` if this server is to have a new stream anyway."""
         return self.passage.cluster if self.passage is not None else None
+
+    def is_taken_back(self, error: object) -> bool:
+        """Whether the request gets no answer from this server after an error."""
+        return False
+
+    def when_stored(
+        self, send: Callable[[], object], lost: Callable[[Any], object]
+    ) -> Deferred[Any] | None:
+        """Call ``send`` when the request's changes are durable, or ``lost`` with the error."""
+        if self.hosted is None:
+            send()
+        else:
+            self.hosted.stream.context.commits.after(send, lost, self.commits_before)
+        return None
 
     def check(self) -> None:
         """Check the required API level and the kind of payload.
@@ -210,7 +215,7 @@ class ApiRequest:
         text = self.payload.strip()
         if not text or (self.row.body == Body.OPTIONAL and text[:1] not in (b"{", b"[")):
             return kind()
-        unknown = None if self._strict and not lenient else _ignore
+        unknown = None if self.strict and not lenient else _ignore
         try:
             decoded = decode_plain(text) if self._decoded is None else self._decoded
             return kind.from_json(decoded, unknown=unknown)

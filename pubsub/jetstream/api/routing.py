@@ -24,36 +24,37 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
+from twisted.internet.defer import Deferred, succeed
+
 from pubsub.gojson import InvalidJson, decode_object, go_json
 from pubsub.interfaces import PeerKind
 from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import describe_client
 from pubsub.jetstream.api.dispatcher import find_row
-from pubsub.jetstream.api.forwarding import Forwarding, Passage
-from pubsub.jetstream.api.requests import NO_PAGE
+from pubsub.jetstream.api.forwarding import Forwarding
+from pubsub.jetstream.api.requests import NO_PAGE, ApiRequest
 from pubsub.jetstream.api.streams import with_versions
 from pubsub.jetstream.catalog.writes import Unavailable
-from pubsub.jetstream.errors import ApiError, OutcomeUnknown
-from pubsub.jetstream.replicas.cluster_homes import MayBeStale, Misdirected
+from pubsub.jetstream.errors import ApiError, MayBeStale, Misdirected, OutcomeUnknown
+from pubsub.jetstream.lifecycle.interfaces import Passage
 from pubsub.jetstream.replicas.replica import NO_QUORUM
 from pubsub.steps import result_of
 from pubsub.values.jetstream import API_SUBJECTS
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
-    from twisted.internet.defer import Deferred
     from twisted.internet.interfaces import IDelayedCall
     from twisted.python.failure import Failure
 
     from pubsub.interfaces import ILink, ILinkHandler, InternalMessage, IServerAccess
     from pubsub.jetstream.api.dispatcher import Dispatcher
-    from pubsub.jetstream.api.requests import Answer, ApiRequest, Row
+    from pubsub.jetstream.api.requests import Answer, Row
     from pubsub.jetstream.catalog.records import StreamRecord
     from pubsub.jetstream.replicas.assignments import Assignments
     from pubsub.jetstream.replicas.replica import Replica
     from pubsub.steps import Steps
 
-__all__ = ["RequestRouter", "has_entered"]
+__all__ = ["RequestRouter"]
 
 #: Seconds for which a request is held. Client libraries wait five.
 _PATIENCE = 4.5
@@ -66,7 +67,7 @@ _MOST_HELD = 64 * 1024 * 1024
 _HOPS = 3
 
 
-def has_entered(requester: object) -> bool:
+def _has_entered(requester: object) -> bool:
     """Whether a message has entered the cluster at this server.
 
     :param requester: the handler of the link that has delivered it.
@@ -77,6 +78,30 @@ def has_entered(requester: object) -> bool:
 
 def _size(passage: Passage) -> int:
     return len(passage.message.payload) + len(passage.message.headers) + 1024
+
+
+class _RoutedRequest(ApiRequest):
+    """A request whose client may be on another server, and whose stream may leave this one."""
+
+    router: RequestRouter
+    passage: Passage
+
+    def describe_requester(self) -> Mapping[str, Any]:
+        return self.passage.client
+
+    def is_taken_back(self, error: object) -> bool:
+        return self.router.takes_back(self, error)
+
+    def when_stored(
+        self, send: Callable[[], object], lost: Callable[[Any], object]
+    ) -> Deferred[Any]:
+        hosted, begun = self.hosted, self.commits_before
+        # unlike a single stream, a replicated one can end without knowing the outcome
+        stored = succeed(None) if hosted is None else hosted.stream.context.commits.outcome(begun)
+        if self.has_subscribed:
+            cluster = self.passage.client.get("cluster")
+            stored.addCallback(lambda _: self.router.announced(self.account.name, cluster))
+        return stored.addCallbacks(lambda _: send(), lambda failure: lost(failure.value))
 
 
 class RequestRouter:
@@ -102,7 +127,7 @@ class RequestRouter:
         self.announced = announced
         self._server = server
         self._clock = server.clock
-        self._homes = homes
+        self.homes = homes
         self._meta = homes.meta
         self._dispatchers = dispatchers
         self._fetch = fetch
@@ -147,7 +172,7 @@ class RequestRouter:
         """Take a request in an account, if it has entered here and is for this JetStream."""
         self._forwarding.copy_received(account, message)
         requester = self._server.router.requester()
-        if has_entered(requester) and is_addressed(message.subject):
+        if _has_entered(requester) and is_addressed(message.subject):
             client = describe_client(requester, message.headers, account, self._server.server_name)
             deadline = self._clock.seconds() + _PATIENCE
             passage = Passage(account, message, client, self._meta.cluster, deadline)
@@ -203,12 +228,19 @@ class RequestRouter:
     def refuses(self, requester: object) -> bool:
         """Whether this server tells a client that its account has no JetStream. For the clients of
         servers without JetStream, the meta leader does."""
-        if has_entered(requester):
+        if _has_entered(requester):
             return True
         name = getattr(requester, "remote_name", "")
         if not self._meta.leads or cast("Any", requester).link.kind != PeerKind.ROUTE:
             return False
         return all(name != server.name for server in self._meta.catalog.servers.values())
+
+    def answers_operator(self) -> bool:
+        """Whether this server answers the current request in the system account, which all servers
+        get: the meta leader does, and without one the server at which it has entered."""
+        if self._meta.leaderless < NO_QUORUM:
+            return self._meta.leads
+        return _has_entered(self._server.router.requester())
 
     # holding
 
@@ -295,8 +327,13 @@ class RequestRouter:
             if may_pass and self._forwarding.send(passage, verdict):
                 return True
             return is_late and not passage.is_refreshing
-        outlet = self._client if passage.is_imported else None
-        dispatcher.answer(passage.message, row._replace(answer=verdict), found[1], passage, outlet)
+        request = _RoutedRequest(
+            row._replace(answer=verdict), dispatcher.account, found[1], passage.message
+        )
+        request.router, request.passage = self, passage
+        if passage.is_imported:
+            request.outlet = self._client
+        dispatcher.answer(request)
         return True
 
     def _decide(
@@ -308,8 +345,8 @@ class RequestRouter:
         hosted = dispatcher.account.streams.get(name)
         if hosted and record is not None and record.created == hosted.stream.store.created:
             return row.answer
-        replica = self._homes.replica(passage.account, name)
-        if record is not None and not record.offline and self._homes.is_open:
+        replica = self.homes.replica(passage.account, name)
+        if record is not None and not record.offline and self.homes.is_open:
             target = self._target(record, replica)
             is_leaderless = replica is not None and replica.leaderless >= NO_QUORUM
             if target not in (0, meta.server) and not (is_leaderless and passage.hops >= _HOPS):
@@ -318,7 +355,7 @@ class RequestRouter:
                 return partial(_without_leader, replica)
         if meta.leaderless >= NO_QUORUM:
             return partial(_refuse, errors.CLUSTER_NOT_AVAIL)
-        if not self._homes.is_open or not meta.leader:
+        if not self.homes.is_open or not meta.leader:
             return 0
         if meta.is_slow(meta.server) and not meta.is_slow(meta.leader) and not passage.hops:
             # this server's catalog waits for its disk
@@ -330,7 +367,7 @@ class RequestRouter:
             return 0
         if record is None:
             # a deleted stream whose store is still being created is not offline
-            home = self._homes.find(passage.account, name) if replica is None else None
+            home = self.homes.find(passage.account, name) if replica is None else None
             copy = home.copy if home is not None else None
             is_going = copy and meta.catalog.is_deleted(passage.account, name, copy.created)
             return 0 if hosted or is_going else row.answer
@@ -360,7 +397,7 @@ class RequestRouter:
         self, record: StreamRecord, row: Row, replica: Replica | None
     ) -> Callable[[ApiRequest], Answer] | int:
         """Decide about a stream that exists, and runs nowhere at present."""
-        home = self._homes.find(record.account, record.name)
+        home = self.homes.find(record.account, record.name)
         offline = record.offline or (home.offline if home is not None else "")
         # replicas without a store pass requests to each other, even if no server has a copy
         is_stuck = replica is not None and replica.leaderless >= NO_QUORUM and row.is_of_catalog
@@ -378,12 +415,10 @@ class RequestRouter:
         is_consumer = row.type == "consumer_info"
         return partial(_refuse, errors.CONSUMER_OFFLINE if is_consumer else errors.STREAM_OFFLINE)
 
-    def takes_back(self, request: ApiRequest, error: object) -> bool:
+    def takes_back(self, request: _RoutedRequest, error: object) -> bool:
         """Whether a request that has failed here gets no answer from here; it is routed again if it
         has had no effect."""
         passage = request.passage
-        if passage is None:
-            return False
         if isinstance(error, Unavailable):
             return error.is_uncertain or self._meta.leaderless < NO_QUORUM
         passage.may_be_stale = False

@@ -29,6 +29,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import JsonFields, render_moment
 from pubsub.jetstream.filters import make_filter
 from pubsub.jetstream.lifecycle.host import HostedStream
+from pubsub.jetstream.lifecycle.operations import create_stream, update_stream
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.direct import GetRequest
@@ -152,15 +153,14 @@ def _create(request: ApiRequest) -> Steps[Any]:
     if config.name != request.names[0]:
         raise ApiError(errors.STREAM_MISMATCH)
     check_file_name(config.name, errors.STREAM_NAME_CONTAINS_PATH_SEPARATORS)
-    account, passage = request.account, request.passage
-    if passage is None or config.name in account.streams:
-        request.hosted = yield from account.admission.create(config, pedantic=pedantic)
-        yield from first_time_fetched(request.hosted.stream.store)
-        # a single nats-server says so of an existing stream, too
-        return _created(request.hosted, request, did_create=passage is None)
-    # other requests do not wait for the other servers
-    created = yield from account.admission.create_in_cluster(config, passage, pedantic=pedantic)
-    return created.addCallback(_created, request)
+    account = request.account
+    created = yield from create_stream(account, config, request.passage, pedantic=pedantic)
+    if not isinstance(created, HostedStream):
+        return created.addCallback(_created, request)
+    request.hosted = created
+    yield from first_time_fetched(created.stream.store)
+    # a single nats-server says so of an existing stream, too
+    return _created(created, request, did_create=account.cluster is None)
 
 
 def _created(hosted: HostedStream, request: ApiRequest, did_create: bool = True) -> dict[str, Any]:
@@ -175,12 +175,12 @@ def _created(hosted: HostedStream, request: ApiRequest, did_create: bool = True)
 def _update(request: ApiRequest) -> Steps[Any]:
     config, pedantic = yield from _read_config(request)
     account, name = request.account, request.names[0]
-    hosted = request.hosted = yield from account.admission.update(name, config, pedantic=pedantic)
+    hosted = request.hosted = yield from update_stream(account, name, config, pedantic=pedantic)
     request.has_subscribed = True
     warn_of_unknown_keys(hosted.stream.context, hosted.stream.config.metadata)
     yield from first_time_fetched(hosted.stream.store)
     answer = describe_stream(hosted)
-    if account.homes is None:
+    if account.cluster is None:
         return answer
     answer.pop("domain", None)
     # the answer must not depend on the stream any more: that may move while its replicas join
@@ -192,24 +192,19 @@ def _update(request: ApiRequest) -> Steps[Any]:
             answer.update(hosted.stream.context.cluster_field())
         return answer
 
-    return account.homes.scaled(account.name, name).addCallback(with_replicas)
+    return account.homes.scaled(name).addCallback(with_replicas)
 
 
 def _delete(request: ApiRequest) -> Steps[Deferred[dict[str, Any]]]:
-    account, name = request.account, request.names[0]
-    request.hosted = None
-    if account.homes is not None:
-        request.has_subscribed = True
-        gone: Deferred[None] = account.homes.delete(account.name, name)
-    else:
-        gone = yield from account.delete_stream(name)
+    request.hosted, request.has_subscribed = None, True
+    gone = yield from request.account.homes.delete(request.names[0])
     return gone.addCallback(lambda _: {"success": True})
 
 
 def _page(request: ApiRequest, most: int) -> Steps[Page]:
     """The requested part of the names of all streams."""
     body = request.read(_ListRequest)
-    names = yield from request.account.catalog.names(body.subject)
+    names = yield from request.account.homes.names(body.subject)
     return page(names, body.offset, most)
 
 
@@ -225,8 +220,8 @@ def _list(request: ApiRequest) -> Steps[Deferred[EncodedAnswer]]:
 
 
 def _described(request: ApiRequest, part: Page) -> Steps[EncodedAnswer]:
-    streams, missing = yield from request.account.catalog.infos(part.items)
-    offline = request.account.catalog.reasons(missing)
+    streams, missing = yield from request.account.homes.infos(part.items)
+    offline = request.account.homes.reasons(missing)
     answer = {**part.fields, "streams": streams, **omit_empty(missing=missing, offline=offline)}
     return (yield from encode_list(request, answer, "streams"))
 
@@ -254,7 +249,7 @@ def _full_info(
         "leader": request.account.server_name,
     }
     state = shown.pop("state")
-    alternates = request.account.catalog.alternates(hosted.stream.name, request.cluster)
+    alternates = request.account.homes.alternates(hosted.stream.name, request.cluster)
     return {
         **fields,
         **shown,

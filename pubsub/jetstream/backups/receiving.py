@@ -21,6 +21,7 @@ from pubsub.jetstream.backups.filling import INCOMPLETE, StreamFiller
 from pubsub.jetstream.backups.formats import BackupReader
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
 from pubsub.jetstream.fields import InvalidField
+from pubsub.jetstream.lifecycle.operations import check_restored
 from pubsub.jetstream.names import random_name
 from pubsub.jetstream.streams.fetching import first_time_fetched
 from pubsub.steps import awaited
@@ -196,11 +197,9 @@ class Restore:
         if self._filler.store is not None:
             # for the response
             yield from first_time_fetched(self._filler.store)
-        if self._account.homes is None:
-            yield from self._account.admission.admit_restored(self._config)
-            self._is_admitted = True
-        else:
-            yield from self._account.admission.check_restored(self._config)
+        yield from check_restored(self._account, self._config)
+        yield from self._account.homes.hold(self._config)
+        self._is_admitted = True
         return (yield from self._filler.complete())
 
     def _refuse(self, failure: Failure, reply: bytes) -> None:
@@ -215,13 +214,7 @@ class Restore:
         """Start the stream, whose archive is on disk."""
         assert self._filler.store is not None, "the archive is complete"
         self._stop()
-        account, config, store = self._account, self._config, self._filler.store
-        if account.homes is None:
-            hosted = account.recover(store)
-            done: Deferred[Any] = hosted.stream.context.work.run_request(account.resume, hosted)
-        else:
-            done = account.homes.restore(account, config, store)
-            done.addCallback(lambda _: account.admission.added(config.name))
+        done = self._account.homes.restore(self._config, self._filler.store)
         result = done.addCallbacks(lambda _: self._config.name, _refusal)
         return result.addCallback(partial(self._send_answer, reply))
 
@@ -234,7 +227,7 @@ class Restore:
             # otherwise the next start removes it
             self._filler.store.destroy().addErrback(lambda failure: failure.trap(StoreFailed))
         if self._is_admitted:
-            self._account.slices.run(self._account.admission.refuse_restored(self._config))
+            self._account.slices.run(self._account.homes.release(self._config))
         known = isinstance(error, ApiError)
         self._send_answer(reply, error if known else ApiError(errors.STREAM_RESTORE, error))
 
@@ -249,12 +242,13 @@ class Restore:
         account, answer = self._account, go_json(self._finished(result))
         if not reply or getattr(result, "is_uncertain", isinstance(result, OutcomeUnknown)):
             return
-        if isinstance(result, ApiError) or account.homes is None:
+        if isinstance(result, ApiError):
             account.client.publish(reply, answer)
         else:
             # until its replicas have joined, one server has the stream and what is published to it
-            scaled = account.homes.scaled(account.name, result)
-            scaled.addCallback(lambda _: account.client.publish(reply, answer))
+            account.homes.scaled(result).addCallback(
+                lambda _: account.client.publish(reply, answer)
+            )
 
 
 def _refusal(failure: Failure) -> ApiError:

@@ -50,9 +50,9 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
     from pubsub.interfaces import InternalMessage
-    from pubsub.jetstream.account import JetStreamAccount
     from pubsub.jetstream.backups.bounds import Bounds
-    from pubsub.jetstream.host import HostedStream
+    from pubsub.jetstream.lifecycle.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IConsumerStore, IStreamStore
 
@@ -216,8 +216,8 @@ class _Changes(StreamFiller):
                     yield from account.consumers.resume(hosted)
                 raise
             yield from account.consumers.resume(hosted)
-        if account.homes is not None and stream.config.storage == MEMORY:
-            account.homes.durables_changed(account.name, stream.config.name)
+        if stream.config.storage == MEMORY:
+            account.homes.durables_changed(stream.config.name)
         yield from hosted.stream.retention.apply_limits()
         self._commit()
         return stream.commits.outcome(self._begun)

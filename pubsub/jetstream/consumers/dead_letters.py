@@ -207,7 +207,7 @@ class DeadLetters:
 
     def _ask(self, is_lost: bool) -> Steps[bool]:
         """Whether no answer was to be expected. A stream may be silent as it has no leader."""
-        catalog = self._stream.account.catalog
+        catalog = self._stream.account.homes
         try:
             names = yield from catalog.names(self._subject.decode(errors="replace"))
         except ApiError:

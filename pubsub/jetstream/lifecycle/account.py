@@ -1,4 +1,4 @@
-"""Starts, stops and deletes the streams of one account, and gives them its services."""
+"""Starts and stops the streams of one account on this server, and gives them its services."""
 
 from __future__ import annotations
 
@@ -22,8 +22,6 @@ from pubsub.jetstream.interest import InterestObservers
 from pubsub.jetstream.interfaces import IStreamAccount
 from pubsub.jetstream.lifecycle.consumers import AccountConsumers
 from pubsub.jetstream.lifecycle.host import HostedStream
-from pubsub.jetstream.lifecycle.local import OwnCatalog
-from pubsub.jetstream.lifecycle.operations import StreamAdmission
 from pubsub.jetstream.lifecycle.unserved import UnservedStreams
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.origins.held import BlockedOrigins
@@ -35,6 +33,7 @@ from pubsub.jetstream.usage import (
     UNLIMITED,
     AccountUsage,
     Usage,
+    check_tier,
     count_reserved,
     release,
 )
@@ -50,12 +49,8 @@ if TYPE_CHECKING:
     from pubsub.connection.rate_limited_log import RateLimitedLog
     from pubsub.interfaces import IInternalClient, ILinkHandler, IRouter, IStreamHook
     from pubsub.jetstream.clock_watch import ClockWatch
-    from pubsub.jetstream.interfaces import (
-        IAdvisories,
-        IStreamCatalog,
-        IStreamHomes,
-        IStreamService,
-    )
+    from pubsub.jetstream.interfaces import IAdvisories, IStreamService
+    from pubsub.jetstream.lifecycle.interfaces import IStreamHomes
     from pubsub.jetstream.limits import ServerLimits
     from pubsub.steps import Slices, Steps
     from pubsub.store_interfaces import IStore
@@ -79,6 +74,7 @@ class JetStreamAccount:
     :param hook: returns the current message hook, ``None`` if there is none.
     :param slices: runs long work in steps.
     :param faults: limits the log lines about all streams of the server.
+    :param homes: returns the object that decides which server has each stream.
     :ivar in_handover: the streams that move from this server, or to it.
     """
 
@@ -101,6 +97,7 @@ class JetStreamAccount:
         slices: Slices,
         faults: RateLimitedLog,
         clock_watch: ClockWatch,
+        homes: Callable[[JetStreamAccount], IStreamHomes],
     ) -> None:
         self.name = name
         self.defer_to_thread = defer_to_thread
@@ -131,14 +128,8 @@ class JetStreamAccount:
         #: its streams that do not run; their names are taken
         self.unserved = UnservedStreams(server)
         #: whether the account has lost JetStream; it gets another object if it has it again
-        self._suspended = False
-        self.admission = StreamAdmission(self)
-        self.consumers = AccountConsumers(self)
+        self.is_suspended = False
         self.subjects = SubjectClaims()
-        #: also has the streams on other servers, if several have the same catalog
-        self.catalog: IStreamCatalog = OwnCatalog(self)
-        #: creates and deletes its streams if JetStream is clustered
-        self.homes: IStreamHomes | None = None
         #: push consumers by their deliver subject, and the readers of mirrors and sources by the
         #: subject of their requests
         self.interest = InterestObservers(slices)
@@ -156,17 +147,14 @@ class JetStreamAccount:
             for storage, store in stores.items()
             if IReservingStore.providedBy(store)
         }
-        self._server = server
+        self.server_usage = server
         self.subject_pages = SubjectPages(clock, slices)
         self.open_batches = server.open_batches
         self._router = router
         self._inbox = ConsumerInbox(router, name, clock, slices)
         self.advisories = advisories
-
-    @property
-    def usages(self) -> tuple[Usage, ...]:
-        """Where streams reserve their bytes. In a cluster, the catalog has those of the account."""
-        return (self.usage, self._server) if self.homes is None else (self._server,)
+        self.homes = homes(self)
+        self.consumers = AccountConsumers(self, self.homes, self.interest)
 
     def requester(self) -> ILinkHandler | None:
         """The handler of the link that sent the current request."""
@@ -193,9 +181,9 @@ class JetStreamAccount:
 
         :raises ApiError: the server or the account has reached its limit.
         """
-        self.check_tier(replicas)
+        check_tier(self.limits, replicas)
         is_full = self._is_full.get(storage)
-        if (is_full is not None and is_full()) or size > self._server.free_space(storage):
+        if (is_full is not None and is_full()) or size > self.server_usage.free_space(storage):
             raise ApiError(errors.INSUFFICIENT_RESOURCES)
         if size > self.usage.free_space(storage, replicas):
             raise ApiError(errors.ACCOUNT_RESOURCES_EXCEEDED)
@@ -208,12 +196,12 @@ class JetStreamAccount:
         """The size of the largest message that :meth:`check_space` accepts."""
         if storage in self._is_full and self._is_full[storage]():
             return -UNLIMITED
-        return min(self.usage.free_space(storage, replicas), self._server.free_space(storage))
+        return min(self.usage.free_space(storage, replicas), self.server_usage.free_space(storage))
 
     def stored(self, storage: str, size: int, replicas: int = 1) -> None:
         """Count ``size`` more stored bytes of a stream with so many replicas."""
         self.usage.stored[storage] += size
-        self._server.stored[storage] += size
+        self.server_usage.stored[storage] += size
         if replicas > 1:
             self.usage.replicated[replicas].stored[storage] += size
 
@@ -221,7 +209,12 @@ class JetStreamAccount:
 
     def has_stream(self, name: str) -> bool:
         """Whether this server or another has a stream."""
-        return name in self.streams or self.catalog.find(name) is not None
+        return self.config_of(name) is not None
+
+    def config_of(self, name: str) -> StreamConfig | None:
+        """The configuration of a stream on any server, ``None`` if there is none of that name."""
+        hosted = self.streams.get(name)
+        return hosted.stream.config if hosted is not None else self.homes.find(name)
 
     def find(self, name: str) -> HostedStream:
         """The stream of this name.
@@ -231,22 +224,14 @@ class JetStreamAccount:
         hosted = self.streams.get(name)
         if hosted is None:
             self.unserved.check(name)
-            own = self.catalog.is_responsible(name)
-            raise ApiError(errors.STREAM_NOT_FOUND if own else errors.CLUSTER_NOT_AVAIL)
+            self.homes.check_owner(name)
+            raise ApiError(errors.STREAM_NOT_FOUND)
         return hosted
 
     @property
     def stream_count(self) -> int:
         """The number of streams on this server, including those that are offline."""
         return len(self.streams) + len(self.unserved)
-
-    def check_tier(self, replicas: int) -> None:
-        """Check that the account has limits for streams with so many replicas.
-
-        :raises ApiError: its JWT has only other tiers.
-        """
-        if not self.limits.allows(replicas):
-            raise ApiError(errors.NO_LIMITS)
 
     def apply_compression(self, config: StreamConfig, store: IStreamStore) -> None:
         """Let a store compress a stream or not, if it can."""
@@ -272,7 +257,7 @@ class JetStreamAccount:
 
     def check_enabled(self) -> None:
         """Requests that began before the account lost JetStream must not create streams."""
-        if self._suspended:
+        if self.is_suspended:
             raise ApiError(errors.NOT_ENABLED_FOR_ACCOUNT)
 
     def host(self, config: StreamConfig, store: IStreamStore) -> HostedStream:
@@ -305,21 +290,18 @@ class JetStreamAccount:
         """The names of the streams that can store a message with a subject."""
         return self.subjects.selecting(subject)
 
-    def recover(self, store: IStreamStore) -> HostedStream:
+    def recover(self, store: IStreamStore, *, is_new: bool = False) -> HostedStream:
         """Start a stream whose messages are already in a store. Call :meth:`resume` after it.
 
+        :param is_new: it was restored, so no other server has counted its bytes.
         :raises ApiError: the configuration of the stream cannot be read.
         """
         config = StreamConfig.from_json(decode_plain(store.config), unknown=lambda name: None)
         _check_stored(config, store.name)
         hosted = self.host(config, store)
-        count_reserved(self.usages, config)
-        if config.name not in self.admission.pending:
+        count_reserved(self.homes.usages, config)
+        if not is_new:
             self.usage.take_over(config, store.size)
-        if config.name in self.admission.pending:
-            # it was restored
-            self.admission.pending.remove(config.name)
-            self.advise("CREATED", "create", config.name)
         return hosted
 
     def resume(self, hosted: HostedStream) -> Steps[None]:
@@ -328,10 +310,6 @@ class JetStreamAccount:
         :raises ApiError: the configuration of a consumer cannot be read.
         """
         config = hosted.stream.config
-        if self._suspended and self.homes is None:
-            # a restore has ended too late
-            yield from self.delete_stream(config.name)
-            raise ApiError(errors.NOT_ENABLED_FOR_ACCOUNT)
         yield from self.subjects.add(config.name, config.subjects)
         yield from hosted.resume(self.consumers.resume(hosted))
 
@@ -345,17 +323,18 @@ class JetStreamAccount:
         return hosted.start(self.consumers.resume(hosted))
 
     def delete_stream(self, name: str) -> Steps[Deferred[None]]:
-        """Delete a stream in steps; the Deferred fires when its messages are deleted, too.
+        """Delete this server's copy of a stream; the Deferred fires when its messages are gone.
 
         :raises ApiError: there is no stream of that name, or its store could not open it.
         """
         if name in self.unserved:
-            return (yield from self._delete_offline(name))
+            offline = self.unserved.pop_deletable(name)
+            assert offline.store is not None
+            self.slices.run(self.subjects.release(name, offline.subjects))
+            return offline.store.destroy()
         hosted = self.find(name)
         yield from self.end_stream(hosted)
-        removal = self.catalog.remove(name)
-        gone = hosted.stream.destroy()
-        return gone.addCallback(lambda _: self.slices.begin(removal))
+        return hosted.stream.destroy()
 
     def end_stream(self, hosted: HostedStream) -> Steps[None]:
         """End a stream and its consumers in steps, before its store is deleted."""
@@ -366,20 +345,7 @@ class JetStreamAccount:
         yield from self.subjects.release(name, hosted.stream.config.subjects)
         self._remove(name)
         hosted.destroy()
-        release(self.usages, hosted.stream.config)
-        # in a cluster, the server that has deleted it does that: it may run nowhere
-        if self.homes is None:
-            self.advise("DELETED", "delete", name)
-
-    def _delete_offline(self, name: str) -> Steps[Deferred[None]]:
-        stream = self.unserved.pop_deletable(name)
-        assert stream.store is not None
-        removal = self.catalog.remove(name)
-        gone: Deferred[None] = stream.store.destroy()
-        self.advise("DELETED", "delete", name)
-        self.slices.run(self.subjects.release(name, stream.subjects))
-        yield from ()
-        return gone.addCallback(lambda _: self.slices.begin(removal))
+        release(self.homes.usages, hosted.stream.config)
 
     def advise(self, subject: str, action: str, stream: str) -> None:
         """Publish that a stream was created, updated or deleted."""
@@ -430,7 +396,7 @@ class JetStreamAccount:
     def suspend(self, problem: errors.Problem = errors.NOT_ENABLED_FOR_ACCOUNT) -> Deferred[Any]:
         """Stop all streams, since the account has lost JetStream, and leave them in ``unserved``.
         The Deferred fires when their publishers have their acknowledgements."""
-        self._suspended = True
+        self.is_suspended = True
         error = ApiError(problem)
         names = list(self.streams)
         return gatherResults([self.unserved.stop(self._detach(name, error)) for name in names])
@@ -440,7 +406,7 @@ class JetStreamAccount:
         hosted = self._remove(name)
         hosted.stream.context.work.stop(error)
         self.consumers.forget(hosted)
-        release(self.usages, hosted.stream.config)
+        release(self.homes.usages, hosted.stream.config)
         hosted.stop(moves=True)
         return hosted.stream
 

@@ -26,6 +26,7 @@ from pubsub.jetstream.names import MAX_NAME, random_name
 from pubsub.jetstream.store.memory import MemoryConsumer
 from pubsub.jetstream.store.server_records import KeptRecord, OwnRecord, client_consumers
 from pubsub.jetstream.streams.config import MEMORY, WORK_QUEUE
+from pubsub.jetstream.usage import check_tier
 from pubsub.plugin_objects import check_stored
 from pubsub.store_interfaces import IConsumerStore
 from pubsub.values.levels import LEVEL_2
@@ -35,8 +36,10 @@ from pubsub.wire.json_pieces import go_json_pieces
 if TYPE_CHECKING:
     from pubsub.jetstream.consumers.config import ConsumerConfig
     from pubsub.jetstream.consumers.consumer import Consumer
-    from pubsub.jetstream.lifecycle.account import JetStreamAccount
+    from pubsub.jetstream.interest import InterestObservers
+    from pubsub.jetstream.interfaces import IStreamAccount
     from pubsub.jetstream.lifecycle.host import HostedStream
+    from pubsub.jetstream.lifecycle.interfaces import IStreamHomes
     from pubsub.steps import Steps
     from pubsub.store_interfaces import StoreFailed
 
@@ -57,8 +60,10 @@ class AccountConsumers:
 
     _log = Logger()
 
-    def __init__(self, account: JetStreamAccount) -> None:
-        self._account = account
+    def __init__(
+        self, account: IStreamAccount, homes: IStreamHomes, interest: InterestObservers
+    ) -> None:
+        self._account, self._homes, self._interest = account, homes, interest
 
     def resume(self, hosted: HostedStream) -> Steps[None]:
         """Start the stored consumers of a recovered stream, in steps.
@@ -126,7 +131,7 @@ class AccountConsumers:
         progress.skipped, progress.longest_delay = record.skipped, record.longest_delay
         consumer = hosted.add_consumer(name, config, record.created, kept, ended, cursor, progress)
         if consumer.sender.push is not None:
-            self._account.interest.add(config.deliver_subject, consumer)
+            self._interest.add(config.deliver_subject, consumer)
         return consumer
 
     def _revert_if_lost(self, hosted: HostedStream, consumer: Consumer) -> None:
@@ -171,7 +176,7 @@ class AccountConsumers:
         """Stop notifying the consumers of a stream that is closed."""
         for consumer in hosted.consumers.values():
             if consumer.sender.push is not None:
-                self._account.interest.remove(consumer.config.deliver_subject, consumer)
+                self._interest.remove(consumer.config.deliver_subject, consumer)
 
     def create(
         self,
@@ -188,8 +193,8 @@ class AccountConsumers:
         """
         stream, tiers = hosted.stream.config, self._account.limits
         replicas = consumer_tier(requested, stream, tiers)
-        self._account.check_tier(replicas)
-        if requested.num_replicas > 1 and self._account.cluster is None:
+        check_tier(tiers, replicas)
+        if requested.num_replicas > 1 and not self._homes.replicates:
             raise ApiError(errors.STREAM_REPLICAS_NOT_SUPPORTED)
         limits = tiers.tier(replicas), self._account.server_limits
         config = yield from check_consumer(requested, stream, *limits, pedantic=pedantic)
@@ -218,7 +223,7 @@ class AccountConsumers:
 
     def _start(self, hosted: HostedStream, name: str, config: ConsumerConfig) -> Steps[Consumer]:
         stream = hosted.stream.context
-        created = self._account.now()
+        created = stream.now()
         cursor = yield from Cursor.begin(config, stream)
         skipped = cursor.first - 1 if stream.store.first_seq < cursor.first else 0
         if stream.config.retention == WORK_QUEUE:
@@ -307,7 +312,7 @@ class AccountConsumers:
     def _update(
         self, known: Consumer, config: ConsumerConfig, *, is_stored: bool = False
     ) -> Steps[None]:
-        before, interest = known.config.deliver_subject, self._account.interest
+        before, interest = known.config.deliver_subject, self._interest
         if before != config.deliver_subject:
             interest.remove(before, known)
             interest.add(config.deliver_subject, known)
@@ -329,13 +334,12 @@ class AccountConsumers:
         self._advise("DELETED", "delete", hosted, name, is_final=with_stream)
 
     def _changed(self, hosted: HostedStream, config: ConsumerConfig) -> None:
-        homes = self._account.homes
-        if homes is not None and config.durable_name and hosted.stream.config.storage == MEMORY:
-            homes.durables_changed(self._account.name, hosted.stream.name)
+        if config.durable_name and hosted.stream.config.storage == MEMORY:
+            self._homes.durables_changed(hosted.stream.name)
 
     def _remove(self, hosted: HostedStream, consumer: Consumer, *, with_stream: bool) -> None:
         if consumer.sender.push is not None:
-            self._account.interest.remove(consumer.config.deliver_subject, consumer)
+            self._interest.remove(consumer.config.deliver_subject, consumer)
         hosted.remove_consumer(consumer.name, with_stream=with_stream)
 
     def _ended(self, hosted: HostedStream, consumer: Consumer) -> None:

@@ -258,7 +258,7 @@ class HostedStream:
         return any("offline" in peer or peer["active"] >= _SILENT for peer in peers)
 
     def _has_mirrors(self) -> bool:
-        return bool(self.stream.context.account.catalog.alternates(self.stream.name, None))
+        return bool(self.stream.context.account.homes.alternates(self.stream.name, None))
 
     def _listen_for_gets(self, name: str, sids: list[bytes], *, alone: bool = False) -> None:
         """Answer the direct gets for a stream: this one, or its origin."""

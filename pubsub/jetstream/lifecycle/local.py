@@ -3,23 +3,31 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
+from twisted.internet.defer import Deferred, succeed
 from zope.interface import implementer
 
-from pubsub.jetstream.consumers.rules import consumer_tier
-from pubsub.jetstream.interfaces import IStreamCatalog
+from pubsub.jetstream import errors
+from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.lifecycle.interfaces import Creating, IStreamHomes
+from pubsub.jetstream.lifecycle.operations import admit
 from pubsub.jetstream.streams.fetching import first_time_fetched
-from pubsub.steps import wait_until
+from pubsub.jetstream.usage import release
+from pubsub.steps import awaited, wait_until
+from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:
+    from pubsub.interfaces import InternalMessage
     from pubsub.jetstream.interfaces import StreamInfos
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.steps import Steps
+    from pubsub.store_interfaces import IStreamStore
 
-__all__ = ["OwnCatalog", "account_totals", "own_infos"]
+__all__ = ["LocalHomes", "account_totals", "own_infos"]
 
 #: Seconds that a list waits for a stream between two leaders; its requester waits two.
 _ARRIVAL = 1.5
@@ -44,32 +52,135 @@ def own_infos(account: JetStreamAccount, names: Sequence[str]) -> Steps[dict[str
     return infos
 
 
-def account_totals(account: JetStreamAccount) -> dict[str, int]:
+def account_totals(account: JetStreamAccount, consumers: int) -> Counter[str]:
     """Return the numbers of ``$JS.API.INFO`` for the streams of this server. Those of replicated
     streams are in it a second time, with their tier: ``storage``, ``R3.storage``."""
     totals = Counter(account.usage.figures())
     totals.update(streams=account.stream_count, requests=account.requests, refused=account.refused)
-    counts, limits = account.consumer_counts, account.limits
-    # in a cluster, nats-server does not count those that mirrors and sources read with
-    totals["consumers"] = counts.total() if account.homes is None else counts[True]
-    for hosted in account.streams.values() if limits.tiers and account.homes is not None else ():
-        config = hosted.stream.config
-        for name in hosted.listed_consumers if config.num_replicas > 1 else ():
-            tier = consumer_tier(hosted.consumers[name].config, config, limits)
-            totals[f"R{tier}.consumers"] += 1
+    totals["consumers"] = consumers
     return totals
 
 
-@implementer(IStreamCatalog)
-class OwnCatalog:
-    """The streams of an account. Nothing has to wait for other servers."""
+@implementer(IStreamHomes)
+class LocalHomes:
+    """Keeps each stream on the server that gets its requests. The account is the only catalog."""
+
+    replicates = False
 
     def __init__(self, account: JetStreamAccount) -> None:
         self._account = account
+        self.usages = account.usage, account.server_usage
+        #: the names of streams that are being created, or whose restore is almost complete
+        self._held: set[str] = set()
 
     def is_responsible(self, stream: str) -> bool:
-        """Always true."""
+        """Whether a name belongs to this server; ``""`` stands for the requests about all."""
         return True
+
+    def route(
+        self, stream: str, request: InternalMessage, is_addressed: Callable[[bytes], bool]
+    ) -> bool:
+        """Pass nothing on: all servers get each request."""
+        return is_addressed(request.subject) and self.is_responsible(stream)
+
+    def check_owner(self, stream: str) -> None:
+        """Check that a name still belongs to this server."""
+        if not self.is_responsible(stream):
+            raise ApiError(errors.CLUSTER_NOT_AVAIL)
+
+    # changes
+
+    def attempt(self, creating: Creating, requested: StreamConfig, passage: object) -> Creating:
+        """Read the catalog first."""
+        yield from self.refresh()
+        return (yield from creating)
+
+    def check_unique(self, config: StreamConfig, is_restore: bool) -> Steps[None]:
+        """Check that the name is free. For a restore, that is left to :meth:`hold`."""
+        yield from ()
+        if not is_restore:
+            self._account.unserved.check(config.name)
+            self._check_free(config.name, errors.STREAM_NAME_EXIST)
+
+    def _check_free(self, name: str, problem: errors.Problem) -> None:
+        if name in self._held or name in self._account.streams:
+            raise ApiError(problem)
+
+    def place(self, config: StreamConfig, cluster: str | None) -> Sequence[int]:
+        """Check the number of streams; there are no servers to choose from."""
+        if 0 < self._account.limits.max_streams <= self._account.stream_count + len(self._held):
+            raise ApiError(errors.MAXIMUM_STREAMS_LIMIT)
+        return ()
+
+    def hold(self, config: StreamConfig) -> Steps[None]:
+        """Take the name, the subjects and the space of a new stream, and record it."""
+        self._check_free(config.name, errors.STREAM_NAME_EXIST_RESTORE_FAILED)
+        self._held.add(config.name)
+        try:
+            yield from admit(self._account, None, config, config.subjects)
+        except Exception:
+            self._held.discard(config.name)
+            raise
+
+    def release(self, config: StreamConfig) -> Steps[None]:
+        """Forget a stream that could not be stored."""
+        release(self.usages, config)
+        yield from self._account.subjects.release(config.name, config.subjects)
+        self._held.discard(config.name)
+        # if this fails, the catalog is corrected later
+        with suppress(ApiError):
+            yield from self.remove(config.name)
+
+    def create(self, config: StreamConfig, servers: Sequence[int], passage: object) -> Creating:
+        """Record, store and start a stream."""
+        account = self._account
+        yield from self.hold(config)
+        try:
+            record = b"".join((yield from go_json_pieces(config.to_json())))
+            yield
+            self.check_owner(config.name)
+            store = account.create_store(config, record, config.first_seq or 1)
+        except Exception:
+            yield from self.release(config)
+            raise
+        self._held.discard(config.name)
+        hosted = account.host(config, store)
+        yield from awaited(hosted.stream.context.work.run_request(hosted.begin))
+        account.advise("CREATED", "create", config.name)
+        return hosted
+
+    def restore(self, config: StreamConfig, store: IStreamStore) -> Deferred[Any]:
+        """Start a stream whose store is complete."""
+        account = self._account
+        # a recovered stream reserves its space itself
+        release(self.usages, config)
+        hosted = account.recover(store, is_new=True)
+        self._held.discard(config.name)
+        account.advise("CREATED", "create", config.name)
+
+        def resume() -> Steps[None]:
+            if account.is_suspended:
+                yield from self.delete(config.name)
+                raise ApiError(errors.NOT_ENABLED_FOR_ACCOUNT)
+            yield from account.resume(hosted)
+
+        return hosted.stream.context.work.run_request(resume)
+
+    def delete(self, stream: str) -> Steps[Deferred[None]]:
+        """Delete the messages of a stream, and then its record."""
+        gone = yield from self._account.delete_stream(stream)
+        removal = self.remove(stream)
+        self._account.advise("DELETED", "delete", stream)
+        return gone.addCallback(lambda _: self._account.slices.begin(removal))
+
+    def scaled(self, stream: str) -> Deferred[None]:
+        """Fires at once."""
+        return succeed(None)
+
+    def durables_changed(self, stream: str) -> None:
+        """Do nothing: they end with their stream."""
+
+    # the catalog
 
     def find(self, stream: str) -> StreamConfig | None:
         """Return ``None``: the account knows all its streams."""
@@ -79,7 +190,7 @@ class OwnCatalog:
         """Do nothing."""
         yield from ()
 
-    def add(self, config: StreamConfig) -> Steps[None]:
+    def record(self, config: StreamConfig) -> Steps[None]:
         """Do nothing."""
         yield from ()
 
@@ -113,4 +224,8 @@ class OwnCatalog:
     def totals(self) -> Steps[dict[str, int]]:
         """Return the numbers of the account."""
         yield from ()
-        return account_totals(self._account)
+        return self.own_totals()
+
+    def own_totals(self) -> dict[str, int]:
+        """Return the numbers for the streams of this server."""
+        return account_totals(self._account, self._account.consumer_counts.total())

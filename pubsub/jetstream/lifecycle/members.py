@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import LoopingCall
 
 from pubsub.gojson import decode_object, go_json
-from pubsub.jetstream.lifecycle.local import account_totals, own_infos
+from pubsub.jetstream.lifecycle.local import own_infos
 from pubsub.jetstream.names import random_name
 from pubsub.steps import awaited, collect
 from pubsub.wire.json_pieces import go_json_pieces
@@ -134,7 +134,9 @@ class CatalogMembers:
                     answer.append(b"".join((yield from go_json_pieces(info))))
             else:
                 totals = (
-                    account.usage.figures() if "bytes_only" in request else account_totals(account)
+                    account.usage.figures()
+                    if "bytes_only" in request
+                    else account.homes.own_totals()
                 )
                 answer.append(go_json({"account": account.name, **totals}))
                 yield

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Any
 
-from pubsub.jetstream.lifecycle.local import account_totals, own_infos
+from pubsub.jetstream.lifecycle.local import own_infos
 
 if TYPE_CHECKING:
     from pubsub.jetstream.claims import SubjectClaims
@@ -22,9 +22,8 @@ __all__ = ["SharedCatalog"]
 class SharedCatalog(ABC):
     """Lists and sums the streams of an account that are on several servers."""
 
-    def __init__(self, account: JetStreamAccount, members: CatalogMembers) -> None:
-        self._account = account
-        self._members = members
+    _account: JetStreamAccount
+    _members: CatalogMembers
 
     @abstractmethod
     def refresh(self) -> Steps[None]:
@@ -51,14 +50,10 @@ class SharedCatalog(ABC):
         found = [infos[name] for name in names if name in infos]
         return found, [name for name in names if name not in infos]
 
-    def reasons(self, names: Sequence[str]) -> dict[str, str]:
-        """Return why streams are offline, as far as this server knows."""
-        return self._account.unserved.reasons(names)
-
     def totals(self) -> Steps[dict[str, int]]:
         """Return the sums for the streams of all servers."""
         yield from self.refresh()
-        totals = Counter(account_totals(self._account))
+        totals = Counter(self._account.homes.own_totals())
         for answer in (yield from self._members.request([self._account.name])):
             totals.update({name: value for name, value in answer.items() if name != "account"})
         return {**totals, "streams": len(self._listed()[0])}

@@ -2,7 +2,7 @@
 
 Stores are read once, but accounts come and go: a JWT arrives late or expires, a reload takes
 JetStream away and gives it back. So each recovered stream first waits in
-:mod:`~pubsub.jetstream.lifecycle.unserved`, runs while its account has JetStream, and then waits again.
+:class:`UnservedStreams`, runs while its account has JetStream, and then waits again.
 """
 
 from __future__ import annotations

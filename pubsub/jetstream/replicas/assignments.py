@@ -4,31 +4,29 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from twisted.internet.defer import Deferred, DeferredList, DeferredSemaphore, ensureDeferred
+from twisted.internet.defer import (
+    Deferred,
+    DeferredList,
+    DeferredSemaphore,
+    ensureDeferred,
+    gatherResults,
+)
 from twisted.internet.task import LoopingCall, deferLater
-from zope.interface import implementer
 
-from pubsub.consensus.interfaces import ConsensusError
-from pubsub.gojson import go_json
 from pubsub.health import CATCHING_UP
 from pubsub.jetstream import errors
-from pubsub.jetstream.catalog.quota import Quota, Share
 from pubsub.jetstream.catalog.records import Delete, StreamRecord
 from pubsub.jetstream.catalog.state import Conflict
-from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.interfaces import IStreamHomes
 from pubsub.jetstream.replicas.adoption import Adoption
 from pubsub.jetstream.replicas.balance import LeaderBalance
-from pubsub.jetstream.replicas.cluster_homes import Misdirected
-from pubsub.jetstream.replicas.creation import FOUNDING, StreamCreation
+from pubsub.jetstream.replicas.creation import FOUNDING
 from pubsub.jetstream.replicas.home import Home
 from pubsub.jetstream.replicas.scrub import Scrub
 from pubsub.jetstream.streams.config import MEMORY
-from pubsub.store_interfaces import StoreFailed, StoreProblem
+from pubsub.store_interfaces import StoreProblem
 
 if TYPE_CHECKING:
     from twisted.python.failure import Failure
@@ -37,9 +35,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.jetstream.lifecycle.singles import SingleStreams
     from pubsub.jetstream.replicas.replica import Replica, ReplicaSite
-    from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.steps import Steps
-    from pubsub.store_interfaces import IStreamStore
 
 __all__ = ["Assignments"]
 
@@ -55,7 +51,6 @@ _CREATIONS = 8
 _FOLLOWING, _GLANCE = 1.0, 0.003
 
 
-@implementer(IStreamHomes)
 class Assignments:
     """Opens, founds, joins and deletes the streams of this server.
 
@@ -94,7 +89,7 @@ class Assignments:
         #: server has had a replica according to that catalog.
         self._identity = 0
         self._known_groups: set[int] = set()
-        self._creating = DeferredSemaphore(_CREATIONS)
+        self.creating = DeferredSemaphore(_CREATIONS)
         self._ticks = LoopingCall(self._tick)
         self._ticks.clock = site.clock
         singles.may_run = self._may_run
@@ -105,12 +100,12 @@ class Assignments:
         catalog, me = self.meta.catalog, self.meta.server
         self._identity = catalog.servers[me].identity if me in catalog.servers else 0
         self._known_groups = {each.group for each in catalog.streams() if me in each.servers}
-        self.meta.listen(self._record_changed)
+        self.meta.listen(self.record_changed)
         self.meta.watch(self._meta_changed)
         self._ticks.start(_RETRY, now=False)
         stored = [(account, stream.name) for account, stream in self.singles]
         for account, name in stored:
-            self._home(account, name)
+            self.home(account, name)
         self._wake_all()
         self._meta_changed()
 
@@ -133,8 +128,7 @@ class Assignments:
 
     def find(self, account: str, name: str) -> Home | None:
         """The home of a stream, if this server has anything to do with it."""
-        homes = self._homes.get(account)
-        return homes.get(name) if homes is not None else None
+        return self._homes.get(account, {}).get(name)
 
     def replica(self, account: str, name: str) -> Replica | None:
         """This server's replica of a stream, if it has one."""
@@ -150,7 +144,8 @@ class Assignments:
         """The accounts that have streams on this server."""
         return self._homes.keys()
 
-    def _home(self, account: str, name: str) -> Home:
+    def home(self, account: str, name: str) -> Home:
+        """The home of a stream; a new one if there is none."""
         is_new = account not in self._homes
         homes = self._homes.setdefault(account, {})
         if name not in homes:
@@ -196,9 +191,10 @@ class Assignments:
         if self.is_closed:
             return
         if self.find(*key) or any(each is not None and me in each.servers for each in listed):
-            self._home(*key).wake()
+            self.home(*key).wake()
 
-    def _record_changed(self, account: str, name: str) -> None:
+    def record_changed(self, account: str, name: str) -> None:
+        """Let a stream and its record be compared soon."""
         # not within the change: a step may stop the stream, or write to the catalog
         self.clock.callLater(0, self.slices.call, lambda: self._wake((account, name)))
 
@@ -270,26 +266,9 @@ class Assignments:
                 self._founding[key] = created, now
                 self.meta.write(Delete(*key, created, record.version)).addErrback(_is_tried_again)
 
-    # requests (IStreamHomes)
+    # requests
 
-    def place(self, config: StreamConfig, cluster: str | None) -> tuple[int, ...]:
-        """Choose the servers of a new stream, of which this one is the first."""
-        me = self.meta.server
-        if cluster is None:
-            return self.meta.place(config, keep=[me])
-        servers = self.meta.place(config, cluster)
-        first = self._first(servers, config.storage) or servers[0]
-        if first != me:
-            raise Misdirected(first)
-        return me, *(server for server in servers if server != me)
-
-    def check_quota(self, account: JetStreamAccount, config: StreamConfig) -> None:
-        """Check that the limits of an account allow another stream."""
-        share = Share(config.num_replicas, config.storage, max(config.max_bytes, 0))
-        shares = self.meta.catalog.account(account.name).shares
-        shares.check(Quota.of(account.limits, config), None, share)
-
-    def _first(self, servers: Sequence[int], storage: str) -> int:
+    def first(self, servers: Sequence[int], storage: str) -> int:
         """Choose the server that creates a stream; 0 if none can. This one saves two round trips,
         but a burst of new streams must not have one leader."""
         meta, reports = self.meta, self.meta.reports
@@ -297,102 +276,12 @@ class Assignments:
         able = [key for key in able if not meta.is_full(key, storage)] or able
         able = [key for key in able if not reports[key].is_slow] or able
         if meta.server in able:
-            own = len(self.balance) + _CREATIONS - self._creating.tokens
+            own = len(self.balance) + _CREATIONS - self.creating.tokens
             if all(own <= reports[key].leaders + 1 for key in able if key != meta.server):
                 return meta.server
         return secrets.choice(able or [0])
 
-    def redirect(self, server: int) -> Deferred[Any]:
-        """Let a request go to a server as soon as that has answered, or else be placed again."""
-
-        async def probe() -> None:
-            with suppress(ConsensusError):
-                if self.meta.group is not None:
-                    await self.meta.group.request(server, b"")
-                    raise Misdirected(server)
-            raise Misdirected
-
-        return ensureDeferred(probe())
-
-    def check_subjects(self, account: str, config: StreamConfig) -> Steps[None]:
-        """Check that no other stream has the subjects of a new one."""
-        return self.meta.catalog.account(account).subjects.check(config.name, config.subjects)
-
-    def _new_record(
-        self, account: JetStreamAccount, config: StreamConfig, created: int, servers: Sequence[int]
-    ) -> StreamRecord:
-        encoded, here = go_json(config.to_json()), (self.meta.server,)
-        return StreamRecord(account.name, config.name, created, encoded, 0, tuple(servers), here)
-
-    def create(
-        self,
-        account: JetStreamAccount,
-        config: StreamConfig,
-        servers: Sequence[int],
-        failed: list[int],
-    ) -> Deferred[None]:
-        """Create a stream."""
-
-        def begin() -> Deferred[None]:
-            record = self._new_record(account, config, self.now(), servers)
-            home = self._home(account.name, config.name)
-            return StreamCreation(self, home, record, Quota.of(account.limits, config)).create()
-
-        def try_another(failure: Failure) -> Failure:
-            if (
-                isinstance(failure.value, ApiError)
-                and failure.value.problem == errors.STREAM_CREATE
-            ):
-                failed.append(self.meta.server)
-                others = servers
-                with suppress(ApiError):
-                    others = self.meta.place(config, avoid=failed)
-                if first := self._first(
-                    [key for key in others if key not in failed], config.storage
-                ):
-                    raise Misdirected(first)
-            return failure
-
-        return self._creating.run(begin).addErrback(try_another)
-
-    def restore(
-        self, account: JetStreamAccount, config: StreamConfig, store: IStreamStore
-    ) -> Deferred[None]:
-        """Add a stream whose store is complete, or delete the store."""
-        return ensureDeferred(self._restore(account, config, store))
-
-    async def _restore(
-        self, account: JetStreamAccount, config: StreamConfig, store: IStreamStore
-    ) -> None:
-        try:
-            record = self._new_record(account, config, store.created, self.place(config, None))
-            home = self._home(account.name, config.name)
-            quota = Quota.of(account.limits, config)
-            record = record._replace(config=store.config)
-            await StreamCreation(self, home, record, quota).restore(store)
-        except ApiError as error:
-            if isinstance(error, Unavailable) and error.is_uncertain:
-                raise
-            await store.destroy().addErrback(lambda failure: failure.trap(StoreFailed))
-            if isinstance(error, Misdirected):
-                raise ApiError(errors.STREAM_NAME_EXIST_RESTORE_FAILED) from None
-            raise
-
-    def scaled(self, account: str, name: str) -> Deferred[None]:
-        """Fires when a stream has its new number of replicas, or after a short time."""
-
-        def is_scaled() -> bool:
-            record, replica = self.meta.catalog.find(account, name), self.replica(account, name)
-            if record is None:
-                return True
-            if record.origin is not None:
-                return record.origin.is_move
-            is_alone = len(record.present) == 1 < len(record.wanted)
-            return bool(record.group) == (replica is not None) and not is_alone
-
-        return ensureDeferred(self._soon(is_scaled))
-
-    async def _soon(self, condition: Callable[[], bool]) -> None:
+    async def soon(self, condition: Callable[[], bool]) -> None:
         """Wait a short time at most until a condition holds."""
         began = self.clock.seconds()
         while not condition() and not self.is_closed:
@@ -402,11 +291,9 @@ class Assignments:
             # fewer looks when it takes long, as it does for thousands of requests at once
             await deferLater(self.clock, max(_GLANCE, waited / 4))
 
-    def delete(self, account: str, name: str) -> Deferred[None]:
-        """Delete a stream, wherever it is."""
-        return ensureDeferred(self._delete(account, name))
+    async def delete(self, account: str, name: str) -> None:
+        """Delete a stream, wherever it is. Its account may be unknown."""
 
-    async def _delete(self, account: str, name: str) -> None:
         def deletion(record: StreamRecord | None) -> Delete:
             if record is None:
                 raise ApiError(errors.STREAM_NOT_FOUND)
@@ -423,15 +310,21 @@ class Assignments:
             return not any(map(self.meta.is_online, servers))
 
         # otherwise a replica that does not know yet could take over, and acknowledge messages
-        await self._soon(is_gone)
+        await self.soon(is_gone)
         if account in self.accounts:
             self.accounts[account].advise("DELETED", "delete", name)
 
-    def durables_changed(self, account: str, name: str) -> None:
-        """Let the catalog follow the consumers of a stream in memory."""
-        if (home := self.find(account, name)) is not None:
-            home.durables.changed()
-            self._record_changed(account, name)
+    def purge(self, account: str) -> Deferred[Any]:
+        """Delete all streams of an account, on all servers."""
+
+        def delete_all(_: None) -> Deferred[Any]:
+            names = [*self.meta.catalog.account(account).records]
+            deletions = [
+                ensureDeferred(self.delete(account, name)).addErrback(_is_gone) for name in names
+            ]
+            return gatherResults(deletions, consumeErrors=True)
+
+        return self.meta.refresh().addCallback(delete_all)
 
     # health, and the end
 
@@ -468,3 +361,9 @@ class Assignments:
 
 def _is_tried_again(failure: Failure) -> None:
     failure.trap(ApiError, Conflict)
+
+
+def _is_gone(failure: Failure) -> None:
+    """Another request may have deleted the stream."""
+    if not isinstance(failure.value, ApiError) or failure.value.problem != errors.STREAM_NOT_FOUND:
+        failure.raiseException()

@@ -3,66 +3,76 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
 
+from twisted.internet.defer import Deferred, ensureDeferred
 from zope.interface import implementer
 
+from pubsub.consensus.interfaces import ConsensusError
 from pubsub.gojson import InvalidJson, go_json, omit_empty
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog import moves
-from pubsub.jetstream.catalog.quota import NO_QUOTA, STREAMS, Quota
+from pubsub.jetstream.catalog.quota import NO_QUOTA, STREAMS, Quota, Share
+from pubsub.jetstream.catalog.records import StreamRecord
 from pubsub.jetstream.catalog.state import Conflict
-from pubsub.jetstream.errors import ApiError, OutcomeUnknown
+from pubsub.jetstream.catalog.writes import Unavailable
+from pubsub.jetstream.consumers.rules import consumer_tier
+from pubsub.jetstream.errors import ApiError, MayBeStale, Misdirected, OutcomeUnknown
 from pubsub.jetstream.fields import InvalidField
-from pubsub.jetstream.interfaces import IStreamCatalog
+from pubsub.jetstream.lifecycle.interfaces import Creating, IStreamHomes, Passage
+from pubsub.jetstream.lifecycle.local import account_totals
+from pubsub.jetstream.lifecycle.operations import check_identical
 from pubsub.jetstream.lifecycle.shared import SharedCatalog
+from pubsub.jetstream.replicas.creation import StreamCreation
 from pubsub.jetstream.store.interfaces import IReplicatedStream
 from pubsub.jetstream.usage import FIELDS
 from pubsub.steps import awaited
+from pubsub.store_interfaces import IStreamStore, StoreFailed
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.catalog.meta import MetaGroup
-    from pubsub.jetstream.catalog.records import StreamRecord
+    from twisted.python.failure import Failure
+
+    from pubsub.interfaces import InternalMessage
     from pubsub.jetstream.claims import SubjectClaims
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
+    from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.jetstream.lifecycle.members import CatalogMembers
+    from pubsub.jetstream.replicas.assignments import Assignments
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.jetstream.streams.stream import Stream
     from pubsub.steps import Steps
 
-__all__ = ["MayBeStale", "Misdirected", "ReplicatedCatalog"]
+__all__ = ["ClusterHomes"]
 
 #: Each conflict is a change of the same stream or of its servers; these do not come endlessly.
 _ATTEMPTS = 16
 _MIRROR = b'"mirror":'
 
 
-class Misdirected(ApiError):
-    """A request has had no effect here, and has to find its server again.
-
-    :ivar server: the one that is chosen for a new stream; 0 to ask the catalog.
-    """
-
-    def __init__(self, server: int = 0) -> None:
-        super().__init__(errors.CLUSTER_NOT_AVAIL)
-        self.server = server
-
-
-class MayBeStale(Misdirected):
-    """A creation has to be tried again on this server, when its catalog is up to date."""
-
-
-@implementer(IStreamCatalog)
-class ReplicatedCatalog(SharedCatalog):
+@implementer(IStreamHomes)
+class ClusterHomes(SharedCatalog):
     """All streams of an account, of which this server runs those that it leads.
 
-    Streams are created and deleted by :class:`~pubsub.jetstream.interfaces.IStreamHomes`.
+    A request changes the record of a stream, and the :class:`Assignments` of its servers follow.
+
+    :param route: :meth:`pubsub.jetstream.api.routing.RequestRouter.received`.
     """
 
-    def __init__(self, account: JetStreamAccount, meta: MetaGroup, members: CatalogMembers) -> None:
-        super().__init__(account, members)
-        self._meta = meta
+    replicates = True
+
+    def __init__(
+        self,
+        account: JetStreamAccount,
+        assignments: Assignments,
+        members: CatalogMembers,
+        route: Callable[[str, InternalMessage, Callable[[bytes], bool]], None],
+    ) -> None:
+        self._account, self._members, self._route = account, members, route
+        self.assignments, self._meta = assignments, assignments.meta
+        # the catalog has the reserved bytes of the account
+        self.usages = (account.server_usage,)
         #: the records of mirrors, and the version of the catalog that has them
         self._mirrors: Sequence[StreamRecord] = ()
         self._version = -1
@@ -74,14 +84,19 @@ class ReplicatedCatalog(SharedCatalog):
     def _record(self, stream: str) -> StreamRecord | None:
         return self._meta.catalog.find(self._account.name, stream)
 
-    def is_responsible(self, stream: str) -> bool:
-        """True for a stream that runs here, or does not exist.
+    def route(
+        self, stream: str, request: InternalMessage, is_addressed: Callable[[bytes], bool]
+    ) -> bool:
+        """Give a request to the router, which calls the dispatcher of the right server."""
+        self._route(self._account.name, request, is_addressed)
+        return False
 
-        :raises Misdirected: it exists, and does not run here.
-        """
+    def check_owner(self, stream: str) -> None:
+        """Check that a stream runs here, or does not exist."""
         if stream not in self._account.streams and self._record(stream) is not None:
             raise Misdirected
-        return True
+
+    # the catalog
 
     def refresh(self) -> Steps[None]:
         """Read the latest changes of the other servers."""
@@ -115,7 +130,7 @@ class ReplicatedCatalog(SharedCatalog):
         """Return why streams are offline, as far as the catalog or this server knows."""
         records = filter(None, map(self._record, names))
         known = {record.name: record.offline for record in records if record.offline}
-        return {**super().reasons(names), **known}
+        return {**self._account.unserved.reasons(names), **known}
 
     def totals(self) -> Steps[dict[str, int]]:
         """Return the sums for the streams of all servers; those that are offline reserve, too."""
@@ -129,11 +144,163 @@ class ReplicatedCatalog(SharedCatalog):
                 totals[name] += number
         return totals
 
-    def remove(self, stream: str) -> Steps[None]:
-        """Do nothing: the record of a stream goes before its data."""
+    def own_totals(self) -> dict[str, int]:
+        """Return the numbers for the streams that run here."""
+        account = self._account
+        # in a cluster, nats-server does not count the consumers that mirrors and sources read with
+        totals = account_totals(account, account.consumer_counts[True])
+        for hosted in account.streams.values() if account.limits.tiers else ():
+            config = hosted.stream.config
+            for name in hosted.listed_consumers if config.num_replicas > 1 else ():
+                tier = consumer_tier(hosted.consumers[name].config, config, account.limits)
+                totals[f"R{tier}.consumers"] += 1
+        return totals
+
+    # new streams
+
+    def attempt(
+        self, creating: Creating, requested: StreamConfig, passage: Passage | None
+    ) -> Creating:
+        """Save a round trip: the catalog checks a new record itself, so this server's may be
+        behind. It has to be current only for a refusal, and for what comes from other streams."""
+        assert passage is not None
+        if requested.name in self._account.streams:
+            yield from self.refresh()
+            return (yield from creating)
+        if passage.is_refreshed or not (requested.mirror or requested.sources):
+            try:
+                return (yield from creating)
+            except ApiError as error:
+                if isinstance(error, Misdirected) and error.server:
+                    return ensureDeferred(self._redirect(error.server))
+                if passage.is_refreshed:
+                    raise
+        raise MayBeStale
+
+    async def _redirect(self, server: int) -> HostedStream:
+        """Let a request go to a server as soon as that has answered, or else be placed again."""
+        with suppress(ConsensusError):
+            if self._meta.group is not None:
+                await self._meta.group.request(server, b"")
+                raise Misdirected(server)
+        raise Misdirected
+
+    def check_unique(self, config: StreamConfig, is_restore: bool) -> Steps[None]:
+        """Check the name; for a restore also the subjects, before the client sends its archive."""
+        known = self.find(config.name)
+        if is_restore:
+            if known is not None:
+                raise ApiError(errors.STREAM_NAME_EXIST_RESTORE_FAILED)
+            yield from self._listed()[1].check(config.name, config.subjects)
+        else:
+            check_identical(known or config, config)
+            # the leader of an identical stream answers
+            self.check_owner(config.name)
+
+    def place(self, config: StreamConfig, cluster: str | None) -> Sequence[int]:
+        """Choose the servers of a new stream. The request goes to the first one."""
+        meta, account = self._meta, self._account
+        share = Share(config.num_replicas, config.storage, max(config.max_bytes, 0))
+        quota = Quota.of(account.limits, config)
+        meta.catalog.account(account.name).shares.check(quota, None, share)
+        if cluster is None:
+            return meta.place(config, keep=[meta.server])
+        servers = meta.place(config, cluster)
+        first = self.assignments.first(servers, config.storage) or servers[0]
+        if first != meta.server:
+            raise Misdirected(first)
+        return first, *(server for server in servers if server != first)
+
+    def hold(self, config: StreamConfig) -> Steps[None]:
+        """Do nothing: one write to the catalog takes the name, the subjects and the space."""
         yield from ()
 
-    def add(self, config: StreamConfig) -> Steps[None]:
+    release = hold
+
+    def create(
+        self, config: StreamConfig, servers: Sequence[int], passage: Passage | None
+    ) -> Creating:
+        """Begin to create a stream. If this server cannot store it, another gets the request."""
+        assert passage is not None
+        assignments, failed = self.assignments, passage.failed
+
+        def begin() -> Deferred[None]:
+            encoded = go_json(config.to_json())
+            return self._creation(config, encoded, assignments.now(), servers).create()
+
+        def try_another(failure: Failure) -> Failure:
+            error, others = failure.value, servers
+            if isinstance(error, ApiError) and error.problem == errors.STREAM_CREATE:
+                failed.append(self._meta.server)
+                with suppress(ApiError):
+                    others = self._meta.place(config, avoid=failed)
+                others = [key for key in others if key not in failed]
+                if first := assignments.first(others, config.storage):
+                    raise Misdirected(first)
+            return failure
+
+        yield from ()
+        created = assignments.creating.run(begin).addErrback(try_another)
+        return created.addCallback(self._added, config.name)
+
+    def restore(self, config: StreamConfig, store: IStreamStore) -> Deferred[Any]:
+        """Add a stream whose store is complete, or delete the store."""
+        return ensureDeferred(self._restore(config, store)).addCallback(self._added, config.name)
+
+    async def _restore(self, config: StreamConfig, store: IStreamStore) -> None:
+        try:
+            servers = self._meta.place(config, keep=[self._meta.server])
+            await self._creation(config, store.config, store.created, servers).restore(store)
+        except ApiError as error:
+            if isinstance(error, Unavailable) and error.is_uncertain:
+                raise
+            await store.destroy().addErrback(lambda failure: failure.trap(StoreFailed))
+            if isinstance(error, Misdirected):
+                raise ApiError(errors.STREAM_NAME_EXIST_RESTORE_FAILED) from None
+            raise
+
+    def _creation(
+        self, config: StreamConfig, encoded: bytes, created: int, servers: Sequence[int]
+    ) -> StreamCreation:
+        account, here = self._account, (self._meta.server,)
+        record = StreamRecord(account.name, config.name, created, encoded, 0, tuple(servers), here)
+        return StreamCreation(self.assignments, record, Quota.of(account.limits, config))
+
+    def _added(self, _: object, name: str) -> Deferred[HostedStream]:
+        """Announce a new stream; the Deferred fires when it has started here."""
+        self._account.advise("CREATED", "create", name)
+        hosted = self._account.find(name)
+        return hosted.stream.context.work.run_request(lambda: hosted)
+
+    # existing streams
+
+    def delete(self, stream: str) -> Steps[Deferred[None]]:
+        """Delete the record of a stream. Its servers delete the messages then."""
+        yield from ()
+        return ensureDeferred(self.assignments.delete(self._account.name, stream))
+
+    def scaled(self, stream: str) -> Deferred[None]:
+        """Fires when a stream has its new number of replicas, or after a short time."""
+
+        def is_scaled() -> bool:
+            record = self._record(stream)
+            replica = self.assignments.replica(self._account.name, stream)
+            if record is None:
+                return True
+            if record.origin is not None:
+                return record.origin.is_move
+            is_alone = len(record.present) == 1 < len(record.wanted)
+            return bool(record.group) == (replica is not None) and not is_alone
+
+        return ensureDeferred(self.assignments.soon(is_scaled))
+
+    def durables_changed(self, stream: str) -> None:
+        """Let the catalog follow the consumers of a stream in memory."""
+        if (home := self.assignments.find(self._account.name, stream)) is not None:
+            home.durables.changed()
+            self.assignments.record_changed(home.account, stream)
+
+    def record(self, config: StreamConfig) -> Steps[None]:
         """Replace the configuration of a stream that runs here, and choose other servers if it
         calls for them."""
         stream = self._account.find(config.name).stream

@@ -20,9 +20,8 @@ from pubsub.consensus.members import FIRST_ENTRY
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.catalog.writes import Unavailable
-from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.errors import ApiError, Misdirected
 from pubsub.jetstream.lifecycle.unserved import UnservedStream
-from pubsub.jetstream.replicas.cluster_homes import Misdirected
 from pubsub.jetstream.replicas.home import draw_group, stored_fields
 from pubsub.jetstream.replicas.reservations import reservations, reserve, unrepresented
 from pubsub.store_interfaces import StoreFailed
@@ -34,7 +33,6 @@ if TYPE_CHECKING:
     from pubsub.jetstream.catalog.quota import Quota
     from pubsub.jetstream.catalog.records import StreamRecord
     from pubsub.jetstream.replicas.assignments import Assignments
-    from pubsub.jetstream.replicas.home import Home
     from pubsub.jetstream.replicas.replica import Replica
     from pubsub.store_interfaces import IStreamStore
 
@@ -49,14 +47,14 @@ _SLOW = 2.0
 class StreamCreation:
     """One new stream. When a Deferred fires, it runs, unless its account is gone.
 
-    The Deferreds fail with :class:`~pubsub.jetstream.replicas.cluster_homes.Misdirected` if another
+    The Deferreds fail with :class:`~pubsub.jetstream.errors.Misdirected` if another
     request has created one of that name.
     """
 
-    def __init__(self, homes: Assignments, home: Home, record: StreamRecord, quota: Quota) -> None:
+    def __init__(self, homes: Assignments, record: StreamRecord, quota: Quota) -> None:
         self._homes = homes
         self._meta = homes.meta
-        self._home = home
+        self._home = homes.home(record.account, record.name)
         self._record = record
         self._quota = quota
 

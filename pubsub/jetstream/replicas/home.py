@@ -1,7 +1,7 @@
 """What this server has of one stream name, and how that follows the catalog.
 
 Theory of operation. A server has at most one *copy* of a name: a single stream, which is in
-:class:`~pubsub.jetstream.lifecycle.singles.SingleStreams`, or a :class:`Replica`. :meth:`Home._step` compares
+:class:`SingleStreams`, or a :class:`Replica`. :meth:`Home._step` compares
 it with the record, and does one thing. Each step is durable before the next one begins, so a
 restart goes on wherever the last process has ended:
 
@@ -48,10 +48,9 @@ from pubsub.gojson import decode_object
 from pubsub.jetstream.catalog.records import GONE, Confirm, Delete
 from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.catalog.writes import Unavailable
-from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.errors import ApiError, Misdirected
 from pubsub.jetstream.lifecycle.singles import group_of
 from pubsub.jetstream.lifecycle.unserved import UnservedStream
-from pubsub.jetstream.replicas.cluster_homes import Misdirected, ReplicatedCatalog
 from pubsub.jetstream.replicas.comparison import CopySummary
 from pubsub.jetstream.replicas.durables import DurableConsumers, restore_consumers
 from pubsub.jetstream.replicas.info import advise
@@ -68,6 +67,7 @@ if TYPE_CHECKING:
     from pubsub.consensus.interfaces import IGroup
     from pubsub.jetstream.catalog.records import StreamRecord
     from pubsub.jetstream.replicas.assignments import Assignments
+    from pubsub.jetstream.replicas.cluster_homes import ClusterHomes
     from pubsub.store_interfaces import IStreamStore
 
 __all__ = ["Copy", "Home", "draw_group", "stored_fields"]
@@ -735,7 +735,7 @@ class Home:
 
         if not self._is_correcting:
             self._is_correcting = True
-            correct = cast("ReplicatedCatalog", account.catalog).correct
+            correct = cast("ClusterHomes", account.homes).correct
             done = hosted.stream.context.work.run_request(correct, hosted.stream)
             done.addErrback(failed).addBoth(self._corrected)
 

@@ -4,7 +4,7 @@ Each stream belongs to a *shard*, which its account and name determine. One serv
 shard, and answers the requests about its streams. The server with the first shard answers the
 requests about all streams of an account::
 
-    request ──▶ Dispatcher ──▶ ShardedCatalog ──▶ Shards ──▶ IShard (catalog in the database)
+    request ──▶ Dispatcher ──▶ ShardedHomes ────▶ Shards ──▶ IShard (catalog in the database)
                                      │
                                      └─────────▶ CatalogMembers ──▶ the other servers
 """

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
-from zope.interface import implementer
-
 from pubsub.gojson import go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.interfaces import IStreamCatalog
+from pubsub.jetstream.lifecycle.local import LocalHomes
 from pubsub.jetstream.lifecycle.shared import SharedCatalog
 from pubsub.store_interfaces import CatalogRecord, StoreFailed
 
@@ -24,20 +22,19 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.steps import Steps
 
-__all__ = ["ShardedCatalog"]
+__all__ = ["ShardedHomes"]
 
 
 class _AddedAgain(Exception):
     """A new stream has the name of one that was to be removed."""
 
 
-@implementer(IStreamCatalog)
-class ShardedCatalog(SharedCatalog):
+class ShardedHomes(SharedCatalog, LocalHomes):
     """All streams of an account, of which this server has those in its shards."""
 
     def __init__(self, account: JetStreamAccount, shards: Shards, members: CatalogMembers) -> None:
-        super().__init__(account, members)
-        self._shards = shards
+        super().__init__(account)
+        self._shards, self._members = shards, members
         #: the latest :meth:`remove` of streams that are still in the catalog
         self._removals: dict[str, object] = {}
 
@@ -67,11 +64,7 @@ class ShardedCatalog(SharedCatalog):
         """Return the configuration of a stream on any server."""
         return self._known.configs.get(stream)
 
-    def alternates(self, stream: str, cluster: str | None) -> Sequence[dict[str, str]]:
-        """Return none: the servers of a database are equally near."""
-        return ()
-
-    def add(self, config: StreamConfig) -> Steps[None]:
+    def record(self, config: StreamConfig) -> Steps[None]:
         """Add a stream to the catalog in the database, or replace its configuration."""
         record = go_json(config.to_json())
         yield from self._write(config.name, record, partial(self._check, config))

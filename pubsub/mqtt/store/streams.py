@@ -81,7 +81,7 @@ class StreamWatch:
         """Look at one stream again, or at all, since an advisory of another server can be lost."""
         try:
             if name:
-                yield from self._account.catalog.refresh()
+                yield from self._account.homes.refresh()
                 self._update(name)
             else:
                 yield from self.read_all()
@@ -94,14 +94,13 @@ class StreamWatch:
 
         :raises ApiError: the other servers do not answer.
         """
-        names: Sequence[str] = yield from self._account.catalog.names("")
+        names: Sequence[str] = yield from self._account.homes.names("")
         yield from for_each({*names, *self._subjects.by_stream}, self._update)
         return names
 
     def _update(self, name: str) -> None:
         account = self._account
-        hosted = account.streams.get(name)
-        config = hosted.stream.config if hosted is not None else account.catalog.find(name)
+        config = account.config_of(name)
         subjects: Sequence[str] = ()
         if config is not None:
             subjects = () if config.no_ack or config.sealed else config.subjects

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import pytest
+from zope.interface.verify import verifyObject
 
+from pubsub.jetstream.lifecycle.interfaces import IStreamHomes
 from pubsub.jetstream.replicas.assignments import Assignments
 from tests.jetstream.clustered.looking import ask, code, config
 from tests.simulation.cluster import Cluster
@@ -19,7 +21,7 @@ def prefer(cluster: Cluster, founder: Machine) -> None:
         key: int = founder.meta.server
         return key if homes.meta.is_in_reach(key) else servers[0]
 
-    cluster.patch.setattr(Assignments, "_first", first)
+    cluster.patch.setattr(Assignments, "first", first)
 
 
 def by_role(cluster: Cluster) -> list[Machine]:
@@ -29,6 +31,7 @@ def by_role(cluster: Cluster) -> list[Machine]:
 
 def test_the_round_trips_of_a_creation(cluster: Cluster) -> None:
     leader, one, other = by_role(cluster)
+    assert verifyObject(IStreamHomes, leader.server.jetstream.accounts["A"].homes)
     cluster.links(delay=_ROUND_TRIP / 2)
     counts = []
     for entry, founder in (leader, leader), (one, one), (one, leader), (one, other):

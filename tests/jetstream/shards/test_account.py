@@ -10,7 +10,7 @@ import pytest
 from twisted.internet.defer import Deferred
 from zope.interface.verify import verifyObject
 
-from pubsub.jetstream.interfaces import IStreamCatalog
+from pubsub.jetstream.lifecycle.interfaces import IStreamHomes
 from pubsub.values.jetstream import NO_LIMITS
 from tests.jetstream.shards.database import Database, ShardedWorld
 
@@ -24,7 +24,7 @@ def pair(**options: Any) -> tuple[ShardedWorld, ShardedWorld]:
 
 def test_each_stream_is_on_one_server_and_all_are_listed() -> None:
     one, two = pair()
-    verifyObject(IStreamCatalog, one.jetstream.accounts["A"].catalog)
+    verifyObject(IStreamHomes, one.jetstream.accounts["A"].homes)
     for name in NAMES:
         one.stream(name)
         two.publish(f"{name}.x", b"1")

@@ -17,7 +17,7 @@ _ACCOUNT, _SERVER = 10002, 10023
 
 def limit(world: World, size: int, of_server: bool = False) -> None:
     account = world.jetstream.accounts["A"]
-    account.usages[of_server].most[FILE] = size
+    account.homes.usages[of_server].most[FILE] = size
 
 
 def state(world: World, name: str = "S") -> Any:
