@@ -12,19 +12,13 @@ from typing import TYPE_CHECKING
 
 from pubsub import health
 from pubsub.health import HealthProblem, classified
-from pubsub.jetstream.replicas.health import NO_QUORUM
 from pubsub.steps import for_each
 
 if TYPE_CHECKING:
     from pubsub.jetstream.clustered import ClusteredJetStream
-    from pubsub.jetstream.replicas.replica import Replica
     from pubsub.steps import Steps
 
-__all__ = ["meta_problem", "replica_error", "stream_problems"]
-
-#: Seconds without a leader after which waiting is no remedy. Replicas whose account is unknown
-#: begin their election only after ``NO_QUORUM``.
-_STUCK = 3 * NO_QUORUM
+__all__ = ["meta_problem", "stream_problems"]
 
 
 def meta_problem(cluster: ClusteredJetStream) -> HealthProblem | None:
@@ -44,22 +38,6 @@ def meta_problem(cluster: ClusteredJetStream) -> HealthProblem | None:
     if not (meta.is_current and meta.group.is_current):
         return health.CATCHING_UP.problem("JetStream is not current with the meta leader")
     return health.CATCHING_UP.problem("JetStream is still recovering meta layer")
-
-
-def replica_error(replica: Replica) -> str:
-    """Why a replica could not lead its stream at once; ``""`` if it could."""
-    group, problem = replica.group, replica.problem
-    if replica.recovery.busy:
-        return f"stream catching up: {problem}"
-    if replica.store is not None and replica.store.write_error:
-        return f"stream write error: {problem}"
-    if group is None:
-        return f"group node missing{problem and ': '}{problem}"
-    if problem or not group.leader:
-        return f"group node unhealthy: {problem or 'its group has no leader'}"
-    if group.replica not in group.members.voters:
-        return "stream catching up: the replica does not vote yet"
-    return "" if group.is_current else "group node unhealthy: the replica is behind its leader"
 
 
 def stream_problems(
@@ -88,43 +66,11 @@ def _problem(cluster: ClusteredJetStream, account: str, name: str) -> HealthProb
     home, is_late = cluster.homes.find(account, name), cluster.lag.is_late(account, name)
     known = cluster.homes.problem(home) if home is not None else None
     replica = home.replica if home is not None else None
-    if known is not None and (replica is None or known.text != replica.problem):
+    if known is not None and (replica is None or known.text != replica.health.problem):
         known = classified(known, health.REPLICA_FAILED)
         return known if is_late or known.condition is not health.CATCHING_UP else None
     if replica is None:
         return health.CATCHING_UP.problem("stream not found", account, name) if is_late else None
     if home is not None and home.record is not None and home.record.founding:
         return None
-    missing = cluster.lag.missing_servers(replica) if replica.leaderless >= NO_QUORUM else []
-    is_stuck = min(replica.leaderless, cluster.lag.in_contact) >= _STUCK
-    if condition := _condition(replica, is_late, is_stuck):
-        return condition.problem(replica_error(replica), account, name)
-    if text := _losses(replica):
-        return health.REPLICA_FAILED.problem(text, account, name)
-    if missing:
-        text = f"group node unhealthy: its group has no leader, and waits for {', '.join(missing)}"
-        return health.STREAM_UNAVAILABLE.problem(text, account, name)
-    return None
-
-
-def _condition(replica: Replica, is_late: bool, is_stuck: bool) -> health.HealthCondition | None:
-    """What is wrong with a replica, as far as that is up to this server."""
-    faults = replica.health
-    if replica.store is not None and replica.store.write_error:
-        return health.WRITE_FAILED
-    if faults.violation or faults.unstartable or faults.ended:
-        return health.REPLICA_FAILED
-    if is_late or faults.diverged or replica.recovery.is_rebuilding:
-        return health.REPLICA_FAILED if is_stuck else health.CATCHING_UP
-    return None
-
-
-def _losses(replica: Replica) -> str:
-    """Not after a restart: ``/healthz`` would fail on all servers, and for ever."""
-    lost = replica.store.lost if replica.store is not None and replica.recovery.has_lost else ()
-    if not lost:
-        return ""
-    return (
-        f"no replica has {len(lost)} of its messages, which its info lists; "
-        "restart this server to acknowledge that"
-    )
+    return replica.health.check(cluster.lag, is_late)

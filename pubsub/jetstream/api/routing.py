@@ -37,7 +37,7 @@ from pubsub.jetstream.api.streams import with_versions
 from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError, MayBeStale, Misdirected, OutcomeUnknown
 from pubsub.jetstream.lifecycle.interfaces import Passage
-from pubsub.jetstream.replicas.replica import NO_QUORUM
+from pubsub.jetstream.replicas.health import NO_QUORUM
 from pubsub.steps import result_of
 from pubsub.values.jetstream import API_SUBJECTS
 from pubsub.wire.headers import get_header
@@ -348,7 +348,7 @@ class RequestRouter:
         replica = self.homes.replica(passage.account, name)
         if record is not None and not record.offline and self.homes.is_open:
             target = self._target(record, replica)
-            is_leaderless = replica is not None and replica.leaderless >= NO_QUORUM
+            is_leaderless = replica is not None and replica.health.leaderless >= NO_QUORUM
             if target not in (0, meta.server) and not (is_leaderless and passage.hops >= _HOPS):
                 return target
             if replica is not None and is_leaderless and not row.is_of_catalog:
@@ -400,7 +400,9 @@ class RequestRouter:
         home = self.homes.find(record.account, record.name)
         offline = record.offline or (home.offline if home is not None else "")
         # replicas without a store pass requests to each other, even if no server has a copy
-        is_stuck = replica is not None and replica.leaderless >= NO_QUORUM and row.is_of_catalog
+        is_stuck = (
+            replica is not None and replica.health.leaderless >= NO_QUORUM and row.is_of_catalog
+        )
         if not offline and not is_stuck and self._target(record, replica):
             # it is about to start here
             return 0

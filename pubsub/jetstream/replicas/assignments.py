@@ -338,7 +338,9 @@ class Assignments:
         if record is not None and record.founding:
             return None
         offline = (record.offline if record else "") or (home.offline if home.is_lost else "")
-        text = offline or home.trouble or home.leftover or (replica.problem if replica else "")
+        text = (
+            offline or home.trouble or home.leftover or (replica.health.problem if replica else "")
+        )
         waits = not (self._was_current and self.is_open)
         if not text and waits and replica is None and not home.is_released:
             text = "it waits for the catalog of the cluster"

@@ -1,4 +1,4 @@
-"""What a replica reports about itself: its faults, and whether its group has a leader."""
+"""The faults of a replica, and their rows in the table of :mod:`pubsub.health`."""
 
 from __future__ import annotations
 
@@ -6,15 +6,20 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger, LogLevel
 
+from pubsub import health
 from pubsub.jetstream.replicas import info
 
 if TYPE_CHECKING:
+    from pubsub.jetstream.replicas.lag_watch import LagWatch
     from pubsub.jetstream.replicas.replica import Replica
 
 __all__ = ["NO_QUORUM", "ReplicaHealth"]
 
 #: Seconds without a leader after which a group has lost its quorum, as in nats-server.
 NO_QUORUM = 10.0
+#: Seconds without a leader after which waiting is no remedy. Replicas whose account is unknown
+#: begin their election only after ``NO_QUORUM``.
+_STUCK = 3 * NO_QUORUM
 
 
 class ReplicaHealth:
@@ -56,12 +61,54 @@ class ReplicaHealth:
         if self.violation:
             return self.violation
         replica = self._replica
-        stalled = replica.store.write_error if replica.store is not None else ""
-        text = replica.recovery.problem or self.diverged or stalled or self.unstartable
+        text = replica.recovery.problem or self.diverged or self._write_error or self.unstartable
         # without their account, the replicas begin to elect a leader only after that time
         if not text and self.leaderless >= NO_QUORUM * (1 if replica.account is not None else 2):
             return self.ended or "its group has no leader: most of its replicas are unavailable"
         return text or self.ended
+
+    @property
+    def _write_error(self) -> str:
+        store = self._replica.store
+        return store.write_error if store is not None else ""
+
+    @property
+    def error(self) -> str:
+        """Why the replica could not lead at once, in nats-server's words; ``""`` if it could."""
+        group, problem = self._replica.group, self.problem
+        if self._replica.recovery.busy:
+            return f"stream catching up: {problem}"
+        if self._write_error:
+            return f"stream write error: {problem}"
+        if group is None:
+            return f"group node missing{problem and ': '}{problem}"
+        if problem or not group.leader:
+            return f"group node unhealthy: {problem or 'its group has no leader'}"
+        if group.replica not in group.members.voters:
+            return "stream catching up: the replica does not vote yet"
+        return "" if group.is_current else "group node unhealthy: the replica is behind its leader"
+
+    def check(self, lag: LagWatch, is_late: bool) -> health.HealthProblem | None:
+        """Return the first row of the health table that applies."""
+        replica, store = self._replica, self._replica.store
+        row, text = health.REPLICA_FAILED, ""
+        if self._write_error:
+            row = health.WRITE_FAILED
+        elif self.violation or self.unstartable or self.ended:
+            row = health.REPLICA_FAILED
+        elif is_late or self.diverged or replica.recovery.is_rebuilding:
+            if min(self.leaderless, lag.in_contact) < _STUCK:
+                row = health.CATCHING_UP
+        # not after a restart: /healthz would fail on all servers, and for ever
+        elif store is not None and replica.recovery.has_lost and (lost := store.lost):
+            text = f"no replica has {len(lost)} of its messages, which its info lists; "
+            text += "restart this server to acknowledge that"
+        elif self.leaderless >= NO_QUORUM and (missing := lag.missing_servers(replica)):
+            row, names = health.STREAM_UNAVAILABLE, ", ".join(missing)
+            text = f"group node unhealthy: its group has no leader, and waits for {names}"
+        else:
+            return None
+        return row.problem(text or self.error, replica.account_name, replica.name)
 
     def note_leader(self) -> bool:
         """Note whether the group has a leader; return whether it has just lost it."""

@@ -555,7 +555,7 @@ class Home:
         """Become the holder of a stream whose group has ended, if that falls to this server."""
         self.wake_later()
         patience = _ALONE if replica.storage == FILE else _ELECTION
-        if (replica.leaderless < patience and not replica.leader) or record.founding:
+        if (replica.health.leaderless < patience and not replica.leader) or record.founding:
             return False
         meta, holders = self._meta, record._replace(copies=()).servers
         gone = {key for key, _, text in record.copies if text == GONE and not meta.is_online(key)}
@@ -650,7 +650,7 @@ class Home:
         if is_stranded or not replica.leads:
             # Its Raft log may have entries that the store lacks, until it has been elected.
             patience = _ALONE if replica.storage == FILE else _ELECTION
-            if replica.leaderless < patience and not is_stranded:
+            if replica.health.leaderless < patience and not is_stranded:
                 self._homes.later(self)
                 return False
             # an earlier attempt to record the group must not succeed after this

@@ -74,7 +74,7 @@ def _members(replica: Replica, without: int = 0) -> dict[int, dict[str, Any]]:
             is_pending = not each.is_voter or each.replica in replica.reserved
             states[server_of(each.replica)] = is_current, each.lag, is_pending
         if site.host.server != without:
-            is_current = bool(group.is_current) and not replica.problem
+            is_current = bool(group.is_current) and not replica.health.problem
             states[site.host.server] = is_current, 0, not group.members.has_vote(group.replica)
     states.pop(without, None)
     members = {}

@@ -94,7 +94,7 @@ class LagWatch:
         replica = self._homes.replica(account, name)
         # the time for which other servers are missing does not count against this one
         if replica is not None and self.missing_servers(replica):
-            has_waited = min(replica.leaderless, self.in_contact) >= NO_QUORUM
+            has_waited = min(replica.health.leaderless, self.in_contact) >= NO_QUORUM
             since = now if since > -inf or has_waited else since
         self._since[account, name] = since
         return now - since >= GRACE or self._meta_since == -inf

@@ -71,7 +71,7 @@ if TYPE_CHECKING:
     from pubsub.steps import Slices, Steps
     from pubsub.store_interfaces import IStore
 
-__all__ = ["NO_QUORUM", "Replica", "ReplicaSite", "ReplicaState"]
+__all__ = ["Replica", "ReplicaSite", "ReplicaState"]
 
 #: Seconds until a replica that has ended begins again.
 _RETRY = 1.0
@@ -213,19 +213,9 @@ class Replica:
         return server_of(self.group.leader) if self.group is not None else 0
 
     @property
-    def leaderless(self) -> float:
-        """The seconds for which the group has had no leader; 0.0 if it has one."""
-        return self.health.leaderless
-
-    @property
     def is_settled(self) -> bool:
         """Whether the wanted servers are the voters."""
         return self.group is not None and bool(self.group.is_settled)
-
-    @property
-    def problem(self) -> str:
-        """What is wrong with this replica, for the operator; ``""`` if nothing."""
-        return self.health.problem
 
     def cluster_info(self) -> dict[str, Any]:
         """``ClusterInfo``, as answers contain it."""
@@ -558,7 +548,7 @@ class Replica:
         if self.gives_way and self.leader != self.site.host.server:
             return True
         # If no server has the account, one leads all the same, so that the members can change.
-        return self.account is None and self.leaderless < NO_QUORUM
+        return self.account is None and self.health.leaderless < NO_QUORUM
 
     @property
     def _can_finish(self) -> bool:
@@ -945,7 +935,7 @@ class Replica:
             yield self._stopped()
         store = self.store
         if store is None or self._is_unfit:
-            raise StoreFailed(self.problem or "the store is not open")
+            raise StoreFailed(self.health.problem or "the store is not open")
         yield self._leave_group(store)
 
     def _leave_group(self, store: IReplicatedStream) -> Deferred[None]:

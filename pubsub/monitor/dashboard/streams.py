@@ -46,9 +46,7 @@ def _find(state: IServerState, key: StreamKey) -> HostedStream | None:
 
 def _replicas(replica: Replica) -> dict[str, Any]:
     """The leader and the followers of a stream. Only the leader knows the lag of the others."""
-    from pubsub.monitor.cluster_health import replica_error
-
-    info, problem = replica.cluster_info(), replica_error(replica)
+    info, problem = replica.cluster_info(), replica.health.error
     own = replica.server_name(replica.site.host.server)
 
     def state(peer: dict[str, Any]) -> str:

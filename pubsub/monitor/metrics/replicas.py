@@ -36,9 +36,7 @@ def _replicas(state: IServerState) -> Sequence[Replica]:
 
 
 def _is_current(replica: Replica) -> bool:
-    from pubsub.monitor.cluster_health import replica_error
-
-    return not replica_error(replica)
+    return not replica.health.error
 
 
 def _followers(replica: Replica) -> dict[int, tuple[bool, int | None]]:

@@ -52,7 +52,7 @@ def converge(cluster: Cluster, count: int = 3, seconds: float = 60) -> State:
 
     def sound() -> list[Any]:
         found = [each for each in map(replica_of, cluster) if each and each.store and each.group]
-        found = [each for each in found if each.group.is_current and not each.problem]
+        found = [each for each in found if each.group.is_current and not each.health.problem]
         is_one = len({(each.group_id, each.store.applied) for each in found}) == 1
         is_idle = not any(each.store.uncommitted or each.store.damage for each in found)
         return found if is_one and is_idle and len(found) == count else []

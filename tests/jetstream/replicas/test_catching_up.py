@@ -66,7 +66,7 @@ def leave_behind(cluster: Cluster, **config: object) -> tuple[Machine, Machine, 
 
 def start_copying(cluster: Cluster, machine: Machine) -> None:
     machine.start()
-    cluster.until(lambda: replica_of(machine) and "%" in replica_of(machine).problem)
+    cluster.until(lambda: replica_of(machine) and "%" in replica_of(machine).health.problem)
 
 
 def test_replica_of_a_new_stream_needs_no_request_and_that_of_an_empty_one_one(
@@ -164,7 +164,7 @@ def test_replica_that_catches_up_gives_no_quorum(
         assert answers == []
         # however often it has failed, it keeps what it had
         assert replica_of(behind).store.messages == 20
-        assert "is catching up: waiting, as" in replica_of(behind).problem
+        assert "is catching up: waiting, as" in replica_of(behind).health.problem
         assert logged(cluster, "Stream A > S: the replica is catching up: waiting")
     assert payloads(converge(cluster, 2)) in (published(120), published(121))
 
@@ -183,7 +183,7 @@ def test_leader_whose_changes_need_the_replica_that_catches_up_lets_it(
     other.crash()
     client.begin("S.a", text(121))
     cluster.advance(20)
-    assert bool(replica_of(behind).problem) != resigns
+    assert bool(replica_of(behind).health.problem) != resigns
     if resigns:
         assert payloads(converge(cluster, 2)) == published(121)
 

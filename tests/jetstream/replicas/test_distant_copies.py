@@ -96,7 +96,9 @@ class Load:
 
 def is_current(machine: Machine, name: str = "S") -> bool:
     replica = replica_of(machine, name)
-    return bool(replica and replica.group and not replica.problem and replica.group.is_current)
+    return bool(
+        replica and replica.group and not replica.health.problem and replica.group.is_current
+    )
 
 
 def returns_under(cluster: Cluster, name: str, **config: Any) -> Load:
@@ -111,7 +113,7 @@ def returns_under(cluster: Cluster, name: str, **config: Any) -> Load:
     cluster.advance(1.5)
     far.start()
     cluster.until(lambda: is_current(far), 5)
-    assert not cluster.scheduler.run(1.5, lambda: replica_of(far).problem)
+    assert not cluster.scheduler.run(1.5, lambda: replica_of(far).health.problem)
     assert far.meta.host.statistics()["restores"]
     return load
 

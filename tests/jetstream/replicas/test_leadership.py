@@ -261,11 +261,11 @@ def test_nothing_is_acknowledged_without_a_quorum(files: Failover) -> None:
     cluster.advance(15)
     assert unknown == []
     assert client.send("S.a")[0].headers[0] == NO_RESPONDERS
-    assert "no leader" in files.replica(leader).problem
+    assert "no leader" in files.replica(leader).health.problem
     for other in cluster.others(leader):
         other.start()
     assert len(_sizes(files)) == 1
-    assert files.replica(leader).problem == ""
+    assert files.replica(leader).health.problem == ""
 
 
 def test_a_follower_that_differs_is_rebuilt(world: Failover) -> None:
@@ -278,8 +278,8 @@ def test_a_follower_that_differs_is_rebuilt(world: Failover) -> None:
         follower.store.remove(2)
         follower.store.commit()
     world.client.begin("S.a")
-    assert "differs from its leader" in world.cluster.until(lambda: follower.problem)
-    world.cluster.until(lambda: not follower.problem)
+    assert "differs from its leader" in world.cluster.until(lambda: follower.health.problem)
+    world.cluster.until(lambda: not follower.health.problem)
     assert _sizes(world) == {(4, 4)}
     assert any("is rebuilt from the others" in line for line in world.cluster.log)
 
@@ -301,7 +301,7 @@ def test_a_replica_without_its_account_follows_but_does_not_lead(world: Failover
         reload(machine, "disabled")
     world.cluster.advance(15)
     assert world.cluster.serving() == []
-    assert [world.replica(each).problem for each in world.cluster] == [""] * 3
+    assert [world.replica(each).health.problem for each in world.cluster] == [""] * 3
     reload(old, "enabled")
     assert world.leader() is old
     assert world.cluster.client(old).publish("S.a")["seq"] == last + 1
