@@ -6,7 +6,7 @@ import ast
 import gc
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import cache
 from pathlib import Path
 
@@ -69,6 +69,33 @@ LAYERS = (
     ("testing",),
 )
 RANK = {name: rank for rank, names in enumerate(LAYERS) for name in names}
+
+#: The same inside two packages. Names in one string may import each other.
+INNER_LAYERS = {
+    "pubsub.jetstream": (
+        # the compiled twins in ``native`` belong to the modules that load them
+        ("clock_watch", "errors", "extensions", "fields", "limits", "native", "patterns", "status"),
+        ("claims", "sequence_sets", "subject_tree"),
+        ("filters", "other_stores", "store"),
+        ("streams consumers origins compiled interest interfaces names service_rules",),
+        ("advisories", "service_writer", "usage"),
+        ("lifecycle", "catalog"),
+        ("shards", "replicas", "backups natsfiles", "disk_watch"),
+        ("api",),
+        ("service clustered",),
+        ("figures",),
+    ),
+    "pubsub.jetstream.lifecycle": (
+        ("host", "owners", "unserved"),
+        ("interfaces",),
+        ("consumers",),
+        ("account",),
+        ("operations", "singles"),
+        ("local",),
+        ("members",),
+        ("shared",),
+    ),
+}
 
 #: Packages within one layer that still import each other. This list may only get shorter.
 PACKAGE_CYCLES = [
@@ -462,6 +489,32 @@ def _import_graph(*, run_time: bool) -> dict[str, set[str]]:
         module: {name for _, name in _imports(path, run_time=run_time) if name in modules}
         for module, path in modules.items()
     }
+
+
+def _upward(package: str, layers: Sequence[Sequence[str]]) -> list[str]:
+    """The imports within a package that do not point down, with those for type checkers."""
+    places = {
+        name: (rank, group)
+        for rank, groups in enumerate(layers)
+        for group in groups
+        for name in group.split()
+    }
+    depth, wrong = package.count(".") + 1, []
+    for path in SOURCES:
+        if (module := _module(path)).startswith(f"{package}."):
+            own = places[module.split(".")[depth]]
+            for line, name in _imports(path):
+                other = places[name.split(".")[depth]] if name.startswith(f"{package}.") else own
+                if other != own and other[0] >= own[0]:
+                    wrong.append(f"{_name(path)}:{line} imports {name}")
+    return wrong
+
+
+@pytest.mark.parametrize("package", INNER_LAYERS)
+def test_imports_point_down_inside_jetstream(package: str) -> None:
+    """Every module has a place in INNER_LAYERS."""
+    assert _upward(package, INNER_LAYERS[package]) == []
+    assert _upward(package, INNER_LAYERS[package][::-1])
 
 
 def test_cycles_are_found() -> None:
