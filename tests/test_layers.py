@@ -8,9 +8,12 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from functools import cache
+from importlib import import_module
 from pathlib import Path
 
 import pytest
+
+from tests.releases.surface import MODULES
 
 ROOT = Path(__file__).parent.parent
 PACKAGE = ROOT / "pubsub"
@@ -74,11 +77,12 @@ RANK = {name: rank for rank, names in enumerate(LAYERS) for name in names}
 INNER_LAYERS = {
     "pubsub.jetstream": (
         # the compiled twins in ``native`` belong to the modules that load them
-        ("clock_watch", "errors", "extensions", "fields", "limits", "native", "patterns", "status"),
-        ("claims", "sequence_sets", "subject_tree"),
+        ("native",),
+        ("clock_watch", "errors", "extensions", "fields", "limits", "patterns", "status"),
+        ("claims", "responses", "sequence_sets", "subject_tree"),
         ("filters", "other_stores", "store"),
         ("streams consumers origins compiled interest interfaces names service_rules",),
-        ("advisories", "service_writer", "usage"),
+        ("advisories", "declarations", "service_writer", "usage"),
         ("lifecycle", "catalog"),
         ("shards", "replicas", "backups natsfiles", "disk_watch"),
         ("api",),
@@ -236,6 +240,19 @@ def test_mqtt_does_not_know_how_streams_are_stored() -> None:
     inside = r"jetstream\.(store|native\.\w+_tail)\b|\bstore\.(_|(append|log|losses)\b)"
     assert _lines_with(inside, "mqtt") == []
     assert _lines_with(inside, "jetstream")
+
+
+def _private_imports(package: str) -> set[str]:
+    public = {f"pubsub.{name}" for name in MODULES}
+    public |= {f"{each}.{name}" for each in public for name in import_module(each).__all__}
+    names = {name for path in (PACKAGE / package).rglob("*.py") for _, name in _imports(path)}
+    return {name for name in names - public if re.match(rf"pubsub\.(?!{package}\b)", name)}
+
+
+def test_declared_streams_import_only_public_names() -> None:
+    """They show that another package could provide such a plugin."""
+    assert _private_imports("declared") == set()
+    assert _private_imports("mqtt")
 
 
 def test_there_are_no_relative_imports() -> None:

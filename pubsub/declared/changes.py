@@ -12,12 +12,12 @@ import json
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
-from pubsub.jetstream.fields import parse_moment
+from pubsub.jetstream.responses import parse_moment
 from pubsub.router.subjects import is_subset
 from pubsub.values.digests import short_hash
 
 if TYPE_CHECKING:
-    from pubsub.declared.entries import ApiFields
+    from pubsub.jetstream.declarations import ApiFields
 
 __all__ = ["EntryChange", "consumer_loss", "stream_loss"]
 

@@ -22,19 +22,24 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from pubsub import health
 from pubsub.declared.changes import EntryChange, consumer_loss, stream_loss
-from pubsub.declared.entries import (
+from pubsub.errors import ConfigError, PubSubError, RequestTimeout
+from pubsub.jetstream.declarations import (
     CONSUMER_DEFAULTS,
     ApiFields,
     DeclaredStream,
     has_own_jetstream,
     read_declared,
 )
-from pubsub.errors import ConfigError, PubSubError, RequestTimeout
-from pubsub.jetstream import errors
+from pubsub.jetstream.responses import ApiCallFailed, read_response
 from pubsub.part_interfaces import IReportingPart, IServerPartPlugin
-from pubsub.parts.part import ServerPart
+from pubsub.parts.part import (
+    CHANGE_REJECTED,
+    PART_BUSY,
+    PART_FAILED,
+    STREAM_UNAVAILABLE,
+    ServerPart,
+)
 from pubsub.store_interfaces import StoreProblem
 
 if TYPE_CHECKING:
@@ -46,34 +51,26 @@ __all__ = ["DeclaredStreams", "DeclaredStreamsPlugin"]
 
 #: Seconds for an answer; and the shortest and the longest pause between two attempts.
 _PATIENCE, _FIRST_PAUSE, _LONGEST_PAUSE = 5.0, 0.1, 5.0
-_ABSENT = {errors.STREAM_NOT_FOUND.number, errors.CONSUMER_NOT_FOUND.number}
-#: The cluster has no leader yet, or another server was quicker.
-_PASSING = {
-    0,
-    errors.CLUSTER_NOT_AVAIL.number,
-    errors.STREAM_NAME_EXIST.number,
-    errors.CONSUMER_ALREADY_EXISTS.number,
-}
-#: The servers of a stream are down.
-_OFFLINE = {errors.STREAM_OFFLINE.number, errors.CONSUMER_OFFLINE.number}
+#: The values of ``err_code`` are part of the protocol.
+_NO_PEERS, _NOT_AVAILABLE, _NO_REPLICAS = 10005, 10008, 10074
+#: There is no such stream, or consumer.
+_ABSENT = {10059, 10014}
+#: The cluster has no leader yet, or another server was quicker with a stream or a consumer.
+_PASSING = {0, _NOT_AVAILABLE, 10058, 10148}
+#: The servers of a stream or a consumer are down.
+_OFFLINE = {10118, 10119}
 #: A stream has no leader, or cannot be opened, which its own server reports.
-_UNSERVED = {
-    0,
-    errors.CLUSTER_NOT_AVAIL.number,
-    errors.STREAM_OFFLINE_REASON.number,
-    errors.CONSUMER_OFFLINE_REASON.number,
-}
+_UNSERVED = {0, _NOT_AVAILABLE, 10194, 10195}
 
 
-class _Refused(Exception):
+class _Refused(ApiCallFailed):
     """A request has failed. The code is 0 if it has no answer."""
 
     def __init__(self, text: str, code: int = 0) -> None:
-        super().__init__(text)
-        self.code = code
-        self.condition = health.PART_BUSY if code in _PASSING else health.PART_FAILED
-        if code in _OFFLINE or (code == errors.CLUSTER_NO_PEERS.number and "peer offline" in text):
-            self.condition = health.STREAM_UNAVAILABLE
+        super().__init__(text, code)
+        self.condition = PART_BUSY if code in _PASSING else PART_FAILED
+        if code in _OFFLINE or (code == _NO_PEERS and "peer offline" in text):
+            self.condition = STREAM_UNAVAILABLE
 
 
 @implementer(IReportingPart)
@@ -87,9 +84,9 @@ class DeclaredStreams(ServerPart):
         self._server = server
         self._is_shared = not has_own_jetstream(options)
         #: the errors that time, or more servers, may end
-        self._coming = {*_PASSING, errors.CLUSTER_NO_PEERS.number}
+        self._coming = {*_PASSING, _NO_PEERS}
         if options.cluster.routes or options.gateway.gateways:
-            self._coming.add(errors.STREAM_REPLICAS_NOT_SUPPORTED.number)
+            self._coming.add(_NO_REPLICAS)
         #: the labels of the entries that gave way to later ones, and of those that must not
         self._superseded: set[str] = set()
         self._wanted: set[str] = set()
@@ -121,7 +118,7 @@ class DeclaredStreams(ServerPart):
             for key, reason in self._open.items()
         ]
         for key, texts in self._rejected.items():
-            problems += [health.CHANGE_REJECTED.problem(text, *key) for text in texts]
+            problems += [CHANGE_REJECTED.problem(text, *key) for text in texts]
         return problems
 
     def start(self) -> None:
@@ -178,8 +175,8 @@ class DeclaredStreams(ServerPart):
                     await self._settle_stream(stream)
                 except _Refused as error:
                     if self._has_catalog and error.code in _UNSERVED:
-                        error.condition = health.STREAM_UNAVAILABLE
-                    if error.condition is health.STREAM_UNAVAILABLE:
+                        error.condition = STREAM_UNAVAILABLE
+                    if error.condition is STREAM_UNAVAILABLE:
                         self._warn(" > ".join(key), f"waits for other servers: {error}")
                     elif error.code not in _PASSING:
                         self._warn(" > ".join(key), f"cannot be created: {error}")
@@ -206,12 +203,11 @@ class DeclaredStreams(ServerPart):
             reply = await self._clients[account].request(
                 f"$JS.API.{verb}".encode(), data, _PATIENCE
             )
-            answer: ApiFields = json.loads(reply.payload)
+            return read_response(reply.payload)
         except (RequestTimeout, ValueError):
             raise _Refused("JetStream does not answer") from None
-        if error := answer.get("error"):
-            raise _Refused(error.get("description", ""), error.get("err_code", -1))
-        return answer
+        except ApiCallFailed as error:
+            raise _Refused(str(error), error.code or -1) from None
 
     async def _info(self, account: str, verb: str) -> ApiFields | None:
         try:
@@ -282,7 +278,7 @@ class DeclaredStreams(ServerPart):
         try:
             answer = await self._request(account, verb, body)
         except _Refused as error:
-            if info is None or error.condition is not health.PART_FAILED:
+            if info is None or error.condition is not PART_FAILED:
                 raise
             self._reject(label, f"is not changed: {error}")
             return None

@@ -7,6 +7,8 @@ import re
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
+from pubsub.jetstream.responses import ApiCallFailed, read_response
+
 __all__ = ["HttpAnswer", "HttpError", "api_answer", "compact_json", "json_answer"]
 
 #: ASCII without line breaks
@@ -74,14 +76,11 @@ def api_answer(payload: bytes, expected: str) -> dict[str, Any]:
     :raises HttpError: it is an error, or something else.
     """
     try:
-        answer: dict[str, Any] = json.loads(payload.decode())
-        if (error := answer.get("error")) is None:
-            answer[expected]
-            return answer
-        code, number = int(error["code"]), int(error.get("err_code", 0))
-        text = str(error.get("description", ""))
-    except (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError):
+        return read_response(payload, expected)
+    except ValueError:
         raise HttpError(502, "the answer is not that of a stream") from None
+    except ApiCallFailed as error:
+        code, number, text = error.status, error.code, str(error)
     status = code if code in (400, 403, 404, 409, 429, 500, 503) else 502
     # a stream has one code for a hook that refuses a message, and for one that has raised an error
     if re.fullmatch("hook .* failed", text):

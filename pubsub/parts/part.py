@@ -1,4 +1,4 @@
-"""A server part that does nothing: the base class of all parts."""
+"""The base class of all server parts, and the health conditions that a part can report."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from zope.interface import implementer
 
+from pubsub.health import CHANGE_REJECTED, PART_BUSY, PART_FAILED, STREAM_UNAVAILABLE
 from pubsub.part_interfaces import IServerPart
 
 if TYPE_CHECKING:
@@ -14,7 +15,7 @@ if TYPE_CHECKING:
     from pubsub.config.options import Options
     from pubsub.part_interfaces import Reload
 
-__all__ = ["ServerPart"]
+__all__ = ["CHANGE_REJECTED", "PART_BUSY", "PART_FAILED", "STREAM_UNAVAILABLE", "ServerPart"]
 
 
 @implementer(IServerPart)

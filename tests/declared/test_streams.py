@@ -14,10 +14,10 @@ from zope.interface.verify import verifyObject
 
 from pubsub.config.build import configure
 from pubsub.declared.changes import EntryChange, stream_loss
-from pubsub.declared.entries import read_declared
 from pubsub.declared.part import DeclaredStreams, DeclaredStreamsPlugin
 from pubsub.embed import serve
 from pubsub.errors import ConfigError, PubSubError
+from pubsub.jetstream.declarations import read_declared
 from pubsub.part_interfaces import IReportingPart, IServerPartPlugin
 from pubsub.server import PubSubServer
 from pubsub.testing.child import ChildServer

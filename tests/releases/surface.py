@@ -29,6 +29,7 @@ MODULES = """
     router.python.backend router.subjects router_interfaces server service steps store_interfaces
     tap testing.child testing.inprocess testing.plugin transport.inprocess values.accounts
     wire.headers embed testing.cluster transport.http_agent
+    jetstream.declarations jetstream.responses values.digests
 """.split()  # noqa: SIM905
 #: Of their members, only those of their interfaces are public.
 _BEHIND_INTERFACES = ("PythonLink", "PythonRouter")

@@ -12,6 +12,7 @@ from twisted.logger import Logger
 
 from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.jetstream import errors
+from pubsub.jetstream.responses import ApiCallFailed
 from pubsub.mqtt import names
 from pubsub.mqtt.channel import (
     FROM_STORE,
@@ -24,7 +25,7 @@ from pubsub.mqtt.channel import (
     Operation,
     WillMessage,
 )
-from pubsub.mqtt.clients.streams import StreamUnavailable, locate
+from pubsub.mqtt.clients.streams import locate
 from pubsub.mqtt.encoding import decode, encode, unpack_rows
 from pubsub.mqtt.publisher import EVERYWHERE
 from pubsub.values.links import TURN
@@ -141,7 +142,7 @@ class StoreChannel:
             is_overdue = not self.patience
             self.retained, _ = await locate(publisher, options, names.RETAINED_STREAM, is_overdue)
             store, self.domain = await locate(publisher, options, names.STATE_STREAM, is_overdue)
-        except StreamUnavailable as error:
+        except ApiCallFailed as error:
             self.is_refused = error.code == errors.NOT_ENABLED_FOR_ACCOUNT.number
             self._end(str(error))
             return
@@ -170,7 +171,7 @@ class StoreChannel:
             try:
                 found = await locate(self._publisher, self._context.options, names.RETAINED_STREAM)
                 self.retained = found[0]
-            except StreamUnavailable:
+            except ApiCallFailed:
                 pass  # the subscribers log that
             finally:
                 self._is_locating = False

@@ -10,13 +10,14 @@ from typing import TYPE_CHECKING, Any
 from twisted.logger import Logger
 
 from pubsub.jetstream import errors
+from pubsub.jetstream.responses import ApiCallFailed, read_response
 from pubsub.mqtt import names
 
 if TYPE_CHECKING:
     from pubsub.config.options import Options
     from pubsub.mqtt.publisher import Publisher
 
-__all__ = ["StreamUnavailable", "locate"]
+__all__ = ["locate"]
 
 _log = Logger()
 
@@ -42,17 +43,6 @@ _CONFIGS: dict[str, dict[str, Any]] = {
 }
 
 
-class StreamUnavailable(Exception):
-    """A stream cannot be used at present.
-
-    :ivar code: JetStream's code for the error; 0 if it has not answered.
-    """
-
-    def __init__(self, text: str, code: int = 0) -> None:
-        super().__init__(text)
-        self.code = code
-
-
 async def _create(
     create: Callable[[int], Awaitable[dict[str, Any]]],
     options: Options,
@@ -74,7 +64,7 @@ async def _create(
     while True:
         try:
             info = await create(replicas)
-        except StreamUnavailable as error:
+        except ApiCallFailed as error:
             # a new cluster gets some time for the servers that ``routes`` names
             may_be_fewer = error.code in _NO_PLACE and (is_overdue or replicas > expected)
             if replicas > 1 and error.code == errors.STREAM_REPLICAS_NOT_SUPPORTED.number:
@@ -96,7 +86,7 @@ async def locate(
     """Return the subject for requests to the service of a stream, and its domain.
 
     :param is_overdue: clients have waited for ``js_api_timeout`` already.
-    :raises StreamUnavailable: JetStream does not answer, or cannot create the stream.
+    :raises ApiCallFailed: JetStream does not answer, or cannot create the stream.
     """
     domain = options.default_js_domain.get(publisher.link.account) or options.mqtt.js_domain
     is_own = not domain or (options.jetstream.enabled and domain == options.jetstream.domain)
@@ -107,18 +97,17 @@ async def locate(
         subject, body = f"{api}.STREAM.{verb}.{stream}", json.dumps(config) if replicas else ""
         answer = await publisher.call(subject.encode(), body.encode(), options.mqtt.js_api_timeout)
         try:
-            info = json.loads(answer)
-            if "error" in info:
-                error = info["error"]
-                raise StreamUnavailable(f"{stream}: {error['description']}", error["err_code"])
-            return {"domain": str(info.get("domain", "")), "created": str(info["created"])}
-        except (AttributeError, LookupError, TypeError, ValueError):
-            raise StreamUnavailable(f"JetStream does not answer on {api}") from None
+            return read_response(answer, "created")
+        except ApiCallFailed as error:
+            raise ApiCallFailed(f"{stream}: {error}", error.code, error.status) from None
+        except ValueError:
+            raise ApiCallFailed(f"JetStream does not answer on {api}") from None
 
     try:
         info = await request("INFO")
-    except StreamUnavailable as missing:
+    except ApiCallFailed as missing:
         if missing.code != errors.STREAM_NOT_FOUND.number:
             raise
         info = await _create(partial(request, "CREATE"), options, stream, is_own, is_overdue)
-    return names.address(info["domain"], stream, info["created"]), info["domain"]
+    domain = str(info.get("domain", ""))
+    return names.address(domain, stream, str(info["created"])), domain
