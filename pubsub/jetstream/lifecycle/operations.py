@@ -37,8 +37,9 @@ def create_stream(
     """Create a stream, unless an identical one exists."""
 
     def steps() -> Creating:
-        known = account.streams.get(requested.name)
         config = yield from _completed(account, requested, pedantic=pedantic, create=True)
+        # not earlier: the stream may start or end during the check
+        known = account.streams.get(requested.name)
         if known is None:
             servers = yield from _place(account, config, passage.cluster if passage else None)
             return (yield from account.homes.create(config, servers, passage))
