@@ -23,7 +23,7 @@ pytestmark = needs_engine
 _GUARDS = {
     "replicas.creation": "founder",
     "replicas.reservations": "reserved",
-    "account_consumers": "longest_delay",
+    "lifecycle.consumers": "longest_delay",
     "consumers.consumer": "longest_delay",
     "consumers.activity": "ACTIVITY",
 }
