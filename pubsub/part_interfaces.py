@@ -124,7 +124,8 @@ class IClientPort(IServerPart):
 
         The server sees the address and the certificate of the peer of ``transport``. If ``client``
         has a method ``temporarily_refused(fault)``, the server calls it before it rejects a login
-        or drops a message because of overload or an unavailable dependency.
+        or drops a message because of overload or an unavailable dependency. An optional method
+        ``served_as(client)`` gets the server's ``IClient``, whose identity is set by the login.
         """
 
 

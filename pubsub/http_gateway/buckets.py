@@ -27,6 +27,8 @@ _ATTEMPTS = 4
 #: The leader answers in base64, which can exceed the ``max_payload`` of a leaf node connection.
 #: Values above this part of the limit are at risk.
 _LARGE = 0.5
+#: The part of the timeout for a direct get that may never be answered.
+_FIRST_TRY = 0.25
 #: Buckets for which a session remembers a denial, so that the log has it only once.
 _REMEMBERED = 64
 _EXPECTED = b"Nats-Expected-Last-Subject-Sequence"
@@ -79,13 +81,12 @@ class _Key:
         session, bucket = await self._call.session(), self._bucket
         if bucket not in session.reads_directly:
             try:
-                large = await self._read_large()
-                return large or await self._ask_leader(last_by_subj=self._subject.decode())
+                return await self._read_latest()
             except HttpError as error:
                 if error.status != 403:
                     raise
         try:
-            entry = await self._ask_replica()
+            entry = await self._ask_replica(self._call.timeout)
         except HttpError as error:
             if error.status != 403 or bucket not in session.reads_directly:
                 raise
@@ -95,17 +96,33 @@ class _Key:
         session.reads_directly.add(bucket)
         return entry
 
-    async def _read_large(self) -> _Entry | None:
+    async def _read_latest(self) -> _Entry:
+        """Without direct gets, a bucket may be silent. That must not delay every read."""
+        silent, timeout = self._call.gateway.silent_buckets, self._call.timeout
+        if self._bucket not in silent and (large := await self._read_large(timeout * _FIRST_TRY)):
+            return large
+        try:
+            return await self._ask_leader(last_by_subj=self._subject.decode())
+        except HttpError as error:
+            if error.status == 504 and self._bucket in silent:
+                silent.remove(self._bucket)
+                if large := await self._read_large(timeout):
+                    return large
+            raise
+
+    async def _read_large(self, timeout: float) -> _Entry | None:
         """Return a large value from a replica, if the leader has no later one."""
         session, options = await self._call.session(), self._call.gateway.options
         has_leaves = options.leafnodes.remotes or options.leafnodes.port
         if not has_leaves or self._bucket in session.reads_from_leader:
             return None
         try:
-            entry = await self._ask_replica()
+            entry = await self._ask_replica(timeout)
         except HttpError as error:
             if error.status == 403 and len(session.reads_from_leader) < _REMEMBERED:
                 session.reads_from_leader.add(self._bucket)
+            elif error.status == 504 and self._bucket not in self._call.gateway.silent_buckets:
+                self._call.gateway.silent_buckets.append(self._bucket)
             return None
         if len(entry.value or b"") < options.max_payload * _LARGE:
             return None
@@ -120,13 +137,15 @@ class _Key:
         except HttpError as error:
             if error.err_code == _NO_MESSAGE:
                 return _Entry(0, None)
+            if error.status == 404 and self._call.gateway.declares(session, b"KV_" + self._bucket):
+                raise HttpError(503, "the declared bucket does not exist yet") from None
             raise
         headers, value = (b64decode(message.get(name, "")) for name in ("hdrs", "data"))
         return _Entry.of(message["seq"], headers, value)
 
-    async def _ask_replica(self) -> _Entry:
+    async def _ask_replica(self, timeout: float) -> _Entry:
         api = b"$JS.API.DIRECT.GET.KV_%b.%b" % (self._bucket, self._subject)
-        reply = await (await self._call.session()).request(api, b"", b"", self._call.timeout)
+        reply = await (await self._call.session()).request(api, b"", b"", timeout)
         reply.check_available()
         if reply.status == b"404":
             return _Entry(0, None)

@@ -1,6 +1,7 @@
 """The messages of a stream as server-sent events.
 
-An event's id has the sequence and time of its message and the identity of its stream, so any server
+An event's id is its sequence, which programs rely on. An id without an event follows, and adds the
+message's time and the stream's identity. A browser returns that one, so any server
 can resume, or tell that the stream was replaced or rolled back. A consumer without acknowledgements
 delivers the messages. If it falls silent or skips a number, a new one begins behind the last event.
 The next batch is pulled when the peer has read the last one.
@@ -47,6 +48,7 @@ _NANO = 10**9
 _ATTEMPTS = 3
 #: Settings of the consumer that some streams reject, by the number of that error.
 _OPTIONAL = {10134: "num_replicas", 10153: "inactive_threshold"}
+_GAP = b'event: gap\ndata: {"from": %d, "to": %d}\n\n'
 _ID = re.compile(rb"([0-9]{1,18})(?:-(\w{1,64})(?:-([0-9]{1,19}))?)?")
 #: the consumer, the sequences in the stream and the consumer, the time, and the number of pending
 #: messages; in both versions
@@ -69,7 +71,7 @@ def _event(message: InboxMessage, sequence: int, nanoseconds: int) -> bytes:
         event["data"] = message.payload.decode()
     except UnicodeDecodeError:
         event["data_base64"] = b64encode(message.payload).decode()
-    return b"data: %b\n\n" % compact_json(event).encode()
+    return b"id: %d\ndata: %b\n\n" % (sequence, compact_json(event).encode())
 
 
 class _Follower:
@@ -95,10 +97,15 @@ class _Follower:
         self._identity = (found[2] or b"") if found else b""
         #: the time of the message at that sequence, 0 if the peer has not got it
         self._time = int(found[3] or 0) if found else 0
-        #: the end of the stream when a call without an id began
+        #: the end of the stream when a call without an id began, if it had to skip sequences
         self._history = 0
         #: the messages that the consumer has announced; those before which one may have been lost
         self._pending = self._doubtful = 0
+        #: the end of the stream when the consumer began, and its messages up to there that are
+        #: still to come: later ones cannot hide their loss
+        self._backlog_end = self._backlog = 0
+        #: the first sequence of the backlog that was skipped
+        self._skipped = 0
         #: no pull has waited for a while; when the start of the stream was last looked up
         self._was_behind, self._checked = False, 0.0
         self._settings = {"num_replicas": 1, "inactive_threshold": _ABANDONED * _NANO}
@@ -126,19 +133,23 @@ class _Follower:
 
     async def _follow(self) -> None:
         call = self._call
-        began, pause = call.clock.seconds(), _PAUSE
+        began, pause, has_read = call.clock.seconds(), _PAUSE, False
         try:
             while True:
                 try:
                     if await self._create_consumer():
-                        pause = _PAUSE
+                        pause, has_read = _PAUSE, True
                         await self._deliver()
                 except HttpError as error:
                     if self._settings.pop(_OPTIONAL.get(error.err_code, ""), None):
                         continue
+                    is_declared = call.gateway.declares(self._session, self._stream)
                     waited = call.clock.seconds() - began
-                    if error.status == 404 and self._has_position and not call.has_events:
-                        # a server that has just started may be creating its declared streams
+                    if error.status == 404 and not has_read and is_declared:
+                        if waited >= call.timeout:
+                            raise HttpError(503, "the declared stream does not exist yet") from None
+                    elif error.status == 404 and self._has_position and not call.has_events:
+                        # another server that has just started may be creating its declared streams
                         if waited >= _CREATION:
                             raise
                     elif not (error.is_passing and self._session.is_open):
@@ -189,7 +200,8 @@ class _Follower:
         if end <= self._last:
             return b""
         start, self._last, self._time = self._last + 1, end, 0
-        return b'event: gap\ndata: {"from": %d, "to": %d}\n\n' % (start, end)
+        self._backlog = max(self._backlog - (end - start + 1), 0)
+        return _GAP % (start, end)
 
     async def _create_consumer(self) -> bool:
         """Return False if the stream was replaced, so that another consumer is needed."""
@@ -221,8 +233,8 @@ class _Follower:
                 # without identities, no part of the stream is known to be the same
                 self._last, self._time, self._history = extent.shared if is_compared else 0, 0, 0
                 self._delete_consumer()
-                reset = b'event: reset\n%bdata: {"from": %d}\n\n' % (self._id(), self._last + 1)
-                await self._call.send_events(reset)
+                reset = b'event: reset\nid: %d\ndata: {"from": %d}\n\n'
+                await self._call.send_events(reset % (self._last, self._last + 1))
                 return False
         self._pending, self._was_behind = int(info.get("num_pending", 0)), False
         self._batch = min(_BATCH, info.get("config", {}).get("max_batch") or _BATCH)
@@ -230,11 +242,14 @@ class _Follower:
         if self._fruitless > _ATTEMPTS:
             raise HttpError(403, "the next message does not arrive: its subject may be denied")
         before = int(info["delivered"]["stream_seq"])
+        end = extent.last if extent is not None else 0
         if not self._has_position:
             self._last, self._has_position = before, True
-            self._history = extent.last if extent is not None else 0
+            self._history = end if end - before > self._pending else 0
+        gap = self._gap(before)
+        self._backlog_end, self._backlog, self._skipped = end, end and self._pending, 0
         # an id by itself is no event, but lets a browser resume before the first one
-        await self._call.send_events(self._gap(before) + self._id() + b"\n")
+        await self._call.send_events(gap + self._id() + b"\n")
         return True
 
     async def _deliver(self) -> None:
@@ -311,6 +326,19 @@ class _Follower:
                 self._was_behind = False
         return True
 
+    def _count_backlog(self, sequence: int) -> bytes:
+        """Count a delivery. If the backlog ends too soon, any skipped sequence may be the loss."""
+        if not self._backlog:
+            return b""
+        if sequence > self._last + 1:
+            self._skipped = self._skipped or self._last + 1
+        self._backlog -= sequence <= self._backlog_end
+        if self._backlog <= max(self._backlog_end - sequence, 0) or not self._skipped:
+            return b""
+        start, self._skipped = self._skipped, 0
+        self._backlog = max(self._backlog_end - sequence, 0)
+        return _GAP % (start, min(sequence - 1, self._backlog_end))
+
     async def _add(self, events: list[bytes], message: InboxMessage, ack: re.Match[bytes]) -> bool:
         """Add the event of a message; return False if one before it may be lost."""
         sequence, number, time, pending = map(int, ack.group(2, 3, 4, 5))
@@ -326,13 +354,16 @@ class _Follower:
                 end = sequence if has_lost and dropped <= self._last else dropped
                 has_lost &= dropped <= self._last
                 events.append(self._gap(min(end, sequence - 1)))
+        events.append(self._count_backlog(sequence))
         # a message that was removed from the middle may lie behind any of the pending ones
         self._doubtful = pending + 1 if has_lost else max(self._doubtful - 1, 0)
         self._delivered, self._fruitless = number, 0
         self._pending, self._was_behind = pending, False
         if sequence > self._last:
             self._last, self._time = sequence, time
-            events += self._id(), _event(message, sequence, time)
+            events.append(_event(message, sequence, time))
+            if self._identity:
+                events += self._id(), b"\n"
         return True
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
@@ -10,16 +11,19 @@ from twisted.internet.protocol import Factory
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from pubsub.credentials.nkeys import key_id
 from pubsub.errors import ConfigError
 from pubsub.http_gateway.answers import HttpError
 from pubsub.http_gateway.channel import GatewayChannel
 from pubsub.http_gateway.unauthenticated import Unauthenticated
 from pubsub.part_interfaces import IServerPartPlugin, PortSettings
 from pubsub.parts.part import ServerPart
+from pubsub.values.identity import GLOBAL_ACCOUNT
 from pubsub.values.origins import Origin
 
 if TYPE_CHECKING:
     from pubsub.config.options import Options
+    from pubsub.http_gateway.session import GatewaySession
     from pubsub.interfaces import IServerAccess
     from pubsub.part_interfaces import IClientPort, Reload
 
@@ -28,6 +32,8 @@ __all__ = ["HttpGateway", "HttpGatewayPlugin"]
 _NAME = "http_gateway"
 #: Seconds for which a body without credentials keeps its memory against others of its kind.
 _GRACE = 5.0
+#: Buckets that are remembered as silent. One that is forgotten delays one more read.
+_SILENT = 256
 
 
 def _settings(options: Options) -> PortSettings:
@@ -52,6 +58,7 @@ class HttpGateway(ServerPart):
 
     :ivar bodies: the bytes of the large bodies that are in memory.
     :ivar anonymous_bodies: when each began that is incomplete and has no credentials, in order.
+    :ivar silent_buckets: those that did not answer a direct get; only a hint, for all accounts.
     :ivar is_leaving: connections end after their next call.
     """
 
@@ -65,6 +72,7 @@ class HttpGateway(ServerPart):
         self._channels: set[GatewayChannel] = set()
         self.unauthenticated = Unauthenticated()
         self.anonymous_bodies: dict[GatewayChannel, float] = {}
+        self.silent_buckets: deque[bytes] = deque(maxlen=_SILENT)
         self._closed: Deferred[None] | None = None
         self._use(options)
 
@@ -73,6 +81,15 @@ class HttpGateway(ServerPart):
         self.origins = frozenset(map(Origin.parse, options.http_gateway.allowed_origins))
         names = map(str.encode, options.http_gateway.pass_headers)
         self.passed_headers = {name.lower(): name for name in names}
+        self._declared = {
+            (key_id(each.account) or GLOBAL_ACCOUNT, prefix + each.name)
+            for prefix, entries in (("", options.streams), ("KV_", options.buckets))
+            for each in entries
+        }
+
+    def declares(self, session: GatewaySession, stream: bytes) -> bool:
+        """Whether the configuration has a stream for this user, so that its absence will end."""
+        return (session.account, stream.decode()) in self._declared
 
     def make_room(self, channel: GatewayChannel, size: int, *, is_anonymous: bool) -> bool:
         """Whether more bytes of a body fit, if need be in place of bodies without credentials."""

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
     from pubsub.errors import ClientFault
+    from pubsub.interfaces import IClient
 
 __all__ = ["InboxMessage", "GatewaySession"]
 
@@ -87,6 +88,7 @@ class GatewaySession(Protocol):
     """
 
     transport: Any
+    _served_as: IClient
 
     def __init__(self, clock: IReactorTime, credentials: Mapping[str, str], prefix: bytes) -> None:
         self._clock, self._credentials = clock, credentials
@@ -94,6 +96,7 @@ class GatewaySession(Protocol):
         self._is_subscribed = self._is_accepted = False
         #: the number of the last reply subject; the PINGs without a PONG
         self._requests = self._pings = 0
+        self.account = ""
         self._input: list[bytes] = []
         #: if positive, the bytes that the next message lacks, so that a long one is joined once
         self._missing = 0
@@ -130,6 +133,7 @@ class GatewaySession(Protocol):
             if error.status == 414:
                 raise HttpError(431, "the credentials are too long") from None
             raise
+        self.account = self._served_as.identity.account
 
     async def publish(self, subject: bytes, headers: bytes, payload: bytes, timeout: float) -> None:
         """Publish a message, and wait until the server has accepted it."""
@@ -246,6 +250,10 @@ class GatewaySession(Protocol):
         self._input = [buffer[at:]] if at < len(buffer) else []
         if self.deliveries and self._is_receiving:
             self._finish(None)
+
+    def served_as(self, client: IClient) -> None:
+        """See :meth:`pubsub.part_interfaces.IClientPort.connect`."""
+        self._served_as = client
 
     def temporarily_refused(self, fault: ClientFault) -> None:
         """See :meth:`pubsub.part_interfaces.IClientPort.connect`."""

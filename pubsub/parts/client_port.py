@@ -115,6 +115,8 @@ class ClientPort(ServerPart):
         if self.tls is not None:
             guest.tls = self.tls.details(transport)
             guest.is_verified = transport in self._current
+        if (notify := getattr(client, "served_as", None)) is not None:
+            notify(guest)
         factory = Factory.forProtocol(lambda: guest)
         return connect_in_process(factory, client, cast("IReactorTime", self._transfers))
 

@@ -69,7 +69,7 @@ def test_a_page_misses_no_event_when_the_leader_dies(lab, tmp_path):
     wait_for(lambda: caller()("POST store/JOBS").status == 200, "the interest stream")
     jobs = caller().follow("JOBS/events?timeout=30")
     stored = caller()("POST store/JOBS?timeout=30").json()
-    assert next(jobs)["id"].startswith(f"{stored['seq']}-")
+    assert next(jobs)["id"] == str(stored["seq"])
     leader = cluster.leader("ORDERS")
     other = next(each for each in cluster.servers if each is not leader)
     balancer = listen(lab, Balancer)

@@ -214,7 +214,7 @@ def test_the_revision_of_a_key_is_its_tag(lab, user, key):
 
 
 def ids(events, count):
-    return [int(each["id"].partition("-")[0]) for each in islice(events, count)]
+    return [int(each["id"]) for each in islice(events, count)]
 
 
 def test_events_begin_where_they_are_asked_to(lab):

@@ -245,6 +245,35 @@ def test_a_large_value_can_be_read_at_a_leaf_node(lab):
     wait_for(lambda: caller("GET kv/b/k").body == b"x" * 8000, "the value")
 
 
+def test_only_the_first_read_waits_for_a_bucket_without_direct_gets(lab):
+    leaves = f'leafnodes {{ listen: "127.0.0.1:{free_port()}" }}'
+    lab.start(GATEWAY + leaves + ", buckets { b { allow_direct: false } }", jetstream=True)
+    assert lab.caller()("PUT kv/b/k", b"v").status == 200
+    watcher = lab.nats(subject="$JS.API.DIRECT.>")
+    wait_for(lambda: lab.caller()("GET kv/b/k?timeout=1").body == b"v")
+    assert watcher.receive()[0].endswith(".k")
+    watcher = lab.nats(subject="$JS.API.DIRECT.>")
+    assert lab.caller()("GET kv/b/k?timeout=60").body == b"v"
+    watcher.publish("$JS.API.DIRECT.marker", b"")
+    assert watcher.receive()[0].endswith(".marker")
+
+
+def test_a_declared_stream_is_unavailable_until_it_is_created(lab):
+    config = f"""{GATEWAY} accounts {{
+        A {{ jetstream: on, users: [{{ user: ann, password: secret }}], buckets {{ b {{}} }} }}
+        B {{ jetstream: on, users: [{{ user: bob, password: secret }}] }} }}"""
+    lab.start(config, jetstream=True)
+    assert lab.nats("ann").request("$JS.API.STREAM.DELETE.KV_b")["success"]
+    for call in "GET kv/b/k", "PUT kv/b/k", "GET streams/KV_b/events":
+        wait_for(lambda call=call: lab.caller("ann")(f"{call}?timeout=0.3").status == 503)
+        assert lab.caller("bob")(call).status == 404
+    reader = lab.caller("ann")
+    reader.begin("GET streams/KV_b/events?timeout=60")
+    lab.reload(config)
+    with reader.connection.getresponse() as response:
+        assert response.status == 200
+
+
 def test_a_slow_reader_stays_while_it_makes_progress(lab):
     lab.start(GATEWAY + "streams { S {} }", jetstream=True, max_payload=3_000_000)
     # JSON takes six bytes for each, which is more than the kernel holds

@@ -27,6 +27,14 @@ def create(client, subjects):
         client.request(subject)
 
 
+def last_position(lab):
+    """The id with which a browser resumes."""
+    caller = lab.caller()
+    event = next(caller.follow("S/events?deliver=last"))
+    assert event["id"] == str(event["data"]["seq"])
+    return caller.response.readline().decode().removeprefix("id: ").strip()
+
+
 def take(events, count):
     return [
         (each["event"], *each["data"].values()) if "event" in each else each["data"]["seq"]
@@ -37,7 +45,7 @@ def take(events, count):
 @pytest.mark.parametrize(("is_plain", "new"), [(False, "aa"), (False, "aaaaa"), (True, "aa")])
 def test_a_replaced_stream_is_read_from_its_start(lab, client, is_plain, new):
     create(client, "aaa")
-    last = "3" if is_plain else next(lab.caller().follow("S/events?deliver=last"))["id"]
+    last = "3" if is_plain else last_position(lab)
     client.request("a")
     assert take(lab.caller().follow("S/events", Last_Event_ID=last), 1) == [4]
     client.request("$JS.API.STREAM.DELETE.S")
@@ -58,7 +66,7 @@ def test_a_stream_from_a_disk_image_is_read_from_where_it_differs(lab, tmp_path)
     lab.stack.close()
     copytree(tmp_path / "disk", tmp_path / "image")
     run("disk", 2)
-    last = next(lab.caller().follow("S/events?deliver=last"))["id"]
+    last = last_position(lab)
     for directory, expected in ("disk", [5, 6]), ("image", [("reset", 3), 3]):
         run(directory, 4)
         assert take(lab.caller().follow("S/events", Last_Event_ID=last), 2) == expected
@@ -72,6 +80,10 @@ def test_a_stream_from_a_disk_image_is_read_from_where_it_differs(lab, tmp_path)
         ("", "PURGE", 0, "", [("gap", 3, 9)]),
         ("", "MSG.DELETE", 4, "", [3, ("gap", 4, 4), 5]),
         ("last_event_id=0", "MSG.DELETE", 4, "aa", [3, ("gap", 4, 4), 5]),
+        ("", "MSG.DELETE", 4, "aa", [3, ("gap", 4, 4), 5]),
+        ("subject=a", "MSG.DELETE", 5, "aa", [7, ("gap", 2, 8), 9, 10]),
+        ("subject=a", "MSG.DELETE", 9, "aa", [5, 7, ("gap", 2, 9), 10, 11]),
+        ("subject=a", "MSG.DELETE", 4, "aa", [5, 7, 9, 10, 11]),
         ("subject=a", "PURGE", 6, "aa", [("gap", 4, 5), 7, 9, 10]),
         ("subject=a", "MSG.DELETE", 5, "", [("gap", 4, 6), 7]),
         ("subject=a", "MSG.DELETE", 4, "", [5, 7, 9]),
