@@ -315,6 +315,9 @@ def _get_message(request: ApiRequest) -> Steps[Any]:
         or (body.start_time and body.last_by_subj)
     ):
         raise ApiError(errors.BAD_REQUEST)
+    # a get by sequence lets an operator rescue what the origin has lost
+    if body.last_by_subj and (reason := request.stream().origins.divergence):
+        raise ApiError(errors.STREAM_GENERAL_ERROR, reason)
     return (yield from _get_or_yield_turn(request, body))
 
 

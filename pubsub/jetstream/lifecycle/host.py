@@ -280,6 +280,9 @@ class HostedStream:
         yield from self.origins.leave()
 
     def _get(self, start: int, message: InternalMessage) -> None:
+        if reason := self.origins.divergence:
+            self._direct.refuse(message.reply, reason)
+            return
         if self._answers_alone and self._has_mirrors():
             self._answers_alone = False
             _leave(self._client, self._direct_sids)

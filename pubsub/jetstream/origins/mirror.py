@@ -24,7 +24,17 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.copies import Copies
     from pubsub.router_interfaces import Batch
 
-__all__ = ["MirrorCopier"]
+__all__ = ["MirrorCopier", "divergence"]
+
+
+def divergence(seq: int) -> str:
+    """The error of a mirror that has diverged at a sequence; ``""`` for 0."""
+    if not seq:
+        return ""
+    return (
+        "the mirror has diverged: the origin was replaced, and its new messages up to sequence"
+        f" {seq} are not copied: create the mirror again"
+    )
 
 
 @implementer(ICopier)
@@ -68,12 +78,7 @@ class MirrorCopier:
     @property
     def obstacle(self) -> str:
         """Why the mirror differs from its origin. Later messages do not change that."""
-        if not self._position.seq:
-            return ""
-        return (
-            "the mirror has diverged: the origin was replaced, and its new messages up to sequence"
-            f" {self._position.seq} are not copied: create the mirror again"
-        )
+        return divergence(self._position.seq)
 
     def start(self) -> OriginStart:
         """The next sequence; for a new stream as the configuration says."""

@@ -30,9 +30,10 @@ if TYPE_CHECKING:
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IConsumerStore, IStreamStore
 
-__all__ = ["StoredPosition", "prune_positions", "recall_positions"]
+__all__ = ["StoredPosition", "diverged_at", "prune_positions", "recall_positions"]
 
 _LENGTH = 16
+_MIRROR = short_hash("", _LENGTH).decode()
 #: The number of sequences at the end of a stream that are searched for a new source, and how many
 #: of them together.
 _MOST, _TOGETHER = 1_000_000, 4096
@@ -174,6 +175,12 @@ class StoredPosition:
         """Delete the position, as the stream does not have this source any more."""
         if self._record is not None:
             self._record.destroy()
+
+
+def diverged_at(store: IStreamStore) -> int:
+    """The ``seq`` of a mirror's position: 0 unless the mirror has diverged."""
+    record = OwnRecord.SOURCE.get(store, _MIRROR)
+    return int(record.kept.progress().delivered[0]) if record else 0
 
 
 def prune_positions(store: IStreamStore, indexes: Iterable[str]) -> None:

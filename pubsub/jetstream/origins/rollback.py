@@ -69,7 +69,10 @@ class RollbackCheck:
                 found = time
         if seq and found != time:
             is_certain = bool(found or bounds)
-            if is_certain or not (self._was_mirror or self._stream.timeline.setbacks):
+            # a setback before both the landmark and the opening does not mislead a search
+            setbacks = self._stream.timeline.setbacks
+            is_ordered = all(it.high <= time and it.seq < self._opened_with for it in setbacks)
+            if is_certain or (is_ordered and not self._was_mirror):
                 bounds.append(self._before(Landmark(seq, time), position, is_certain))
         return position, min([position, *bounds])
 
@@ -83,7 +86,10 @@ class RollbackCheck:
         wall, seconds = self._opened
         # the clock may have been set since
         opened = min(wall, stream.now() - int((stream.clock.seconds() - seconds) * _SECOND))
-        if is_certain or shared < landmark.seq or stream.store.created <= landmark.time < opened:
+        # the time of the opening proves nothing if a later message is as old as the landmark
+        was_behind = 0 < stream.store.next_seq(None, self._opened_with + 1) <= shared
+        is_older = stream.store.created <= landmark.time < opened and not was_behind
+        if is_certain or shared < landmark.seq or is_older:
             shared = min(shared, self._opened_with)
         if shared < landmark.seq:
             return shared

@@ -7,13 +7,17 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from twisted.logger import Logger
-
 from pubsub.jetstream import errors
+from pubsub.jetstream.origins.deletions import ConsumerDeletions
 from pubsub.jetstream.origins.heartbeats import idle_heartbeat
-from pubsub.jetstream.origins.mirror import MirrorCopier
+from pubsub.jetstream.origins.mirror import MirrorCopier, divergence
 from pubsub.jetstream.origins.names import consumer_id, index_name
-from pubsub.jetstream.origins.positions import StoredPosition, prune_positions, recall_positions
+from pubsub.jetstream.origins.positions import (
+    StoredPosition,
+    diverged_at,
+    prune_positions,
+    recall_positions,
+)
 from pubsub.jetstream.origins.qualifiers import qualify
 from pubsub.jetstream.origins.reader import OriginReader
 from pubsub.jetstream.origins.requests import OriginRequests
@@ -62,8 +66,6 @@ class StreamOrigins:
     :ivar rollbacks: answers the streams that copy this one.
     """
 
-    _log = Logger()
-
     def __init__(
         self,
         stream: Stream,
@@ -79,8 +81,7 @@ class StreamOrigins:
         self._blocked = blocked
         self.rollbacks = RollbackCheck(stream.context)
         self._is_configured = False
-        #: the subjects that delete the consumers of removed origins when these are connected again
-        self._undeleted: dict[bytes, None] = {}
+        self._undeleted = ConsumerDeletions(stream.context, client, interest)
         #: by index name; the mirror has the name ``""``
         self._origins: dict[str, _Origin] = {}
         self._timer: IDelayedCall | None = None
@@ -96,10 +97,25 @@ class StreamOrigins:
         """Each origin, and its reader."""
         return [(each.source, each.reader) for each in self._origins.values()]
 
+    @property
+    def divergence(self) -> str:
+        """Why a mirror answers no gets; ``""`` if it does."""
+        if self._stream.config.mirror is None:
+            return ""
+        mirror = self._origins.get("")
+        return divergence(mirror.position.seq if mirror else diverged_at(self._stream.store))
+
     def configure(self) -> Steps[None]:
         """Stop reading origins that were removed, and begin to read new ones, in steps."""
-        config = self._stream.config
         is_update, self._is_configured = self._is_configured, True
+        if not is_update:
+            self._undeleted.load()
+        yield from self._configure(is_update)
+        # only now: an origin may have been added again
+        self._undeleted.resume()
+
+    def _configure(self, is_update: bool) -> Steps[None]:
+        config = self._stream.config
         if not (config.sources or config.mirror or self._origins):
             return
         wanted: dict[str, StreamSource] = {}
@@ -150,7 +166,7 @@ class StreamOrigins:
             # interest would remove the messages that are not copied yet.
             kept = yield from _deletions(self._origins.values())
             unused = yield from _deletions(removed)
-            yield from self._delete_consumers(unused.keys() - kept.keys())
+            yield from self._delete_consumers({it: unused[it] for it in unused if it not in kept})
 
     def _load_positions(
         self, wanted: Mapping[str, StreamSource], records: Mapping[str, KeptRecord], is_update: bool
@@ -185,7 +201,7 @@ class StreamOrigins:
         requests = self._requests(kind, source, position.qualifier if index else None)
         requests.heartbeat = idle_heartbeat(stream.config.metadata)
         if deletion := requests.deletion():
-            self._end_deletion(deletion.subject)
+            self._undeleted.discard(deletion.subject.decode())
         copier: MirrorCopier | SourceCopier
         if not index:
             copier = MirrorCopier(stream, copies, source, position)
@@ -240,33 +256,19 @@ class StreamOrigins:
             self._stream.context.commits.changed()
             yield
 
-    def _delete_consumers(self, requests: Iterable[OriginRequest]) -> Steps[None]:
+    def _delete_consumers(
+        self, requests: Mapping[OriginRequest, _Origin], *, retries: bool = True
+    ) -> Steps[None]:
         """Delete consumers of removed origins, in steps. Only work queues and streams with interest
         still have them."""
-        for request in requests:
-            subject, context = request.subject, self._stream.context
-            if not self._client.publish(subject, request.payload) and not context.closed:
-                self._undeleted[subject] = None
-                self._interest.add(subject.decode(), self)
-                self._log.warn(
-                    "Stream {account} > {stream}: a removed origin is not connected. A work queue"
-                    " or interest stream keeps its consumer until it gets {subject}",
-                    account=context.account.name,
-                    stream=self._stream.name,
-                    subject=subject.decode(),
-                )
+        context = self._stream.context
+        for request, origin in requests.items():
+            if retries and origin.source.external is not None and not context.closed:
+                reply = origin.requests.reply_subject(context.account, request.consumer)
+                self._undeleted.add(request.subject.decode(), reply.decode())
+            elif not self._client.publish(request.subject, request.payload) and not context.closed:
+                self._undeleted.warn(request.subject.decode())
             yield
-
-    def interest_changed(self, change: int) -> None:
-        """Delete the consumers of the removed origins that are connected again."""
-        for subject in [*self._undeleted] if change >= 0 else ():
-            if self._client.publish(subject, b""):
-                self._end_deletion(subject)
-
-    def _end_deletion(self, subject: bytes) -> None:
-        if subject in self._undeleted:
-            del self._undeleted[subject]
-            self._interest.remove(subject.decode(), self)
 
     def store_positions(self) -> None:
         """Store the positions that were read from messages, before the stream is replicated."""
@@ -321,16 +323,16 @@ class StreamOrigins:
     def leave(self) -> Steps[None]:
         """Stop reading in steps, as the stream will be deleted."""
         yield from for_each(self._origins.values(), lambda each: each.reader.close())
-        yield from self._delete_consumers((yield from _deletions(self._origins.values())))
+        requests = yield from _deletions(self._origins.values())
+        yield from self._delete_consumers(requests, retries=False)
+        yield from self._undeleted.abandon()
 
     def close(self) -> None:
         """Stop reading."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        # another leader may add the origin again
-        for subject in [*self._undeleted]:
-            self._end_deletion(subject)
+        self._undeleted.close()
         for each in self._origins.values():
             each.reader.close()
 
@@ -339,13 +341,13 @@ def _without_start(source: StreamSource) -> StreamSource:
     return replace(source, opt_start_seq=0, opt_start_time=0)
 
 
-def _deletions(origins: Iterable[_Origin]) -> Steps[dict[OriginRequest, None]]:
+def _deletions(origins: Iterable[_Origin]) -> Steps[dict[OriginRequest, _Origin]]:
     """The requests that delete the consumers of some origins, in steps."""
-    requests: dict[OriginRequest, None] = {}
+    requests: dict[OriginRequest, _Origin] = {}
     for each in origins:
         request = each.requests.deletion()
         if request is not None:
-            requests[request] = None
+            requests[request] = each
         yield
     return requests
 

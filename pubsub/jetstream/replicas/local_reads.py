@@ -10,6 +10,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
+from pubsub.jetstream.origins.mirror import divergence
+from pubsub.jetstream.origins.positions import diverged_at
 from pubsub.jetstream.streams.direct import DirectGet, get_subjects, queue_group
 from pubsub.jetstream.streams.view import StreamView
 
@@ -97,7 +99,10 @@ class LocalReads:
     ) -> None:
         subject, reply, headers, payload = message
         if self._is_current():
-            direct.answer(subject[start:], reply, payload, headers)
+            if view.config.mirror is not None and (seq := diverged_at(view.store)):
+                direct.refuse(reply, divergence(seq))
+            else:
+                direct.answer(subject[start:], reply, payload, headers)
             return
         self._unsubscribe(view)
         self.update(is_following=self._is_following)

@@ -173,6 +173,11 @@ class DirectGet:
         elif not self._answer_at_once(subject, reply, body):
             self._begin(subject, reply, body, _ATTEMPTS)
 
+    def refuse(self, reply: bytes, reason: str) -> None:
+        """Answer a request with an error."""
+        if reply:
+            self._stream.outlet.publish(reply, b"", headers=status(500, reason))
+
     def _holds_too_much(self) -> bool:
         """Whether further gets have to wait before they load their messages, as a commit hangs."""
         store = self._stream.store

@@ -213,6 +213,46 @@ def test_source_copies_the_new_messages_of_a_restored_site(
     assert pair.logged("O at $JS.site.API was restored up to sequence 3") == 1
 
 
+@pytest.mark.parametrize("is_restored", [True, False])
+def test_clock_that_went_back_long_ago_hides_no_restore(pair: Pair, is_restored: bool) -> None:
+    pair.start()
+    pair.copy()
+    pair.store(1)
+    pair.site.skew = -3
+    pair.store(2)
+    image = pair.save()
+    pair.store(5)
+    pair.advance(3)
+    pair.hub.crash()
+    if is_restored:
+        pair.site.crash()
+        pair.site.disk = image
+        pair.site.start()
+    pair.store(9)
+    # as a bucket replaces a value: the time at the hub's position cannot be compared
+    pair.ask(pair.site, "MSG.DELETE.O", seq=8)
+    if is_restored:
+        del pair.sent[12]
+    pair.hub.start()
+    pair.advance(8)
+    assert (pair.copies, pair.logged("was restored")) == (pair.sent, is_restored)
+
+
+def test_clock_that_was_behind_for_a_while_is_no_restore(pair: Pair) -> None:
+    pair.start()
+    pair.copy()
+    pair.advance(20)
+    pair.save()
+    pair.site.skew = -15
+    pair.store(3)
+    pair.site.skew = 0
+    pair.advance(2)
+    pair.ask(pair.site, "MSG.DELETE.O", seq=3)
+    pair.hub.restart()
+    pair.advance(8)
+    assert (pair.copies, pair.logged("was restored")) == (pair.sent, 0)
+
+
 @pytest.mark.parametrize("config", [{"max_msgs_per_subject": 1}, {"retention": "workqueue"}])
 def test_mirror_of_a_restored_site_answers_no_gets(pair: Pair, config: dict[str, Any]) -> None:
     def answers() -> bool:
@@ -256,15 +296,60 @@ def test_idle_origin_can_send_few_heartbeats(pair: Pair, retention: str) -> None
     assert (pair.copies, pair.error) == (pair.sent, "")
 
 
-def test_consumer_of_a_removed_source_is_deleted_when_its_site_returns(pair: Pair) -> None:
-    pair.start("workqueue")
+@pytest.mark.parametrize("event", ["", "silent link", "hub restarts", "added again"])
+def test_consumer_of_a_removed_source_is_deleted_when_its_site_returns(
+    pair: Pair, event: str
+) -> None:
+    pair.start("interest")
     pair.copy(subjects=["m"])
     pair.advance(2)
     assert pair.ask(pair.site, "INFO.O")["state"]["consumer_count"] == 1
-    pair.site.crash()
+    if event == "silent link":
+        pair.cluster.partition(pair.site)
+    else:
+        pair.site.crash()
     pair.advance(1)
     pair.copy("UPDATE", subjects=["m"], sources=[])
-    assert pair.logged("a removed origin is not connected") == 1
+    assert pair.logged("a removed origin is not connected") == (event != "silent link")
+    if event == "silent link":
+        pair.site.power_cut()
+        pair.cluster.heal()
+    elif event:
+        pair.hub.crash()
+        pair.hub.start()
+    if event == "added again":
+        pair.copy("UPDATE", subjects=["m"])
+    pair.advance(20)
     pair.site.start()
     pair.advance(5)
-    assert pair.ask(pair.site, "INFO.O")["state"]["consumer_count"] == 0
+    assert pair.ask(pair.site, "INFO.O")["state"]["consumer_count"] == (event == "added again")
+    pair.hub.restart()
+    repeated = pair.cluster.client(pair.hub).listen("$JS.site.API.CONSUMER.DELETE.>")
+    pair.advance(5)
+    assert not repeated
+
+
+def test_no_replica_of_a_diverged_mirror_answers_gets_until_it_is_promoted() -> None:
+    with Cluster() as cluster:
+        client, last = cluster.client(), {"last_by_subj": "O.key"}
+
+        def answers() -> list[bytes]:
+            cluster.advance(3)
+            found = [cluster.client(each).send("$JS.API.DIRECT.GET.M.O.key")[0] for each in cluster]
+            assert all(each.payload or "has diverged" in str(each.headers) for each in found)
+            return [each.payload for each in found]
+
+        client.stream("O")
+        client.publish("O.key", b"old")
+        local = {"allow_direct": True, "metadata": {"pubsub.reads": "local"}}
+        config = {"name": "M", "num_replicas": 3, **local}
+        client.request("STREAM.CREATE.M", config | {"mirror": {"name": "O"}})
+        assert answers() == [b"old"] * 3
+        client.request("STREAM.DELETE.O")
+        client.stream("O")
+        cluster.advance(15)
+        assert answers() == [b""] * 3
+        assert client.refused("STREAM.MSG.GET.M", last) == 10051
+        assert "message" in client.request("STREAM.MSG.GET.M", {"seq": 1})
+        client.request("STREAM.UPDATE.M", config)
+        assert answers() == [b"old"] * 3
