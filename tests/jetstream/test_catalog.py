@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import cast
 
 from zope.interface.verify import verifyObject
@@ -39,3 +40,18 @@ def test_nothing_waits_for_other_servers() -> None:
     assert catalog.is_responsible("S")
     assert catalog.is_responsible("")
     assert catalog.find("S") is None
+
+
+def test_the_order_of_errors_on_a_store_without_compression() -> None:
+    world = World()
+    world.stream()
+    account = world.jetstream.accounts["A"]
+    account.stores = {**account.stores, "file": account.stores["memory"]}
+    account.limits = replace(account.limits, max_consumers=1)
+    for verb, name, replicas, code in (
+        ("CREATE", "T", 3, 10052),
+        ("UPDATE", "S", 3, 10074),
+        ("UPDATE", "S", 1, 10052),
+    ):
+        config = {"name": name, "compression": "s2", "num_replicas": replicas, "max_consumers": 2}
+        assert world.request(f"STREAM.{verb}.{name}", config)["error"]["err_code"] == code

@@ -93,8 +93,9 @@ def update_stream(
     config = yield from check_update(
         before, requested, *limits, pedantic=pedantic, find=account.config_of
     )
-    _check_limits(account, config)
+    _check_replicas(account, config)
     _check_compression(account, config)
+    _check_limits(account, config)
     hosted.check_consumers(config)
     record = b"".join((yield from go_json_pieces(config.to_json())))
     new = yield from difference(config.subjects, before.subjects)
@@ -171,16 +172,22 @@ def _place(
 ) -> Steps[Sequence[int]]:
     """Check a new stream, and choose its servers."""
     yield from account.homes.check_unique(config, is_restore)
+    if cluster is None:
+        _check_compression(account, config)
+    _check_replicas(account, config)
     _check_limits(account, config)
     servers = account.homes.place(config, cluster)
-    # only now is it known that the stream needs this server's store
+    # in a cluster, only now is it known that the stream needs this server's store
     _check_compression(account, config)
     return servers
 
 
-def _check_limits(account: JetStreamAccount, config: StreamConfig) -> None:
+def _check_replicas(account: JetStreamAccount, config: StreamConfig) -> None:
     if config.num_replicas > 1 and not account.homes.replicates:
         raise ApiError(errors.STREAM_REPLICAS_NOT_SUPPORTED)
+
+
+def _check_limits(account: JetStreamAccount, config: StreamConfig) -> None:
     check_tier(account.limits, config.num_replicas)
     if 0 < account.limits.tier(config.num_replicas).max_consumers < config.max_consumers:
         raise ApiError(errors.MAXIMUM_CONSUMERS_LIMIT)

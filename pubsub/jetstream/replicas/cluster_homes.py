@@ -169,7 +169,9 @@ class ClusterHomes(SharedCatalog):
             return (yield from creating)
         if passage.is_refreshed or not (requested.mirror or requested.sources):
             try:
-                return (yield from creating)
+                # otherwise the stream has appeared meanwhile, and the request waits for its start
+                if isinstance(created := (yield from creating), Deferred):
+                    return created
             except ApiError as error:
                 if isinstance(error, Misdirected) and error.server:
                     return ensureDeferred(self._redirect(error.server))

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
+from twisted.internet.defer import Deferred
 from zope.interface.verify import verifyObject
 
 from pubsub.jetstream.lifecycle.interfaces import IStreamHomes
 from pubsub.jetstream.replicas.assignments import Assignments
+from pubsub.jetstream.streams.rules import check_stream
+from pubsub.steps import awaited
 from tests.jetstream.clustered.looking import ask, code, config
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
@@ -77,3 +82,27 @@ def test_a_catalog_that_is_behind_refuses_nothing(cluster: Cluster) -> None:
     cluster.advance(0.05)
     cluster.heal()
     assert code(cluster.until(answers.copy)) == 0
+
+
+def test_a_creation_waits_for_a_stream_that_appears_during_its_check(cluster: Cluster) -> None:
+    founder = cluster["n1"]
+    prefer(cluster, founder)
+    streams = founder.server.jetstream.accounts["A"].streams
+    checked: Deferred[None] = Deferred()
+    started: Deferred[None] = Deferred()
+    pauses = [checked, None]
+
+    def slowly(*arguments: Any, **named: Any) -> Any:
+        yield pauses.pop() if pauses else None
+        return (yield from check_stream(*arguments, **named))
+
+    cluster.patch.setattr("pubsub.jetstream.lifecycle.operations.check_stream", slowly)
+    client = cluster.client(founder)
+    first, second = (ask(client, "STREAM.CREATE.S", config()) for _ in range(2))
+    assert code(cluster.until(first.copy)) == 0
+    streams["S"].stream.context.work.run(awaited, started)
+    checked.callback(None)
+    cluster.advance(0.5)
+    assert not second
+    started.callback(None)
+    assert code(cluster.until(second.copy)) == 0
