@@ -6,6 +6,7 @@ import asyncio
 import threading
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import nats
 import pytest
@@ -54,7 +55,11 @@ class Application:
         self.client = client = self._servers.client("a", server)
         for name, config in (_STREAMS | _ARCHIVES).items():
             subjects = {"subjects": [f"{name}.*"]} if name in _STREAMS else {}
-            assert not client.create(name, num_replicas=3, **subjects, **config), name
+            create = partial(client.create, name, num_replicas=3, **subjects, **config)
+            if not self.number:
+                # a healthy cluster of nats-server may not know the resources of its peers yet
+                wait_for(lambda create=create: not create(), name)
+            assert not create(), name
         asyncio.run(self._use_buckets(self._servers.servers[server].port))
         while self.number < 6:
             self.number += 1
