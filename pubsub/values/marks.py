@@ -6,14 +6,22 @@ keeps those that it does not name.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Final
 
-__all__ = ["DECLARED_MARKS", "MOVE_MARK", "marks_of", "with_marks_of"]
+__all__ = ["DECLARED_MARKS", "MOVE_MARK", "is_open_copy", "marks_of", "with_marks_of"]
 
 MOVE_MARK: Final = "pubsub-admin.move"
 #: a prefix
 DECLARED_MARKS: Final = "pubsub-config."
+#: a mark whose fourth item, ``CopyMark.configs``, is empty
+_OPEN: Final = re.compile(r'\[(?:[^,]*, ){3}""')
+
+
+def is_open_copy(metadata: Mapping[str, str]) -> bool:
+    """Whether ``pubsub-admin move`` has announced an update of this stream's contents."""
+    return bool(_OPEN.match(metadata.get(MOVE_MARK, "")))
 
 
 def marks_of(metadata: Mapping[str, str]) -> dict[str, str]:

@@ -52,7 +52,8 @@ def move(site, capsys, monkeypatch):
 
 def take(client, stream, answer="+ACK"):
     """The next message of the consumer ``c``."""
-    message = client.api(f"CONSUMER.MSG.NEXT.{stream}.c", {"no_wait": True})
+    # in a cluster of nats-server, its leader may get the message later than the stream's
+    message = client.api(f"CONSUMER.MSG.NEXT.{stream}.c", {"expires": 30 * 10**9})
     if answer and not (isinstance(message, dict) and code(message)):
         client.request(client.replies[-1], answer)
     return message
@@ -420,14 +421,32 @@ def test_the_files_of_an_old_nats_server_are_compared_too(site, move):
 
 
 @both_directions
-def test_what_clients_have_done_at_the_target_stays(site, move, kinds):
+def test_what_clients_have_done_at_the_target_stays(site, move, kinds, monkeypatch):
     source, target = start(site, old=kinds[0], new=kinds[1])
     names = ["CONSUMED", "DELETED", "EDITED", "PURGED", "UNSUBSCRIBED"]
     for name in names:
         assert not source.create(name, max_age=3600 * 10**9) + source.consumer(stream=name)
         for number in "123":
             source.request(name, number)
+    names.insert(0, "ACKED")
+    assert not source.create("ACKED") + source.consumer(stream="ACKED", ack_wait=3600 * 10**9)
+    for number in "123":
+        source.request("ACKED", number)
+        take(source, "ACKED", "")
+    in_flight = source.replies[-2:]
     assert move("old", "new", "--yes")[0] == 0
+    if kinds == ("native", "native"):
+        # also after an interrupted update
+        async def interrupted(*_, **__):
+            raise side.MoveFailed("interrupted", 1)
+
+        for name in names:
+            source.request(name, "4")
+        with monkeypatch.context() as patch:
+            patch.setattr(side.Side, "restore", interrupted)
+            assert move("old", "new", "--yes")[0] == 1
+    for client, reply in zip((source, target), in_flight, strict=True):
+        assert not code(client.request(reply, "+ACK"))
     assert [take(each, "CONSUMED") for each in (target, source, source)] == [1, 1, 2]
     target.api("STREAM.MSG.DELETE.DELETED", {"seq": 2})
     target.api("STREAM.UPDATE.EDITED", {"name": "EDITED"})
@@ -437,7 +456,7 @@ def test_what_clients_have_done_at_the_target_stays(site, move, kinds):
         source.request(name, "4")
     status, output = move("old", "new", "--yes")
     assert (status, lines_with(output, "leave out"), "no copy" in output) == (1, names, False)
-    assert [*map(target.stored, names)] == [3, 2, 3, 0, 3]
+    assert [*map(target.stored, names)] == [3, 3, 2, 3, 0, 3]
 
 
 def test_a_later_run_reads_only_what_has_changed(site, move, monkeypatch):
@@ -455,6 +474,9 @@ def test_a_later_run_reads_only_what_has_changed(site, move, monkeypatch):
     publish(1, 2, 3, 4)
     assert move("old", "new", "--yes")[0] == 0
     created = target.api("STREAM.INFO.S")["created"]
+    # the permission to restore does not suffice to change a finished copy
+    body = {"pubsub_original": source.api("STREAM.INFO.S")["created"], "pubsub_update": True}
+    assert code(target.api("STREAM.RESTORE.S", body)) == 10130
     publish(5, 6, 7, 8)
     assert [take(source, "S", answer) for answer in ("", "+ACK")] == [1, 2]
     source.api("CONSUMER.DELETE.S.gone")

@@ -40,9 +40,25 @@ class StreamPair:
             await own_messages(self.source, self.target, self.stream, self.copy)
             or await self._use_of_origins({self.copy.name})
             or self.stream.progress_beyond(self.copy)
+            or self._activity()
             or await self._deletion()
         )
         return use and f"its copy {use}"
+
+    def _activity(self) -> str:
+        """Positions hide what workers have done at the target if the source has gone on, too. But
+        a restored consumer has no time of a delivery or an acknowledgement."""
+        expires = self.copy.config.get("max_age") or self.copy.config.get("allow_msg_ttl")
+        for name, each in self.copy.consumers.items():
+            config = each["config"]
+            # nats-server also sets the times when it gives up a message
+            is_unsure = self.target.is_nats_server and (expires or config.get("max_deliver", 0) > 0)
+            # only mirrors and sources use that policy
+            if is_unsure or config["ack_policy"] == "flow_control":
+                continue
+            if "last_active" in each["delivered"] | each["ack_floor"]:
+                return f"has a consumer {name} that clients have used"
+        return ""
 
     async def _use_of_origins(self, seen: set[str]) -> str:
         """Contents cannot tell two messages apart if publishers have sent the same to both."""

@@ -28,6 +28,7 @@ class CopyMark(NamedTuple):
     last_seq: int
     #: digests of the names of the original's consumers, and of all its configurations
     consumers: str
+    #: empty during an update; the server reads that, see ``values/marks.py``
     configs: str
     #: whether the messages of both were compared
     is_compared: bool = False

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from pubsub.admin.move.consumers import saved_consumers
 from pubsub.admin.move.messages import messages_at, sequences_of, within, without
 from pubsub.admin.move.side import MoveFailed
-from pubsub.admin.move.streams import DescribedStream
+from pubsub.admin.move.streams import DescribedStream, own_config
 from pubsub.jetstream import errors
 from pubsub.jetstream.backups.archive import END, MAGIC, ArchiveEntry, pack_entry
 from pubsub.jetstream.backups.contents import SavedConsumer, SavedRecord
@@ -23,6 +23,7 @@ from pubsub.jetstream.fields import parse_moment
 from pubsub.wire.s2 import frames
 
 if TYPE_CHECKING:
+    from pubsub.admin.move.marks import CopyMark
     from pubsub.admin.move.side import Fields, Side
 
 __all__ = ["NeedsWholeCopy", "StreamUpdate", "archive_prefix"]
@@ -74,20 +75,41 @@ class StreamUpdate:
                 break
         return cls(source, target, DescribedStream(info, stream.all_consumers), consumers)
 
+    async def _open(self, copy: DescribedStream, config: Fields, mark: CopyMark) -> Fields:
+        """Let the copy take an update; return its configuration. The mark goes on describing the
+        copy, so that clients are noticed after an interruption, too."""
+        verb = f"STREAM.UPDATE.{copy.name}"
+        try:
+            info = await self.target.api(verb, **mark.added_to(config))
+        except MoveFailed as error:
+            if error.code != errors.STREAM_INVALID_CONFIG.number:
+                raise
+            raise NeedsWholeCopy(str(error)) from None
+        opened = DescribedStream(info, copy.all_consumers)
+        if opened.settings != mark.settings:
+            await self.target.api(verb, **mark._replace(settings=opened.settings).added_to(config))
+        return opened.config
+
+    async def _release_consumers(self, opened: Fields, mark: CopyMark) -> None:
+        """The end of the archive replaces the consumers, which must not look like a client."""
+        name = self.stream.name
+        config = (await self.target.api(f"STREAM.INFO.{name}"))["config"]
+        if own_config(config) != own_config(opened):
+            text = "its copy has had its configuration changed"
+            raise MoveFailed(text, errors.STREAM_NAME_EXIST.number)
+        await self.target.api(
+            f"STREAM.UPDATE.{name}", **mark._replace(settings="").added_to(config)
+        )
+
     async def send(
         self, copy: DescribedStream, config: Fields, progress: Callable[[int], object]
     ) -> int:
         """Update the copy, and verify what it has stored; return the number of new messages."""
         stream, target, mark = self.stream, self.target, copy.mark
         assert mark is not None
+        changing = mark._replace(configs="", settings=copy.settings, deliveries=copy.deliveries)
         # limits may have grown, but a seal has to wait
-        changing = mark._replace(configs="", settings="").added_to(config | {"sealed": False})
-        try:
-            await target.api(f"STREAM.UPDATE.{stream.name}", **changing)
-        except MoveFailed as error:
-            if error.code != errors.STREAM_INVALID_CONFIG.number:
-                raise
-            raise NeedsWholeCopy(str(error)) from None
+        opened = await self._open(copy, config | {"sealed": False}, changing)
         seqs, last = await sequences_of(self.source, stream), stream.state["last_seq"]
         removed = without(await sequences_of(target, copy), seqs)
         replaced = {
@@ -119,6 +141,8 @@ class StreamUpdate:
                     progress(len(data))
                     data, sent = bytearray(), now()
             yield frames(bytes(data) + pack_entry(END), first=False)
+            if replaced or self.consumers:
+                await self._release_consumers(opened, changing)
 
         fields = {"pubsub_original": mark.created, "pubsub_update": True}
         answer = await target.restore({"name": stream.name}, {}, chunks(), **fields)

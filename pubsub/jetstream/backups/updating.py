@@ -43,7 +43,7 @@ from pubsub.jetstream.streams.headers import SOURCE
 from pubsub.router.subjects import is_publishable
 from pubsub.steps import awaited
 from pubsub.store_interfaces import StoredMessage
-from pubsub.values.marks import MOVE_MARK
+from pubsub.values.marks import MOVE_MARK, is_open_copy
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
@@ -241,6 +241,7 @@ class CopyUpdate(Restore):
     """One update. The answer to its last chunk has the SHA-256 of the new messages.
 
     :param original: when the original was created, in nanoseconds since 1970.
+    :raises ApiError: the update was not announced.
     """
 
     def __init__(
@@ -253,6 +254,10 @@ class CopyUpdate(Restore):
         def answer(result: str | ApiError) -> dict[str, Any]:
             return finished(result) | {"pubsub_digest": changes.digest.hexdigest()}
 
+        # The permission to restore must not suffice to remove messages and consumers. The mark
+        # takes that to update the stream, whose limits can remove messages anyway.
+        if not is_open_copy(hosted.stream.config.metadata):
+            raise ApiError(errors.STREAM_NAME_EXIST_RESTORE_FAILED)
         super().__init__(account, hosted.stream.config, answer)
         self._filler = changes = _Changes(account, hosted, original, self._bounds)
         self._work = hosted.stream.context.work
