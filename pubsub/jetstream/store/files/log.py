@@ -429,6 +429,7 @@ class StreamLog:
     def close(self) -> None:
         """Close the files; no job has them, and the log must not be written any more."""
         self.held.stall()
+        self.held.forget_frames()
         self.held.unsynced = {}
         for segment in self.segments.values():
             self.files.forget(segment.path)

@@ -203,10 +203,14 @@ class PendingWrites:
         """Drop the pending writes."""
         assert self.flight is None
         assert self.is_stalled
+        self.forget_frames()
+        self.writes, self.target, self.size = [], self.end, 0
+
+    def forget_frames(self) -> None:
+        """Take the pending writes out of the layout of encrypted files, which outlives the log."""
         firsts = {each[2]: offset_of(each[0]) for each in reversed(self.writes)}
         for segment, offset in firsts.items():
             self._log.files.disk.cut(segment.path, offset)
-        self.writes, self.target, self.size = [], self.end, 0
 
     def take_unreachable(self) -> list[Deferred[None]]:
         """Remove the requests for a sync that wait for unwritten entries."""

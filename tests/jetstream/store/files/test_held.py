@@ -15,7 +15,7 @@ from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.store.disk import SmallDisk
 from tests.jetstream.store.interleavings import use_small_segments
 from tests.jetstream.store.replicas import FIRST, GROUP, Group, Member, results_of, state_of
-from tests.jetstream.store.stores import CREATED, CompressedFiles, Files
+from tests.jetstream.store.stores import CREATED, CompressedFiles, EncryptedFiles, Files
 
 
 class Small(Files):
@@ -316,6 +316,23 @@ def test_replica_that_stops_with_a_write_error_continues_from_the_log(group: Gro
     follower.home.reopen()
     assert (follower.stream.applied, follower.stream.damage) == (FIRST, "")
     group.apply(follower)
+    assert state_of(follower.stream) == state_of(group.stream)
+
+
+@pytest.mark.parametrize("kind", [Files, EncryptedFiles, CompressedFiles])
+def test_replica_with_a_write_error_is_read_again_while_the_disk_fails(kind: type) -> None:
+    group = Group(kind(), kind())
+    follower = group.members[1]
+    fail_calls(follower, "write")
+    publish(group.stream, 2)
+    group.commit()
+    wait_for_writes(follower)
+    again = follower.settle(follower.home.store.reopen(follower.stream))
+    assert (again.applied, again.damage) == (FIRST, "")
+    follower.home.disk.on_call = lambda name, path: None
+    follower.use(again)
+    group.apply(follower)
+    follower.home.reopen()
     assert state_of(follower.stream) == state_of(group.stream)
 
 
