@@ -37,6 +37,8 @@ if TYPE_CHECKING:
 
 __all__ = ["StagedRestore"]
 
+#: Seconds until the first retry: a request may get no answer while its stream elects a leader.
+_FIRST_TIMEOUT = 2.0
 _IDENTITY = re.compile(rb"(\r\nNats-Stream-Source: ((?:\S+ ){4}\S+))[^\r]*")
 
 
@@ -118,10 +120,13 @@ class StagedRestore:
         await self._settled(self._config)
 
     async def _settled(self, config: Fields) -> DescribedStream:
-        end, pause = time.monotonic() + self._seconds, 0.01
+        end, pause, timeout = time.monotonic() + self._seconds, 0.01, _FIRST_TIMEOUT
         while True:
             try:
-                copy = await describe(self._target, self._stream.name)
+                copy = await asyncio.wait_for(describe(self._target, self._stream.name), timeout)
+            except asyncio.TimeoutError:
+                # until the timeouts of the requests themselves come first
+                timeout *= 2
             except MoveFailed:
                 if time.monotonic() > end or not self._target.client.is_connected:
                     raise
