@@ -304,7 +304,11 @@ class Watch:
             return "the meta group is not settled"
         for machine in cluster:
             self._faults.acknowledge_journal(machine)
-            if problems := machine.server.jetstream_problems():
+            problems = machine.server.jetstream_problems()
+            if (origin := self._workloads.get("ORIGIN")) and origin.is_excused:
+                # the mirror is right to report that its origin has begun again
+                problems = [each for each in problems if "mirror has diverged" not in each.text]
+            if problems:
                 return f"{machine} reports {problems[0].text}"
             if machine.meta.host.closed_groups():
                 return f"{machine} keeps a closed group in its Raft log"
