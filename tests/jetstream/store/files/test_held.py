@@ -329,6 +329,7 @@ def test_replica_with_a_write_error_is_read_again_while_the_disk_fails(kind: typ
     wait_for_writes(follower)
     again = follower.settle(follower.home.store.reopen(follower.stream))
     assert (again.applied, again.damage) == (FIRST, "")
+    assert follower.home.disk.list(again.log.directory) == ["00000001.log"]
     follower.home.disk.on_call = lambda name, path: None
     follower.use(again)
     group.apply(follower)
