@@ -13,10 +13,12 @@ import os
 import re
 import shlex
 import signal
+import socket
 import subprocess
 import sys
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
 from typing import IO, TYPE_CHECKING
@@ -55,6 +57,20 @@ kill -CONT "$1"
 for _ in 1 2 3 4 5; do sleep 1; kill -0 "$1" || exit; done
 kill -KILL "$1"
 """
+
+
+def _reserve(port: int) -> None:
+    """Keep the kernel from choosing a port for another program during the next minute.
+
+    A connection in TIME_WAIT does that, needs no cleanup, and does not hinder a server.
+    """
+    with suppress(OSError), socket.create_server(("127.0.0.1", 0)) as peer:
+        peer.settimeout(1)
+        with socket.socket() as holder:
+            holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            holder.bind(("127.0.0.1", port))
+            holder.connect(peer.getsockname())
+        peer.accept()[0].close()
 
 
 class ServerFailed(Exception):
@@ -258,6 +274,7 @@ class ChildServer:
             self.kill()
             raise self._failure(f"did not end {STOP_TIMEOUT:g} s after SIGTERM") from None
         self._end_guard()
+        self._reserve_ports()
         # nats-server before 2.10 exits with code 1 after SIGTERM
         if code and not (code == 1 and self._foreign):
             raise self._failure(f"ended with code {code} on SIGTERM")
@@ -271,6 +288,14 @@ class ChildServer:
             self._process.kill()
             self._process.wait()
             self._end_guard()
+            self._reserve_ports()
+
+    def _reserve_ports(self) -> None:
+        """Keep the ports for the next start."""
+        if self._port > 0:
+            _reserve(self._port)
+        if self._mqtt and self._ports.get("mqtt"):
+            _reserve(self.mqtt_port)
 
     def restart(self) -> None:
         """Stop the server and start it again on the same port, so that its clients reconnect."""

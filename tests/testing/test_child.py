@@ -67,6 +67,18 @@ def test_configuration_and_flags_are_applied(tmp_path: Path) -> None:
     assert b'"server_name":"nina"' in info
 
 
+@pytest.mark.parametrize("end", [ChildServer.stop, ChildServer.kill])
+def test_ports_stay_reserved_until_the_next_start(tmp_path: Path, end) -> None:
+    with ChildServer(tmp_path, mqtt=True) as server:
+        ports = server.port, server.mqtt_port
+        end(server)
+        for port in ports:
+            with socket.socket() as other, pytest.raises(OSError, match="in use"):
+                other.bind((server.host, port))
+        server.start()
+        assert (server.port, server.mqtt_port) == ports
+
+
 def test_restart_keeps_the_port(tmp_path: Path) -> None:
     with ChildServer(tmp_path) as server:
         port, pid = server.port, server.pid
