@@ -470,6 +470,19 @@ def test_format_fields_of_a_leaf_node_change_no_permission(world: World) -> None
     assert not passes(world, wire, "secret")
 
 
+GENEROUS = {"max_payload": 2**40, "header_room": 2**40, "go": "python"}
+LARGE = b"LMSG x 2000000\r\n" + bytes(2_000_000) + b"\r\n"
+
+
+@row(LEAFS, "max_payload header_room go")
+def test_leaf_node_limits_only_what_it_receives(world: World) -> None:
+    wire = leaf(world, is_hub=True, **GENEROUS)
+    client = world.servers[0].client("A")
+    client.subscribe(">")
+    wire.send(LARGE + b"LMSG secret 0\r\n\r\nLMSG x 0\r\n\r\n")
+    assert client.received == [(b"x", b"")]
+
+
 # hubs
 
 
@@ -537,6 +550,16 @@ def test_hub_that_does_not_finish_the_handshake_is_closed(world: World) -> None:
     hub, _ = linked(world)
     world.pass_time(2.1)
     assert hub.wires[0].closed
+
+
+@row(HUBS, "max_payload header_room go")
+def test_hub_limits_only_what_it_receives(world: World) -> None:
+    hub, _ = linked(world, "deny_imports: secret", **GENEROUS)
+    hub.send(hubs.second(**GENEROUS))
+    client = world.servers[0].client()
+    client.subscribe(">")
+    hub.send(LARGE + b"LMSG secret 0\r\n\r\nLMSG x 0\r\n\r\n")
+    assert client.received == [(b"x", b"")]
 
 
 @row(HUBS, "headers compression version proto")
