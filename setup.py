@@ -224,8 +224,11 @@ class Progress:
 def explain(error: Exception) -> str:
     """Why a module was not compiled, without the command line of the compiler."""
     cause = error.__context__
+    # setuptools 79 wraps it twice
+    while cause is not None and not isinstance(cause, subprocess.CalledProcessError | OSError):
+        cause = cause.__context__
     if isinstance(cause, subprocess.CalledProcessError):
-        return f"{cause.cmd[0]} failed with exit status {cause.returncode}"
+        return f"{Path(cause.cmd[0]).name} failed with exit status {cause.returncode}"
     if isinstance(cause, FileNotFoundError):
         return f"there is no program {cause.filename}"
     return str(error)
