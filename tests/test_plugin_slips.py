@@ -45,7 +45,7 @@ from pubsub.values.accounts import AccountLimits, AccountOptions, StreamExport, 
 from tests.embedding.clients import PONG, REFUSED, connected
 from tests.patience import PATIENCE
 
-SERVER = SimpleNamespace(clock=Clock())
+SERVER = SimpleNamespace(clock=Clock(), client_of=lambda link: None)
 ENTRIES = [PluginOptions("mine")]
 
 
