@@ -332,8 +332,10 @@ class BatchClient(InternalClient, ABC):
         self._rest: Batch = deque()
         #: those that :meth:`collect` has taken from the router, in batches with their sizes
         self._later: deque[tuple[Batch, int]] = deque()
-        #: while the link is paused: each fires when it has been resumed
+        #: while the link is paused: each fires when it has been resumed, or a batch has ended
         self._resumed: list[Deferred[None]] | None = None
+        #: the number of batches that have left ``_later``, and how often the link was resumed
+        self._begun = self._resumptions = 0
 
     @property
     def has_backlog(self) -> bool:
@@ -370,15 +372,21 @@ class BatchClient(InternalClient, ABC):
 
         :param work: what the first message has to wait for.
         """
+        begun = self._begun
         while self._rest or work is not None:
             if work is not None:
                 yield from work
+            if self._resumed and begun != self._begun:
+                begun, earlier, self._resumed = self._begun, self._resumed, []
+                for each in earlier:
+                    each.callback(None)
             while self._rest and self._pace.must_wait():
                 yield deferLater(self._clock, 0)
             end = self._clock.seconds() + self._piece
             work = self._process_more(end) if self._rest else None
             yield
         waiting, self._resumed = self._resumed, None
+        self._resumptions += 1
         self.link.resume_output()
         for each in waiting or ():
             each.callback(None)
@@ -395,9 +403,13 @@ class BatchClient(InternalClient, ABC):
         self.flush()
         # the present rest, then what the router has kept meanwhile
         for _ in range(2):
-            if self._resumed is not None:
+            # under overload, ``collect`` adds batches for ever, and the link stays paused
+            last, resumptions = self._begun + len(self._later), self._resumptions
+            while self._resumed is not None and self._resumptions == resumptions:
                 self._resumed.append(Deferred())
                 yield self._resumed[-1]
+                if self._begun > last:
+                    break
 
     def _process_more(self, end: float) -> Steps[None] | None:
         """Process a part of the rest. Log exceptions, so that the other messages are processed."""
@@ -409,6 +421,7 @@ class BatchClient(InternalClient, ABC):
         finally:
             if self._later and not self._rest:
                 self._rest = self._later.popleft()[0]
+                self._begun += 1
 
     def collect(self, most: int) -> Batch:
         """Bound the messages that arrive while earlier ones wait for long: the router slows their

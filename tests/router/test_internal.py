@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.task import Clock
+from twisted.internet.task import Clock, deferLater
 from zope.interface.verify import verifyObject
 
 from pubsub.errors import InvalidSubject, RequestTimeout
@@ -377,6 +377,25 @@ def test_messages_wait_for_the_work_that_the_first_one_needs(slow: Slow) -> None
     assert slow.stored == []
     slow.clock.advance(0)
     assert slow.stored == [b"ready", b"1", b"2"]
+
+
+def test_draining_ends_although_messages_keep_arriving(slow: Slow) -> None:
+    def congestion() -> Steps[None]:
+        yield deferLater(slow.clock, 1)
+        slow.publish(b"later")
+        assert not slow.sink.collect(1000)
+
+    def store(batch: Batch, end: float) -> Steps[None]:
+        slow.stored.append(batch.popleft()[4])
+        return congestion()
+
+    slow.sink._received, seen = store, []
+    slow.publish(b"1", b"2", b"3")
+    slow.publish(b"4")
+    Slices(slow.clock).run(slow.sink.drained()).addCallback(lambda _: seen.extend(slow.stored))
+    slow.clock.pump([1] * 20)
+    assert slow.sink.has_backlog
+    assert seen[:4] == [b"1", b"2", b"3", b"4"]
 
 
 def test_a_message_that_fails_does_not_stop_the_later_ones(
