@@ -1,4 +1,4 @@
-"""``docs/topics/peer-claims.rst``: fields that a peer sends about itself give it no rights.
+"""``docs/internals/peer-claims.rst``: fields that a peer sends about itself give it no rights.
 
 Each row of the page's tables has a test here, and each field that the server reads has a row.
 """
@@ -40,7 +40,7 @@ from tests.cluster.network import Network
 from tests.cluster.raw import line
 from tests.docs.howtos import DOCS
 
-PAGE = DOCS / "topics" / "peer-claims.rst"
+PAGE = DOCS / "internals" / "peer-claims.rst"
 CLIENTS, PROXY = "Clients: CONNECT", "Clients: the PROXY header of a load balancer"
 ROUTES, GATEWAYS = "Routes: CONNECT and INFO", "Gateways: CONNECT and INFO"
 LEAFS = "Leaf nodes that connect here: CONNECT"

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from pubsub.jetstream.store.files import hints, journal, keys, manifest, marker, records, references
 
-PAGE = Path(__file__).parents[4] / "docs" / "topics" / "architecture.rst"
+PAGE = Path(__file__).parents[4] / "docs" / "internals" / "architecture.rst"
 
 
 def test_each_file_has_its_newest_version() -> None:
