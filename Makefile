@@ -34,13 +34,8 @@ test: install
 test-all: install
 	$(PYTEST) --slow $(or $(TESTS),--tier=quick --tier=rest)
 
-test-release: .venv/with-dev .venv/with-bench test-all
-	$(PYTEST) --tier=release
-	.venv/bin/tox run --skip-missing-interpreters=false
-	.venv/bin/tox run -e lowest,hostile,fuzz,sanitize,crash,commands
-	.venv/bin/python -m tests.simulation --minutes 20
-	.venv/bin/python -m tests.simulation --minutes 10 --mqtt
-	.venv/bin/python -m tests.crash.cluster --minutes 20
+test-release:
+	.ci/run release
 
 install: .venv/with-test compile
 

@@ -5,9 +5,11 @@ from __future__ import annotations
 import re
 
 import pytest
+import yaml
 
 from tests.test_conftest import like_ours
 from tests.tiers import PACKAGING, QUICK, RELEASE, TESTS, TIERS, may_contain, tier_of
+from tests.wheels import VERSIONS
 
 _SUITE = """
 import pytest
@@ -57,7 +59,22 @@ def test_the_quick_tier_has_tests_of_every_package() -> None:
 
 def test_each_tier_has_a_command() -> None:
     make, ci = ((TESTS.parent / name).read_text() for name in ("Makefile", ".ci/run"))
-    assert {*re.findall(r"--tier=(\w+)", make)} == {*TIERS}
+    assert {*re.findall(r"--tier=(\w+)", make + ci)} == {*TIERS}
     assert "--tier=rest" in ci
-    stages = re.search(r"(?m)^STAGES=\((.*)\)", ci)[1].split()
-    assert stages == re.findall(r"(?m)^stage_(\w+)\(\)", ci)
+    stages = {each.partition("-")[0] for each in _stages("STAGES") + _stages("RELEASE")}
+    assert stages == {*re.findall(r"(?m)^stage_(\w+)\(\)", ci)}
+
+
+def _stages(name: str) -> list[str]:
+    return re.search(rf"(?ms)^{name}=\((.*?)\)", (TESTS.parent / ".ci/run").read_text())[1].split()
+
+
+def test_workflows_cover_each_release_stage_and_python() -> None:
+    def matrix(workflow, job):
+        text = (TESTS.parent / f".github/workflows/{workflow}.yml").read_text()
+        return yaml.safe_load(text)["jobs"][job]["strategy"]["matrix"]
+
+    jobs = {each["stage"]: each["python"] for each in matrix("release-tier", "stage")["include"]}
+    assert [*jobs] == _stages("RELEASE")
+    assert [jobs[f"tox-py{each.replace('.', '')}-native"] for each in VERSIONS] == [*VERSIONS]
+    assert matrix("release", "wheels")["python"] == [*VERSIONS]

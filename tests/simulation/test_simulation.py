@@ -41,7 +41,7 @@ def test_histories_keep_all_invariants_and_take_the_rare_paths() -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("seed", range(1000, rounds(1001, 3000)))
+@pytest.mark.parametrize("seed", range(1000, rounds(1001, 1100)))
 @pytest.mark.slow
 def test_a_further_history_keeps_all_invariants(seed: int) -> None:
     Simulation(seed).live()

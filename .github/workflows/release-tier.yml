@@ -1,0 +1,46 @@
+# The stages that `make test-release` adds to CI. Together they would exceed the time limit of a job.
+name: Release tier
+
+on:
+  schedule:
+    - cron: "17 2 * * 6"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  stage:
+    name: ${{ matrix.stage }}
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { python: "3.11", stage: tox-lint }
+          - { python: "3.11", stage: packaging }
+          - { python: "3.10", stage: tox-py310-native }
+          - { python: "3.11", stage: tox-py311-native }
+          - { python: "3.12", stage: tox-py312-native }
+          - { python: "3.13", stage: tox-py313-native }
+          - { python: "3.14", stage: tox-py314-native }
+          - { python: "3.10", stage: tox-py310-pure }
+          - { python: "3.11", stage: tox-lowest }
+          - { python: "3.11", stage: tox-hostile }
+          - { python: "3.11", stage: tox-fuzz }
+          - { python: "3.11", stage: tox-sanitize }
+          - { python: "3.11", stage: tox-crash }
+          - { python: "3.11", stage: faults }
+          - { python: "3.12", stage: tox-commands }
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    container:
+      # As in ci.yml.
+      image: python:${{ matrix.python }}-bookworm
+      options: --privileged --init --shm-size 2g
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/install
+      - run: .ci/run ${{ matrix.stage }}
