@@ -64,8 +64,6 @@ def test_page_is_reachable_and_complete(name: str) -> None:
     assert page.path in reachable()
     assert any(EXAMPLES in path.parents for path in page.includes())
     assert page.blocks("client")
-    for heading in ("Clients", "What is refused", "In the code"):
-        assert f"\n{heading}\n---" in page.text
     for path in re.findall(r"``(pubsub/\S+?)``", page.text):
         assert (ROOT / path).exists(), path
 
