@@ -43,10 +43,32 @@ from tests.docs.howtos import (
 )
 
 CONFIGS = sorted(EXAMPLES.rglob("*.conf"))
-NAMES = sorted(path.stem for path in HOWTO.glob("*.rst") if path.stem != "index")
+NAMES = sorted(path.stem for path in HOWTO.glob("*.rst"))
 
 #: ``site("token")`` creates a site with that example
 Sites = Callable[[str], Site]
+
+#: For pages with several configurations: the page and the section that belong to each example
+SECTIONS = {
+    "token": ("authentication", "Tokens"),
+    "password": ("authentication", "Passwords"),
+    "nkeys": ("authentication", "NKeys"),
+    "tls": ("authentication", "Client certificates"),
+}
+
+
+class Section(Page):
+    """A page of which only the blocks for one example are run."""
+
+    def __init__(self, example: str) -> None:
+        name, heading = SECTIONS[example]
+        super().__init__(name)
+        parts = re.split(r"^(.+)\n-{3,}\n", self.text, flags=re.MULTILINE)
+        self._part = Page(name)
+        self._part.text = parts[parts.index(heading) + 1]
+
+    def blocks(self, kind: str) -> list[str]:
+        return self._part.blocks(kind)
 
 
 @pytest.fixture
@@ -66,6 +88,13 @@ def test_page_is_reachable_and_complete(name: str) -> None:
     assert page.blocks("client")
     for path in re.findall(r"``(pubsub/\S+?)``", page.text):
         assert (ROOT / path).exists(), path
+
+
+@pytest.mark.parametrize("name", sorted({name for name, _ in SECTIONS.values()}))
+def test_every_client_is_in_a_section_that_is_run(name: str) -> None:
+    sections = [Section(example) for example, (page, _) in SECTIONS.items() if page == name]
+    blocks = [block for section in sections for block in section.blocks("client")]
+    assert blocks == Page(name).blocks("client")
 
 
 @pytest.mark.slow
@@ -124,7 +153,7 @@ def test_error_texts_in_pages_are_those_of_the_server() -> None:
 
 @pytest.mark.slow
 def test_token_page(site: Sites) -> None:
-    page, place = Page("token"), site("token")
+    page, place = Section("token"), site("token")
     place.setenv("TOKEN", "s3cr3t")
 
     async def exchange() -> None:
@@ -143,7 +172,7 @@ def test_token_page(site: Sites) -> None:
 
 @pytest.mark.slow
 def test_password_page(site: Sites) -> None:
-    page, place = Page("password"), site("password")
+    page, place = Section("password"), site("password")
     place.setenv("PASSWORD", "s3cr3t")
 
     async def exchange() -> None:
@@ -178,7 +207,7 @@ def test_hash_printed_by_pubsub_passwd_is_accepted(site: Sites) -> None:
 
 @pytest.mark.slow
 def test_nkeys_page(site: Sites) -> None:
-    page, place = Page("nkeys"), site("nkeys")
+    page, place = Section("nkeys"), site("nkeys")
     for name in ("sensor", "reader", "stranger"):
         place.setenv(name.upper(), place.new_key(name))
 
@@ -242,7 +271,7 @@ def test_permissions_page(site: Sites) -> None:
 
 @pytest.mark.slow
 def test_tls_certificates_page(site: Sites) -> None:
-    page, place = Page("tls-certificates"), site("tls")
+    page, place = Section("tls"), site("tls")
     make = Certificates(place.directory)
 
     def context(name: str = "") -> ssl.SSLContext:
