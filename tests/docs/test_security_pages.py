@@ -54,6 +54,10 @@ SECTIONS = {
     "password": ("authentication", "Passwords"),
     "nkeys": ("authentication", "NKeys"),
     "tls": ("authentication", "Client certificates"),
+    "accounts": ("accounts", "Define accounts"),
+    "system": ("accounts", "The system account"),
+    "sharing": ("sharing", "Export and import subjects"),
+    "latency": ("sharing", "Service latency"),
 }
 
 
@@ -335,7 +339,7 @@ def test_proxies_page(site: Sites) -> None:
 
 @pytest.mark.slow
 def test_accounts_page(site: Sites) -> None:
-    page, place = Page("accounts"), site("accounts")
+    page, place = Section("accounts"), site("accounts")
 
     async def exchange() -> None:
         server = place.serve()
@@ -368,7 +372,7 @@ def test_accounts_page(site: Sites) -> None:
 
 @pytest.mark.slow
 def test_sharing_page(site: Sites) -> None:
-    page, place = Page("sharing"), site("sharing")
+    page, place = Section("sharing"), site("sharing")
 
     async def exchange() -> None:
         server = place.serve()
@@ -417,7 +421,7 @@ def test_invalid_imports_are_refused_with_the_printed_error(site: Sites, number:
 
 @pytest.mark.slow
 def test_latency_page(site: Sites) -> None:
-    page, place = Page("latency"), site("latency")
+    page, place = Section("latency"), site("latency")
 
     async def exchange() -> None:
         acted = await page.act(place.serve().url)
@@ -448,7 +452,7 @@ def test_latency_page(site: Sites) -> None:
 
 @pytest.mark.slow
 def test_system_account_page(site: Sites) -> None:
-    page, place = Page("system-account"), site("system")
+    page, place = Section("system"), site("system")
 
     async def exchange() -> None:
         server = place.serve()
