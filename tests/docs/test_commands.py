@@ -53,7 +53,7 @@ def start(tmp_path: Path) -> Start:
     checkout whose ``.venv`` is the environment of this test."""
 
     def start(example: str = "", **environment: str) -> Terminal:
-        place = tmp_path / "place"
+        place = tmp_path / "place" / example
         if example:
             shutil.copytree(EXAMPLES / example, place)
         else:
@@ -481,16 +481,14 @@ def tls(blocks: list[str], start: Start) -> None:
         terminal.run("nats --server tls://localhost:4222 --tlsca server-cert.pem pub greet hello")
 
 
-@session("docs/howto/security/token.rst")
 def token(blocks: list[str], start: Start) -> None:
     server, client = blocks
     with start("security/token") as terminal:
         subscribe(terminal, client, f"{server} &")
 
 
-@session("docs/howto/security/password.rst")
 def password(blocks: list[str], start: Start) -> None:
-    script, client = blocks
+    client, script = blocks
     with start("security/password") as terminal:
         subscribe(terminal, client)
         for number, line in enumerate(script.splitlines()):
@@ -499,7 +497,6 @@ def password(blocks: list[str], start: Start) -> None:
             terminal.see(["$2b$11$", "$argon2id$", "$2b$11$", "$2b$11$"][number])
 
 
-@session("docs/howto/security/nkeys.rst")
 def nkeys(blocks: list[str], start: Start) -> None:
     keys, client = blocks
     with start("security/nkeys") as terminal:
@@ -511,12 +508,19 @@ def nkeys(blocks: list[str], start: Start) -> None:
         )
 
 
-@session("docs/howto/security/tls-certificates.rst")
 def certificates(blocks: list[str], start: Start) -> None:
     authority, client = blocks
     with start("security/tls") as terminal:
         terminal.run(authority)
         subscribe(terminal, client)
+
+
+@session("docs/howto/security/authentication.rst")
+def authentication(blocks: list[str], start: Start) -> None:
+    token(blocks[:2], start)
+    password(blocks[2:4], start)
+    nkeys(blocks[4:6], start)
+    certificates(blocks[6:], start)
 
 
 @session("docs/howto/security/proxies.rst")
@@ -558,7 +562,7 @@ def live(blocks: list[str], start: Start) -> None:
 
 @session("docs/howto/security/sharing.rst")
 def sharing(blocks: list[str], start: Start) -> None:
-    (both,) = blocks
+    both, measurements = blocks
     answer, ask = both.splitlines()
     with start("security/sharing") as terminal:
         terminal.type(SERVER)
@@ -567,11 +571,15 @@ def sharing(blocks: list[str], start: Start) -> None:
         terminal.see("Listening on ")
         terminal.run(ask)
         terminal.see("\ndone\n")
+    with start("security/latency") as terminal:
+        subscribe(terminal, measurements)
 
 
-@session("docs/howto/security/system-account.rst")
-def system_account(blocks: list[str], start: Start) -> None:
-    (both,) = blocks
+@session("docs/howto/security/accounts.rst")
+def accounts(blocks: list[str], start: Start) -> None:
+    client, both = blocks
+    with start("security/accounts") as terminal:
+        subscribe(terminal, client)
     servers, events = both.splitlines()
     with start("security/system") as terminal:
         terminal.type(SERVER)
@@ -581,19 +589,11 @@ def system_account(blocks: list[str], start: Start) -> None:
         terminal.see("Listening for ")
 
 
-def _subscriber(example: str) -> Session:
-    """Create a session for a page whose only command subscribes at the server of the example."""
-
-    def function(blocks: list[str], start: Start) -> None:
-        (client,) = blocks
-        with start(example) as terminal:
-            subscribe(terminal, client)
-
-    return function
-
-
-for _name in ("accounts", "latency", "permissions"):
-    SESSIONS[f"docs/howto/security/{_name}.rst"] = _subscriber(f"security/{_name}")
+@session("docs/howto/security/permissions.rst")
+def permissions(blocks: list[str], start: Start) -> None:
+    (client,) = blocks
+    with start("security/permissions") as terminal:
+        subscribe(terminal, client)
 
 
 @pytest.mark.parametrize(

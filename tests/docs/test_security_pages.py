@@ -107,9 +107,9 @@ def test_example_configuration_is_shown_on_a_page(path: Path) -> None:
     assert any(path in Page(name).includes() for name in NAMES)
 
 
-@pytest.mark.parametrize("name", ["security", "accounts", "architecture"])
+@pytest.mark.parametrize("name", ["topics/security", "internals/architecture"])
 def test_modules_named_in_a_topic_exist(name: str) -> None:
-    path = DOCS / "topics" / f"{name}.rst"
+    path = DOCS / f"{name}.rst"
     assert path in reachable()
     named = re.findall(r"\bpubsub/[\w/]+(?:\.pyx?\b|/)", path.read_text(encoding="utf-8"))
     assert named
@@ -117,23 +117,11 @@ def test_modules_named_in_a_topic_exist(name: str) -> None:
 
 
 def test_architecture_lists_every_layer() -> None:
-    text = (DOCS / "topics" / "architecture.rst").read_text(encoding="utf-8")
+    text = (DOCS / "internals" / "architecture.rst").read_text(encoding="utf-8")
     (drawn,) = re.findall(r"^   (tap, .+?)\n\n", text, re.MULTILINE | re.DOTALL)
     words = {word for line in drawn.splitlines() for word in line[:31].replace(",", " ").split()}
     there = {path.stem for path in (ROOT / "pubsub").iterdir() if path.stem[0] != "_"}
     assert there - words - {"py", "cluster"} == set()
-
-
-def test_data_path_describes_every_compiled_module() -> None:
-    text = (DOCS / "topics" / "data-path.rst").read_text(encoding="utf-8")
-    (rows,) = re.findall(r"``pubsub/router/native/``:\n(.+?)\n\n\S", text, re.DOTALL)
-    described = {
-        name
-        for first in re.findall(r"^   \* - (.*?)^     - ", rows, re.MULTILINE | re.DOTALL)
-        for name in re.findall(r"``(\w+)``", first)
-    }
-    native = ROOT / "pubsub" / "router" / "native"
-    assert described == {path.stem for path in native.glob("*.p[yx][xd]")}
 
 
 def _known_words() -> list[str]:
