@@ -5,7 +5,10 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+from pubsub.consensus import log_format
+from pubsub.jetstream.catalog import snapshot
 from pubsub.jetstream.store.files import hints, journal, keys, manifest, marker, records, references
+from pubsub.values.levels import LEVEL_1
 
 PAGE = Path(__file__).parents[4] / "docs" / "internals" / "architecture.rst"
 
@@ -20,4 +23,14 @@ def test_each_file_has_its_newest_version() -> None:
         "records": records.NEWEST,
         "references": references.VERSION,
         "hints": int(hints.MAGIC.split()[2]),
+    }
+
+
+def test_each_file_of_a_cluster_has_its_newest_version() -> None:
+    row = r"``([\w-]+)``\n +- ``pubsub/\S+``\n +- (\d+)\n"
+    rows = re.findall(row, PAGE.read_text(encoding="utf-8"))
+    assert {name: int(version) for name, version in rows} == {
+        "raft-head": log_format.VERSION,
+        "catalog": snapshot._VERSION,
+        "membership": LEVEL_1 + 1,
     }
