@@ -79,7 +79,7 @@ def arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:
     add(
         "--publish",
         action="store_true",
-        help='measure the rows of the README and the manual as "latest", and write their tables',
+        help='measure the published rows, and save them as "latest" for python -m bench.pages',
     )
     add(
         "--resume",
@@ -197,10 +197,12 @@ def _path(options: argparse.Namespace) -> Path | None:
 
 
 def _keep(results: Results, options: argparse.Namespace, path: Path) -> None:
-    """Write JSON, pictures and Markdown."""
+    """Write JSON, pictures and Markdown; for the manual, only the runs."""
+    if options.publish:
+        save(results, path, {})
+        return
     save(results, path, _derived(results))
-    drawn = published.complete_part(results) if options.publish else results
-    pictures = [] if options.no_plots else plots.draw(drawn, path.parent, path.stem)
+    pictures = [] if options.no_plots else plots.draw(results, path.parent, path.stem)
     text = report.full_report(results, [picture.name for picture in pictures])
     path.with_suffix(".md").write_text(text)
 
@@ -228,15 +230,16 @@ def _report(results: Results, options: argparse.Namespace, path: Path | None) ->
                 print(f"FAILED: {row} on {server}: {text.splitlines()[0]}")
         for row, why in results.skipped.items():
             print(f"not measured: {row}: {why}")
-    unpublished = published.publish(results) if options.publish else []
+    unpublished = published.incomplete(results) if options.publish else []
     if unpublished:
-        print(f"not published, since rounds are missing: {' '.join(unpublished)}", file=sys.stderr)
+        print(f"rounds are missing: {' '.join(unpublished)}", file=sys.stderr)
     if options.compare:
         changes = compare.changes(load(options.compare), results)
         regressions = sum(change.regression for change in changes)
         print(compare.render(changes), file=sys.stderr if options.json else sys.stdout)
     if path:
-        print(f"saved as {path} and {path.with_suffix('.md').name}", file=sys.stderr)
+        more = "" if options.publish else f" and {path.with_suffix('.md').name}"
+        print(f"saved as {path}{more}", file=sys.stderr)
     return FAILED if unpublished else exit_status(results, regressions)
 
 

@@ -52,8 +52,8 @@ def _ratios(old: Results, new: Results, row: str, metric: str, server: str) -> I
         before = ratio(old, row, metric, server, peer.key)
         after = ratio(new, row, metric, server, peer.key)
         if before and after:
-            inside = after.minimum <= before.median <= after.maximum
-            yield Change(row, metric, server, peer.key, before.median, after.median, inside)
+            inside = after.minimum <= before.value <= after.maximum
+            yield Change(row, metric, server, peer.key, before.value, after.value, inside)
 
 
 def _figures(old: Results, new: Results, row: str, metric: str, server: str) -> Iterator[Change]:

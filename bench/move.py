@@ -15,13 +15,19 @@ from pathlib import Path
 
 import nats
 
-from bench.servers import free_ports
+from bench.generator import Failure
+from bench.rounds import Benchmark, Plan, Rounds, add_round_options
+from bench.servers import Server, add_server_options, chosen_servers, free_ports, named_version
 
-__all__ = ["main"]
+__all__ = ["BENCHMARK", "main"]
 
 _PROGRAMS = Path(sys.executable).parent
 #: The messages between two acknowledgements.
 _IN_FLIGHT = 1000
+_METRICS = {
+    "first": ("first run, seconds", "{:.1f}"),
+    "last": ("last run, seconds", "{:.1f}"),
+}
 
 
 async def _change(urls: Sequence[str], count: int, size: int, most: int) -> None:
@@ -40,39 +46,57 @@ async def _change(urls: Sequence[str], count: int, size: int, most: int) -> None
             await message.ack_sync(60)
 
 
-def main(arguments: Sequence[str] | None = None) -> None:
-    """Print the seconds of both runs."""
-    parser = argparse.ArgumentParser(prog="python -m bench.move", description=__doc__)
-    parser.add_argument("--peer", default="nats-server", help="the path of nats-server")
-    parser.add_argument("--messages", type=int, default=500_000)
-    parser.add_argument("--size", type=int, default=4000, help="the bytes of each")
-    options, urls = parser.parse_args(arguments), []
+def _measure(source: Server, target: Server, messages: int, size: int) -> dict[str, float]:
+    urls, seconds = [], {}
     with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
-        for program, port in zip(
-            (options.peer, _PROGRAMS / "pubsub-server"), free_ports(2), strict=True
-        ):
+        for each, port in zip((source, target), free_ports(2), strict=True):
             flags = "-a", "127.0.0.1", "-p", str(port), "-js", "-sd", f"{directory}/{port}"
             server = stack.enter_context(
-                subprocess.Popen([program, *flags], stderr=subprocess.DEVNULL)
+                subprocess.Popen([*each.argv, *flags], stderr=subprocess.DEVNULL)
             )
             stack.callback(server.terminate)
             urls.append(f"nats://127.0.0.1:{port}")
-        move = [
-            str(_PROGRAMS / "pubsub-admin"),
-            "move",
-            "--from",
-            urls[0],
-            "--to",
-            urls[1],
-            "--yes",
-        ]
-        for title, count in (("First", options.messages), ("Last", options.messages // 100 or 1)):
-            asyncio.run(_change(urls, count, options.size, options.messages))
+        move = [str(_PROGRAMS / "pubsub-admin"), "move", "--from", urls[0], "--to", urls[1]]
+        for name, count in (("first", messages), ("last", messages // 100 or 1)):
+            asyncio.run(_change(urls, count, size, messages))
             began = time.monotonic()
-            subprocess.run(move, check=True)
-            sys.stdout.write(f"{title} run: {time.monotonic() - began:.1f} s\n")
-            sys.stdout.flush()
+            done = subprocess.run([*move, "--yes"], capture_output=True, text=True, check=False)
+            if done.returncode:
+                raise Failure(done.stdout + done.stderr)
+            seconds[name] = time.monotonic() - began
+    return seconds
+
+
+def _plan(options: argparse.Namespace) -> Plan:
+    ours, *peers = chosen_servers(options)
+    if len(peers) != 1 or options.messages < 1 or min(options.size) < 0:
+        raise ValueError("a move needs one peer, at least one message, and no negative size")
+    sizes = {f"{options.messages:,} messages of {size:,} B": size for size in options.size}
+    return Plan(
+        list(sizes),
+        {ours.key: ours.label},
+        [named_version(ours), named_version(peers[0])],
+        lambda row, _: _measure(peers[0], ours, options.messages, sizes[row]),
+    )
+
+
+def _tables(found: Rounds) -> dict[str, str]:
+    return {"A move from nats-server": found.comparison(_METRICS)}
+
+
+BENCHMARK = Benchmark("move", _plan, _tables)
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Run the command line, and return its exit status: 1 if a run failed, 2 for wrong usage."""
+    parser = argparse.ArgumentParser(prog="python -m bench.move", description=__doc__)
+    add_server_options(parser)
+    add_round_options(parser)
+    add = parser.add_argument
+    add("--messages", type=int, default=250_000, help="(default: %(default)s)")
+    add("--size", type=int, nargs="+", default=[4000, 128], help="in bytes; a row for each")
+    return BENCHMARK.run(parser.parse_args(argv), argv)
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

@@ -41,14 +41,13 @@ def _draw_line(axes: Any, line: Line, top: float, shades: list[str]) -> float:
     """Draw the bars of one label downwards from ``top``; return the position of the next ones."""
     y = top
     for bar in line.bars:
-        s = bar.spread
+        s = bar.ratio
         middle = y - _BAR / 2
-        axes.barh(middle, s.median - 1.0, _BAR * 0.86, left=1.0, color=shades[bar.series])
+        axes.barh(middle, s.value - 1.0, _BAR * 0.86, left=1.0, color=shades[bar.series])
         axes.plot([s.minimum, s.maximum], [middle, middle], color=INK, linewidth=0.9)
-        axes.plot([s.lower_quartile, s.upper_quartile], [middle, middle], color=INK, linewidth=2.6)
-        right = s.median >= 1.0
+        right = s.value >= 1.0
         axes.annotate(
-            f"{s.median:.2f}×",
+            f"{s.value:.2f}×",
             (s.maximum if right else s.minimum, middle),
             xytext=(5 if right else -5, 0),
             textcoords="offset points",
@@ -98,7 +97,7 @@ def _legend(axes: Any, picture: Picture, shades: list[str], drop: float) -> None
         for (label, _), shade in zip(picture.series, shades, strict=True)
     ]
     mark: dict[str, Any] = {}
-    text = "thin: range, thick: quartiles"
+    text = "line: range of single rounds"
     if any(line.target for line in picture.lines):
         mark = {"marker": "|", "markersize": 11, "markeredgewidth": 2.2, "color": TARGET}
         text = f"target of the native backend; {text}"

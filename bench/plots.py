@@ -13,7 +13,7 @@ from pathlib import Path
 from bench.metrics import METRICS
 from bench.results import Results
 from bench.rows import Row
-from bench.stats import Spread
+from bench.stats import Quotient
 from bench.summary import measured_rows, ratio
 from bench.targets import Target, target_for
 
@@ -35,7 +35,7 @@ class Bar:
     """One ratio; ``series`` is an index into ``Picture.series``."""
 
     series: int
-    spread: Spread
+    ratio: Quotient
 
 
 @dataclass(frozen=True)
@@ -142,7 +142,7 @@ def axis_range(picture: Picture) -> tuple[float, float]:
     for line in picture.lines:
         values += [line.target.bound] if line.target else []
         for bar in line.bars:
-            values += [bar.spread.minimum, bar.spread.maximum]
+            values += [bar.ratio.minimum, bar.ratio.maximum]
     return min(values) / 1.5, max(values) * 1.5
 
 

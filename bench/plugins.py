@@ -17,6 +17,7 @@ from tempfile import TemporaryDirectory
 from urllib.parse import urlsplit
 
 from bench.procfs import cpu_time
+from bench.stats import quotient
 from pubsub.testing.child import ChildServer
 
 _PAYLOAD = b"x" * 128
@@ -125,9 +126,10 @@ def main(arguments: list[str] | None = None) -> None:
                 for _ in range(options.rounds)
             ]
             sides = [[*map(median, zip(*side, strict=True))] for side in zip(*rounds, strict=True)]
-            ratio = median(after[1] / before[1] for before, after in rounds)
+            ratio = quotient([new[1] for _, new in rounds], [old[1] for old, _ in rounds])
+            assert ratio is not None
             figures = " / ".join(f"{rate:,.0f} a second, {cpu:.3g} µs" for rate, cpu in sides)
-            print(f"{name}: {figures}; {ratio:.2f} times the CPU time", flush=True)
+            print(f"{name}: {figures}; {ratio.value:.2f} times the CPU time", flush=True)
 
 
 if __name__ == "__main__":

@@ -1,19 +1,19 @@
-"""Writes tables of results into the README and the manual, each with its conditions."""
+"""The conditions of a published measurement."""
 
 from __future__ import annotations
 
 import textwrap
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-__all__ = ["RESULTS_PAGE", "Conditions", "marks", "path", "write"]
+__all__ = ["MIN_ROUNDS", "ROUNDS", "Conditions", "path"]
 
 ROOT = Path(__file__).parent.parent
-RESULTS_PAGE = "docs/topics/benchmark-results.rst"
 
 #: With five rounds, two disturbed ones do not change the median.
-MIN_ROUNDS = 5
+ROUNDS = 5
+MIN_ROUNDS = 3
 #: Shorter runs depend on how fast buffers and caches fill.
 MIN_SECONDS = 2.0
 _WIDTH = 100
@@ -58,43 +58,3 @@ class Conditions:
 def path(name: str) -> Path:
     """Return the path of a file of the repository."""
     return ROOT / name
-
-
-def marks(page: str, name: str) -> tuple[str, str]:
-    """Return the comments before and after a table of this page."""
-    form = "<!-- {}: {} -->" if page.endswith(".md") else ".. measured {}, {}"
-    return form.format(name, "begin"), form.format(name, "end")
-
-
-def _csv_table(markdown: str) -> str:
-    header, _, *rows = (
-        ", ".join('"' + cell.strip().replace('"', '""') + '"' for cell in line.split("|")[1:-1])
-        for line in markdown.splitlines()
-    )
-    return "\n   ".join([".. csv-table::", f":header: {header}\n", *rows])
-
-
-def write(
-    page: str, tables: Mapping[str, str], conditions: Conditions, *, fewer: bool = False
-) -> None:
-    """Replace the text between the :func:`marks` of each table. After an error, the page is
-    unchanged.
-
-    :param page: a Markdown or reStructuredText file, relative to the repository.
-    :param tables: results of :func:`bench.report.table`, by the name in their marks.
-    :raises ValueError: the measurement is too short, or marks are missing.
-    """
-    conditions.check()
-    text = path(page).read_text(encoding="utf-8")
-    for name, table in tables.items():
-        begin, end = marks(page, name)
-        head, _, rest = text.partition(begin)
-        _, found, tail = rest.partition(end)
-        if not found:
-            raise ValueError(f"{page} lacks the lines {begin!r} and {end!r}")
-        if page.endswith(".md"):
-            body = f"\n{table}\n\n{conditions.text(fewer=fewer)}\n"
-        else:
-            body = f"\n\n{_csv_table(table)}\n\n{conditions.text('``', fewer=fewer)}\n\n"
-        text = f"{head}{begin}{body}{end}{tail}"
-    path(page).write_text(text, encoding="utf-8")

@@ -8,7 +8,7 @@ from bench.machine import one_line
 from bench.metrics import format_value
 from bench.results import Results, ServerInfo
 from bench.rows import Row
-from bench.stats import Spread, spread
+from bench.stats import Quotient, spread
 from bench.summary import (
     figures,
     generator_bound,
@@ -23,10 +23,8 @@ from bench.summary import (
 from bench.targets import Target, target_for
 
 __all__ = [
-    "figure_cell",
     "full_report",
     "headline_table",
-    "line_title",
     "mixed_table",
     "ratio_cell",
     "table",
@@ -59,13 +57,13 @@ def times(value: float) -> str:
     return f"{value:.{digits}f}×"
 
 
-def ratio_cell(found: Spread | None) -> str:
-    """Return the median of some ratios with their range; a dash if there are none."""
+def ratio_cell(found: Quotient | None) -> str:
+    """Return a ratio with its range; a dash if there is none."""
     if found is None:
         return "–"
     if found.minimum == found.maximum:
-        return f"**{times(found.median)}**"
-    return f"**{times(found.median)}** ({times(found.minimum)}–{times(found.maximum)})"
+        return f"**{times(found.value)}**"
+    return f"**{times(found.value)}** ({times(found.minimum)}–{times(found.maximum)})"
 
 
 def figure_cell(results: Results, row: str, metric: str, server: str) -> str:
@@ -99,8 +97,8 @@ def line_title(row: Row, metric: str) -> str:
     return f"{row.title}: {row.metric_title(metric)}"
 
 
-def headline_table(results: Results, *, targets: bool = True) -> str:
-    """Return the short table: medians, ratios with their range, and perhaps targets."""
+def headline_table(results: Results) -> str:
+    """Return the short table: medians, ratios with their range, and targets."""
     ours = main_server(results)
     header = ["", *[server.label for server in results.servers]]
     if ours:
@@ -117,14 +115,14 @@ def headline_table(results: Results, *, targets: bool = True) -> str:
                     ratio_cell(ratio(results, row.name, metric, ours.key, peer.key))
                     for peer in results.peers
                 ]
-            lines.append([*line, _promise_cell(results, row, metric)] if targets else line)
-    return table([*header, "target"] if targets else header, lines)
+            lines.append([*line, _promise_cell(results, row, metric)])
+    return table([*header, "target"], lines)
 
 
 def _mixed_cell(results: Results, row: Row, metric: str, mixed: ServerInfo) -> str:
     cell = figure_cell(results, row.name, metric, mixed.key)
     found = mixed_ratio(results, row.name, metric, mixed)
-    return f"{cell} (**{times(found.median)}**)" if found else cell
+    return f"{cell} (**{times(found.value)}**)" if found else cell
 
 
 def mixed_table(results: Results) -> str:
@@ -214,9 +212,8 @@ def _ratio_lines(results: Results) -> str:
                     if found is None:
                         continue
                     target = target_for(row.name, metric, ours.backend, absolute=False)
-                    met = "" if target is None else "✓" if target.met(found.median) else "✗"
-                    cells = [found.median, found.minimum, found.lower_quartile]
-                    cells += [found.upper_quartile, found.maximum]
+                    met = "" if target is None else "✓" if target.met(found.value) else "✗"
+                    cells = [found.value, found.minimum, found.maximum]
                     lines.append(
                         [
                             line_title(row, metric),
@@ -225,7 +222,7 @@ def _ratio_lines(results: Results) -> str:
                             f"{_bound(target)} {met}" if target else "",
                         ]
                     )
-    return table(["", "ratio of", "median", "min", "25 %", "75 %", "max", "target"], lines)
+    return table(["", "ratio of", "medians", "min", "max", "target"], lines)
 
 
 def full_report(results: Results, pictures: Sequence[str] = ()) -> str:
@@ -235,7 +232,7 @@ def full_report(results: Results, pictures: Sequence[str] = ()) -> str:
         "# Benchmark",
         "",
         f"Medians of {settings['rounds']} interleaved rounds of {settings['seconds']:g} s.",
-        "Ratios are taken round by round; their range is in brackets.",
+        "A ratio is the quotient of two medians; the range of single rounds is in brackets.",
         one_line(results.machine) + ".",
         "",
         headline_table(results),

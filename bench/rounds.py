@@ -1,5 +1,5 @@
 """What the smaller benchmarks share: servers take turns for some rounds, and the results are
-printed, saved and published."""
+printed and saved."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from pathlib import Path
 from bench import publishing
 from bench.generator import Failure
 from bench.machine import describe, one_line
-from bench.publishing import MIN_ROUNDS, Conditions
+from bench.publishing import ROUNDS, Conditions
 from bench.report import ratio_cell, table
 from bench.servers import Server, ServerFailed, named_version
-from bench.stats import Spread, ratios, spread
+from bench.stats import Quotient, Spread, quotient, spread
 
 __all__ = ["Benchmark", "Plan", "Rounds", "add_round_options", "plan_for"]
 
@@ -101,25 +101,46 @@ class Rounds:
             for key, label in self.labels.items()
         ]
 
+    def ratio(self, row: str, peer: str, metric: str) -> Quotient | None:
+        """Return the ratio of this server to a peer."""
+        ours = next(iter(self.labels))
+        return quotient(self.values(row, ours, metric), self.values(row, peer, metric))
+
+    def figure(self, row: str, key: str, metric: str, form: Callable[[float], str]) -> str:
+        """Return the cell with a server's median."""
+        found = self.spread(row, key, metric)
+        # calls that time out lower the rate of a peer, which flatters this server
+        note = " (with errors)" if any(self.values(row, key, "failed")) else ""
+        return form(found.median) + note if found else "–"
+
+    def header(self, title: str = "") -> list[str]:
+        """Return the header for lines of a title and :meth:`cells`."""
+        ours, *peers = self.labels.values()
+        return [title, ours, *(cell for peer in peers for cell in (peer, "ratio"))]
+
+    def cells(self, row: str, metric: str, form: Callable[[float], str]) -> list[str]:
+        """Return our median, and for each peer its median and the ratio."""
+        ours, *peers = self.labels
+        line = [self.figure(row, ours, metric, form)]
+        for key in peers:
+            line += self.figure(row, key, metric, form), ratio_cell(self.ratio(row, key, metric))
+        return line
+
     def comparison(self, metrics: Mapping[str, tuple[str, str]]) -> str:
         """Return a table with the ratio to each peer, given the title and format of each metric."""
-        ours, *peers = self.labels
-        lines = []
-        for row in self.rows():
-            for metric, (title, form) in metrics.items():
-                values = {key: self.values(row, key, metric) for key in self.labels}
-                if not any(values.values()):
-                    continue
-                line = [f"{row}: {title}"]
-                for key, own in values.items():
-                    line.append(form.format(spread(own).median) if own else "–")
-                    if key in peers:
-                        quotients = ratios(values[ours], own) if values[ours] and own else []
-                        line.append(ratio_cell(spread(quotients) if quotients else None))
-                lines.append(line)
-        header = ["", self.labels[ours]]
-        header += [cell for key in peers for cell in (self.labels[key], "ratio")]
-        return table(header, lines)
+        lines = [
+            [f"{row}: {title}", *self.cells(row, metric, form.format)]
+            for row in self.rows()
+            for metric, (title, form) in metrics.items()
+            if any(self.values(row, key, metric) for key in self.labels)
+        ]
+        return table(self.header(), lines)
+
+    def caption(self, quote: str = "`") -> str:
+        """Return the conditions, with the rounds that the rows really have."""
+        counts = {self.rounds(row) for row in self.runs}
+        conditions = dataclasses.replace(self.conditions, rounds=max(counts))
+        return conditions.text(quote, fewer=len(counts) > 1)
 
     def missing(self) -> list[str]:
         """Name the rows and servers that lack a round."""
@@ -140,8 +161,8 @@ def _count(text: str) -> int:
 def add_round_options(parser: argparse.ArgumentParser) -> None:
     """Add the options that :meth:`Benchmark.run` reads."""
     add = parser.add_argument
-    add("--rounds", type=_count, metavar="N", default=MIN_ROUNDS, help="(default: %(default)s)")
-    add("--publish", action="store_true", help="save each run, and write the manual's tables")
+    add("--rounds", type=_count, metavar="N", default=ROUNDS, help="(default: %(default)s)")
+    add("--publish", action="store_true", help="save each run for python -m bench.pages")
     add("--resume", action="store_true", help="begin with the saved runs, and add the missing ones")
     add("--again", metavar="ROW", nargs="+", default=[], help="resume, and replace these rows")
     add("--replay", action="store_true", help="measure nothing: use the saved runs")
@@ -156,30 +177,23 @@ class Benchmark:
     plan: Callable[[argparse.Namespace], Plan]
     #: returns results of :func:`bench.report.table`, by their titles
     tables: Callable[[Rounds], Mapping[str, str]]
-    #: the titles of the published tables, by the name in their marks
-    published: Mapping[str, str]
-    page: str = publishing.RESULTS_PAGE
     #: is called with the results after the tables
     finish: Callable[[Rounds, argparse.Namespace], None] = lambda found, options: None
     #: replaces the name in that of the file, for a program with several benchmarks
     saved_as: str = ""
 
     @property
-    def _file(self) -> Path:
+    def file(self) -> Path:
+        """The file of the published runs."""
         return publishing.path(f"bench/results/{self.saved_as or self.name}.json")
 
     def run(self, options: argparse.Namespace, argv: Sequence[str] | None) -> int:
         """Do what the options say; return 1 if a run is missing, and 2 for wrong usage."""
         try:
-            found = self._load() if options.replay else self._measure(options, argv)
-            tables = self.tables(found)
-            for title, text in tables.items():
+            found = self.load() if options.replay else self._measure(options, argv)
+            for title, text in self.tables(found).items():
                 print(f"{title}\n\n{text}\n")
-            fewer = any(found.rounds(row) < found.conditions.rounds for row in found.rows())
-            print(found.conditions.text(fewer=fewer))
-            if options.publish and found.rows():
-                chosen = {name: tables[title] for name, title in self.published.items()}
-                publishing.write(self.page, chosen, found.conditions, fewer=fewer)
+            print(found.caption())
             self.finish(found, options)
         except (ServerFailed, ValueError, OSError) as error:
             print(f"bench.{self.name}: {error}", file=sys.stderr)
@@ -188,14 +202,15 @@ class Benchmark:
             print(f"no figures, since rounds are missing: {what}", file=sys.stderr)
         return int(bool(found.missing()))
 
-    def _load(self) -> Rounds:
-        saved = json.loads(self._file.read_text(encoding="utf-8"))
+    def load(self) -> Rounds:
+        """Return the published runs."""
+        saved = json.loads(self.file.read_text(encoding="utf-8"))
         return Rounds(**{**saved, "conditions": Conditions(**saved["conditions"])})
 
     def _save(self, found: Rounds) -> None:
-        unfinished = self._file.with_suffix(".tmp")
+        unfinished = self.file.with_suffix(".tmp")
         unfinished.write_text(json.dumps(dataclasses.asdict(found), indent=1) + "\n")
-        unfinished.replace(self._file)
+        unfinished.replace(self.file)
 
     def _measure(self, options: argparse.Namespace, argv: Sequence[str] | None) -> Rounds:
         plan = self.plan(options)
@@ -211,7 +226,7 @@ class Benchmark:
             conditions.check()
         found = Rounds(conditions, plan.labels, {row: {} for row in plan.rows}, plan.most_rounds)
         if options.resume or options.again:
-            saved = self._load()
+            saved = self.load()
             if saved.conditions != conditions:
                 raise ValueError(f"the saved runs have other conditions: {saved.conditions.text()}")
             found.runs.update(saved.runs)

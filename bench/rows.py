@@ -48,6 +48,8 @@ class Row:
     backends: tuple[str, ...] = ()
     #: whether only this server can be measured, as the others lack the feature
     only_ours: bool = False
+    #: the row with this server's figure, if only peers are measured; both rows take turns
+    beside: str = ""
     #: the first version of a peer that has the feature
     peers_since: tuple[int, ...] = ()
     #: the measured process, for the title of the metric ``took``

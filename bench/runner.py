@@ -59,7 +59,7 @@ def participants(row: Row, servers: Sequence[AnyServer]) -> list[AnyServer]:
         server
         for server in servers
         if (row.mixed or not server.members)
-        and (server.ours or not row.only_ours)
+        and (not row.beside if server.ours else not row.only_ours)
         and (
             server.ours
             # an earlier release of this server does not have the versions of nats-server
@@ -76,8 +76,9 @@ def participating(server: Server, rows: Sequence[Row]) -> list[Row]:
 
 
 def compared(rows: Sequence[Row]) -> list[list[Row]]:
-    """Group each row with those whose targets are relative to it."""
+    """Group each row with those that are compared with it."""
     versus = {target.row: target.versus for target in TARGETS if target.versus}
+    versus |= {row.name: row.beside for row in rows if row.beside}
     groups = {row.name: [row] for row in rows if versus.get(row.name) is None}
     for row in rows:
         if row.name not in groups:

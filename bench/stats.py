@@ -6,7 +6,7 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-__all__ = ["Spread", "quantile", "ratios", "spread"]
+__all__ = ["Quotient", "Spread", "quantile", "quotient", "spread"]
 
 
 @dataclass(frozen=True)
@@ -49,10 +49,22 @@ def spread(values: Sequence[float]) -> Spread:
     )
 
 
-def ratios(ours: Sequence[float], theirs: Sequence[float]) -> list[float]:
-    """Divide the values of this server by those of a peer, round by round.
+@dataclass(frozen=True)
+class Quotient:
+    """A ratio, and the range of the ratios within single rounds, which shows the noise."""
 
-    Runs of the same round are close in time, so that other load on the machine affects both sides
-    of a ratio. Rounds without a value on one side are skipped.
+    value: float
+    minimum: float
+    maximum: float
+
+
+def quotient(ours: Sequence[float], theirs: Sequence[float]) -> Quotient | None:
+    """Divide the median of our rounds by the median of theirs; ``None`` if there is no such number.
+
+    Every ratio comes from here, so a reader can check it against the two figures beside it.
     """
-    return [a / b for a, b in zip(ours, theirs, strict=False) if b > 0]
+    if not ours or not theirs or quantile(theirs, 0.5) <= 0:
+        return None
+    value = quantile(ours, 0.5) / quantile(theirs, 0.5)
+    seen = [value, *(a / b for a, b in zip(ours, theirs, strict=False) if b > 0)]
+    return Quotient(value, min(seen), max(seen))

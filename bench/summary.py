@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from bench.results import Results, ServerInfo
 from bench.rows import ROWS, Row
-from bench.stats import Spread, ratios, spread
+from bench.stats import Quotient, Spread, quotient, spread
 from bench.targets import TARGETS, Target
 
 __all__ = [
@@ -52,7 +52,7 @@ class Ratio:
     metric: str
     ours: str
     peer: str
-    spread: Spread
+    quotient: Quotient
 
 
 @dataclass(frozen=True)
@@ -126,13 +126,12 @@ def generator_bound(results: Results) -> list[str]:
     ]
 
 
-def ratio(results: Results, row: str, metric: str, ours: str, peer: str) -> Spread | None:
+def ratio(results: Results, row: str, metric: str, ours: str, peer: str) -> Quotient | None:
     """Return the ratio of this server to a peer, ``None`` if one of them has no values."""
-    values = ratios(results.values(row, ours, metric), results.values(row, peer, metric))
-    return spread(values) if values else None
+    return quotient(results.values(row, ours, metric), results.values(row, peer, metric))
 
 
-def mixed_ratio(results: Results, row: str, metric: str, mixed: ServerInfo) -> Spread | None:
+def mixed_ratio(results: Results, row: str, metric: str, mixed: ServerInfo) -> Quotient | None:
     """Return the ratio of a mixed system to one of only its peer, ``None`` if one of them has no
     values."""
     peers = {peer.key for peer in results.peers}
@@ -157,17 +156,17 @@ def ratio_table(results: Results, metrics: Sequence[str] = ()) -> list[Ratio]:
 
 def _judge(results: Results, target: Target, ours: ServerInfo) -> list[Verdict]:
     if target.versus:
-        shares = ratios(
+        share = quotient(
             results.values(target.row, ours.key, target.metric),
             results.values(target.versus, ours.key, target.metric),
         )
-        found = [(target.versus, spread(shares).median)] if shares else []
+        found = [(target.versus, share.value)] if share else []
     elif target.absolute:
         values = results.values(target.row, ours.key, target.metric)
         found = [("", spread(values).median)] if values else []
     else:
         found = [
-            (peer.key, one.median)
+            (peer.key, one.value)
             for peer in results.peers
             if (one := ratio(results, target.row, target.metric, ours.key, peer.key))
         ]

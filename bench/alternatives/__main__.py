@@ -9,13 +9,11 @@ from pathlib import Path
 
 from bench import plots, publishing
 from bench.alternatives.measure import build, measure
-from bench.alternatives.report import ROW, TITLES, picture, tables
+from bench.alternatives.report import ROW, picture, tables
 from bench.alternatives.systems import System, all_systems
 from bench.rounds import Benchmark, Plan, Rounds, add_round_options
 
 __all__ = ["BENCHMARK", "main"]
-
-_PICTURE = "docs/topics/alternatives/speed"
 
 
 def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
@@ -63,7 +61,7 @@ def _plan(options: argparse.Namespace) -> Plan:
 
 
 def _draw(found: Rounds, options: argparse.Namespace) -> None:
-    stem = options.picture or (options.publish and publishing.path(_PICTURE))
+    stem = options.picture
     if stem and (drawn := picture(found, all_systems("", ""))).lines:
         for file in plots.save({stem: drawn}):
             print(f"saved as {file}", file=sys.stderr)
@@ -73,8 +71,6 @@ BENCHMARK = Benchmark(
     "alternatives",
     _plan,
     lambda found: tables(found, all_systems("", "")),
-    {"on disk": TITLES[True], "before that": TITLES[False]},
-    "docs/topics/alternatives.rst",
     _draw,
 )
 

@@ -9,7 +9,7 @@ from bench.alternatives.systems import System
 from bench.plots import Bar, Line, Picture
 from bench.report import table
 from bench.rounds import Rounds
-from bench.stats import ratios, spread
+from bench.stats import quotient, spread
 
 __all__ = ["ROW", "TITLES", "picture", "tables"]
 
@@ -69,10 +69,10 @@ def picture(found: Rounds, systems: Sequence[System]) -> Picture:
         ):
             bars = []
             for each in others:
-                by_round = ratios(*(found.values(ROW, key, metric) for key in (ours, each.key)))
-                if each.durable is durable and by_round:
+                ratio = quotient(*(found.values(ROW, key, metric) for key in (ours, each.key)))
+                if each.durable is durable and ratio:
                     series = names.index(_PLACES.get(each.client, each.client))
-                    bars.append(Bar(series, spread(by_round)))
+                    bars.append(Bar(series, ratio))
             if bars:
                 lines.append(Line(f"{label}, {text}", tuple(bars), None, 0))
     series_titles = tuple((f"pubsub / {_SERIES[name]}", name == "nats") for name in names)

@@ -17,7 +17,7 @@ from bench.bystanders.bystander import measure
 from bench.report import ratio_cell, table
 from bench.rounds import Benchmark, Plan, Rounds, add_round_options, plan_for
 from bench.servers import Server, add_server_options, chosen_servers
-from bench.stats import Spread, ratios, spread
+from bench.stats import Spread
 
 __all__ = ["BENCHMARK", "main"]
 
@@ -80,9 +80,7 @@ def _table(found: Rounds, metric: str) -> str:
     lines = []
     for action in found.rows():
         line = [action, *[_cell(found.spread(action, key, metric)) for key in found.labels]]
-        for peer in peers:
-            by_round = ratios(*(found.values(action, key, metric) for key in (ours, peer)))
-            line.append(ratio_cell(spread(by_round) if by_round else None))
+        line += [ratio_cell(found.ratio(action, peer, metric)) for peer in peers]
         lines.append(line)
     header = ["meanwhile", *found.labels.values()]
     return table([*header, *[f"{ours} / {found.labels[peer]}" for peer in peers]], lines)
@@ -92,7 +90,7 @@ def _tables(found: Rounds) -> dict[str, str]:
     return {title: _table(found, metric) for metric, title in TITLES.items()}
 
 
-BENCHMARK = Benchmark("bystanders", _plan, _tables, {"waits": TITLES["longest"]})
+BENCHMARK = Benchmark("bystanders", _plan, _tables)
 
 
 def main(argv: Sequence[str] | None = None) -> int:

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from bench.cloud import cold
 from bench.cloud.disk import cloud_disk
 from bench.everyday import rows as everyday
-from bench.report import table, times
+from bench.report import table
 from bench.rounds import Benchmark, Plan, Rounds, add_round_options, plan_for
 from bench.servers import Server, add_server_options, chosen_servers
 
@@ -49,7 +49,7 @@ def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
         add = part.add_argument
         add("--rows", metavar="NAME", nargs="+", choices=rows, default=usual, help="%(choices)s")
         add("--seconds", type=float, default=seconds, help="of a row (default: %(default)s)")
-        add("--most-rounds", type=int, choices=range(1, 5), help="fewer, which the table names")
+        add("--most-rounds", type=int, choices=range(1, 5), help="a limit for --rounds")
     reads.add_argument("--messages", type=int, default=1_000_000, help="(default: %(default)s)")
     writes.add_argument(
         "--setups", nargs="+", choices=everyday.SETUPS, default=("one", "three-tls")
@@ -96,52 +96,28 @@ def _writes_plan(options: argparse.Namespace) -> Plan:
     return _limited(dataclasses.replace(plan, versions=plan.versions[: 1 + len(peers)]), options)
 
 
-def _cells(found: Rounds, row: str, metric: str, form: str) -> list[str]:
-    """The median of each server, and after that of a peer the quotient of ours and it."""
-    cells = []
-    ours = found.spread(row, next(iter(found.labels)), metric)
-    for number, key in enumerate(found.labels):
-        own = found.spread(row, key, metric)
-        # calls that time out lower the rate of a peer, which flatters this server
-        note = " (with errors)" if any(found.values(row, key, "failed")) else ""
-        cells.append(form.format(own.median) + note if own else "–")
-        if number:
-            cells.append(times(ours.median / own.median) if ours and own else "–")
-    return cells
-
-
-def _table(found: Rounds, title: str, lines: list[list[str]]) -> str:
-    ours, *peers = found.labels.values()
-    return table([title, ours, *(cell for peer in peers for cell in (peer, "ratio"))], lines)
-
-
-def _rounds(found: Rounds, row: str) -> str:
-    count = found.rounds(row)
-    return "" if count == found.conditions.rounds else f" ({count} round{'s' * (count > 1)})"
-
-
 def _cold_tables(found: Rounds) -> dict[str, str]:
     (run,) = found.runs
     lines = [
-        [f"{row}: {title}", *_cells(found, run, f"{row} {metric}", form)]
+        [f"{row}: {title}", *found.cells(run, f"{row} {metric}", form.format)]
         for row in cold.ROWS
         for metric, (title, form) in _METRICS.items()
         if any(found.values(run, key, f"{row} {metric}") for key in found.labels)
     ]
-    return {_COLD: _table(found, run + _rounds(found, run), lines)}
+    return {_COLD: table(found.header(run), lines)}
 
 
 def _writes_tables(found: Rounds) -> dict[str, str]:
     lines = []
     for row in found.rows():
         name, operation = row.split()
-        title = f"{everyday.SETUPS[name].title}: {operation}{_rounds(found, row)}"
-        lines.append([title, *_cells(found, row, "rate", "{:,.0f}")])
-    return {_WRITES: _table(found, "per second", lines)}
+        title = f"{everyday.SETUPS[name].title}: {operation}"
+        lines.append([title, *found.cells(row, "rate", "{:,.0f}".format)])
+    return {_WRITES: table(found.header("per second"), lines)}
 
 
-COLD = Benchmark("cloud", _cold_plan, _cold_tables, {"cold": _COLD}, saved_as="cold")
-WRITES = Benchmark("cloud", _writes_plan, _writes_tables, {"cloud": _WRITES})
+COLD = Benchmark("cloud", _cold_plan, _cold_tables, saved_as="cold")
+WRITES = Benchmark("cloud", _writes_plan, _writes_tables)
 
 
 def main(argv: Sequence[str] | None = None) -> int:

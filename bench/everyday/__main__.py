@@ -7,15 +7,14 @@ import dataclasses
 import sys
 from collections.abc import Mapping, Sequence
 
-from bench import publishing
-from bench.everyday.report import comparison, headlines
+from bench.everyday.report import comparison
 from bench.everyday.rows import OPERATIONS, SETUPS, build_load, measure
 from bench.rounds import Benchmark, Plan, Rounds, add_round_options, plan_for
 from bench.servers import Server, add_server_options, chosen_servers
 
 __all__ = ["BENCHMARK", "main"]
 
-_USUAL, _SYNCED = "Everyday work", "Beside sync_interval: always"
+_USUAL, _SYNCED = "Everyday work", "Everyday work, with sync_interval: always on nats-server"
 #: the key of the first peer when it syncs each write
 _ALWAYS = "always"
 
@@ -67,15 +66,7 @@ def _tables(found: Rounds) -> dict[str, str]:
     return {title: comparison(found, key) for key, title in {first: _USUAL, **titles}.items()}
 
 
-def _write_readme(found: Rounds, options: argparse.Namespace) -> None:
-    if options.publish and found.rows():
-        lines = headlines(found, list(found.labels)[1])
-        publishing.write("README.md", {"everyday": lines}, found.conditions)
-
-
-BENCHMARK = Benchmark(
-    "everyday", _plan, _tables, {"everyday": _USUAL, "synced": _SYNCED}, finish=_write_readme
-)
+BENCHMARK = Benchmark("everyday", _plan, _tables)
 
 
 def main(argv: Sequence[str] | None = None) -> int:

@@ -1,4 +1,4 @@
-"""The tables for the manual and the README. A row is named ``SETUP OPERATION``."""
+"""The table of the results. A row is named ``SETUP OPERATION``."""
 
 from __future__ import annotations
 
@@ -8,14 +8,8 @@ from bench.everyday.rows import OPERATIONS, SETUPS
 from bench.report import table, times
 from bench.rounds import Rounds
 
-__all__ = ["comparison", "headlines"]
+__all__ = ["comparison"]
 
-#: The lines of the README, by setup and operation. Its table adds the slowest row of each setup.
-_HEADLINES = {
-    "three-tls": ("publish", "jobs", "kv-get"),
-    "one": ("publish", "jobs"),
-    "one-tls": ("request",),
-}
 _FORMS = {"rate": "{:,.0f}", "cpu": "{:,.0f}", "p50": "{:.1f}", "p99": "{:.1f}"}
 
 
@@ -28,8 +22,8 @@ def _pair(found: Rounds, row: str, peer: str, metric: str) -> list[float]:
 def _ratios(found: Rounds, setup: str, peer: str) -> dict[str, float]:
     """The quotients of the median rates, by operation."""
     rows = [row for row in found.rows() if row.split()[0] == setup]
-    pairs = {row.split()[1]: _pair(found, row, peer, "rate") for row in rows}
-    return {name: pair[0] / pair[1] for name, pair in pairs.items() if len(pair) == 2}
+    ratios = {row.split()[1]: found.ratio(row, peer, "rate") for row in rows}
+    return {name: ratio.value for name, ratio in ratios.items() if ratio}
 
 
 def comparison(found: Rounds, peer: str) -> str:
@@ -53,22 +47,7 @@ def comparison(found: Rounds, peer: str) -> str:
             )
             ratio = times(ratios[operation]) if peer and not setup.rate else "–"
             lines.append([title, rates, ratio, *costs])
-        if len(ratios) > 2 and not setup.rate:
+        if len(ratios) == len(OPERATIONS) and not setup.rate:
             lines.append(["geometric mean", "", times(geometric_mean(ratios.values())), "", "", ""])
-    return table(["", "per second", "ratio", "µs of CPU time", "median ms", "99 % ms"], lines)
-
-
-def headlines(found: Rounds, peer: str) -> str:
-    """Return the short table."""
-    lines = []
-    for name, operations in _HEADLINES.items():
-        ratios, title = _ratios(found, name, peer), SETUPS[name].title
-        slowest = min(ratios, key=ratios.__getitem__, default="")
-        for each in (each for each in ratios if each in (*operations, slowest)):
-            rates = (f"{rate:,.0f}/s" for rate in _pair(found, f"{name} {each}", peer, "rate"))
-            note = ", the worst row" if each == slowest and len(ratios) > 1 else ""
-            lines.append([f"{title}: `{each}`{note}", *rates, times(ratios[each])])
-        if len(ratios) == len(OPERATIONS):
-            mean = times(geometric_mean(ratios.values()))
-            lines.append([f"{title}: geometric mean of {len(ratios)} rows", "", "", mean])
-    return table(["", "pubsub", found.labels[peer], "ratio"], lines)
+    title = "pubsub / peer" if peer else ""
+    return table([title, "per second", "ratio", "µs of CPU time", "median ms", "99 % ms"], lines)

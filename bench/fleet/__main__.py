@@ -185,7 +185,7 @@ def _tables(found: Rounds) -> dict[str, str]:
     return {_TITLE: found.comparison(_METRICS)}
 
 
-BENCHMARK = Benchmark("fleet", _plan, _tables, {"fleet": _TITLE})
+BENCHMARK = Benchmark("fleet", _plan, _tables)
 
 
 def main(argv: Sequence[str] | None = None) -> int:

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pubsub
-from bench import plots, publishing
+from bench import plots
 from bench.generator import Failure
 from bench.growth import picture
 from bench.growth.report import render, results
@@ -22,7 +22,6 @@ from bench.servers import Server, add_server_options, chosen_servers
 __all__ = ["BENCHMARK", "main"]
 
 _TITLE = "Growth"
-_PICTURE = "docs/topics/growth.png"
 #: With a larger divisor, a bucket has fewer keys than groups.
 _MOST_SCALE = 1000
 #: nats-server 2.15.4 copies messages of its 200 sources twice after about one restart in three.
@@ -119,20 +118,13 @@ def _plan(options: argparse.Namespace) -> Plan:
 
 
 def _draw(found: Rounds, options: argparse.Namespace) -> None:
-    path = options.picture or (options.publish and publishing.path(_PICTURE))
+    path = options.picture
     if path and found.rows() and plots.can_draw():
         picture.save(results(found), list(found.labels.values()), path)
         print(f"saved as {path}", file=sys.stderr)
 
 
-BENCHMARK = Benchmark(
-    "growth",
-    _plan,
-    lambda found: {_TITLE: render(found)},
-    {"growth": _TITLE},
-    "docs/topics/growth.rst",
-    _draw,
-)
+BENCHMARK = Benchmark("growth", _plan, lambda found: {_TITLE: render(found)}, _draw)
 
 
 def main(argv: Sequence[str] | None = None) -> int:

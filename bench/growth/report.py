@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from bench.growth.rows import ROWS, Row
 from bench.report import table, times
 from bench.rounds import Rounds
+from bench.stats import quotient
 
 __all__ = ["Result", "render", "results"]
 
@@ -21,22 +22,16 @@ class Result:
     ours: dict[str, float]
     #: of the first peer
     theirs: dict[str, float]
+    #: our figures divided by the peer's
+    ratios: dict[str, float]
+    #: our large figure divided by the small one
+    growth: float | None
 
     @property
     def heading(self) -> str:
         """What the server holds."""
         counts = " / ".join(f"{size:,.0f}" for size in self.sizes.values() if size)
         return f"{counts} {self.row.content.noun}".strip()
-
-    @property
-    def growth(self) -> float | None:
-        """Our large figure divided by the small one."""
-        return self.ours["large"] / self.ours["small"] if "small" in self.ours else None
-
-    @property
-    def ratios(self) -> dict[str, float]:
-        """Our figures divided by the peer's."""
-        return {size: own / self.theirs[size] for size, own in self.ours.items() if self.theirs}
 
 
 def results(found: Rounds) -> list[Result]:
@@ -51,6 +46,10 @@ def results(found: Rounds) -> list[Result]:
             if (figures := found.spread(row.name, key, prefix + size))
         }
 
+    def growth(row: Row) -> float | None:
+        ratio = quotient(*(found.values(row.name, ours, size) for size in ("large", "small")))
+        return ratio.value if ratio else None
+
     return [
         Result(
             row,
@@ -58,6 +57,12 @@ def results(found: Rounds) -> list[Result]:
             medians(row, [ours, *peers], "n "),
             medians(row, [ours]),
             medians(row, peers[:1]),
+            {
+                size: ratio.value
+                for size in row.content.sizes(1)
+                if peers and (ratio := found.ratio(row.name, peers[0], size))
+            },
+            growth(row),
         )
         for row in ROWS
         if row.name in found.rows()

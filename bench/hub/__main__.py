@@ -106,7 +106,7 @@ def _tables(found: Rounds) -> dict[str, str]:
     return {_TITLE: found.comparison(_METRICS)}
 
 
-BENCHMARK = Benchmark("hub", _plan, _tables, {"hub": _TITLE})
+BENCHMARK = Benchmark("hub", _plan, _tables)
 
 
 def main(argv: Sequence[str] | None = None) -> int:

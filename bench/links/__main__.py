@@ -56,7 +56,7 @@ def _tables(found: Rounds) -> dict[str, str]:
     return {_TITLE: table(header, lines)}
 
 
-BENCHMARK = Benchmark("links", _plan, _tables, {"links": _TITLE})
+BENCHMARK = Benchmark("links", _plan, _tables)
 
 
 def main(argv: Sequence[str] | None = None) -> int:

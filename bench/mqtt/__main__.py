@@ -53,6 +53,10 @@ def _plan(options: argparse.Namespace) -> Plan:
         fewer = f" ({rounds} round{'s' * (rounds > 1)})" if rounds < options.rounds else ""
         rows[row.title.format(f"{size:,}") + fewer] = row._replace(size=size, rounds=rounds)
     servers = chosen_servers(options)
+    synced = [
+        dataclasses.replace(peer, key="always", label=f"{peer.label}, sync always")
+        for peer in servers[1:2]
+    ]
     if options.mosquitto:
         servers.append(mosquitto_server(options.mosquitto))
     stack = ExitStack()
@@ -64,19 +68,23 @@ def _plan(options: argparse.Namespace) -> Plan:
         is_left_out = not server.ours and row.without == (
             "mosquitto" if server.key == "mosquitto" else "nats-server"
         )
-        figures = {} if is_left_out else row.measure(runs, row, server)
+        if server in synced:
+            figures = runs.plain(row, server, synced=True) if row.synced else {}
+        else:
+            figures = {} if is_left_out else row.measure(runs, row, server)
         return {metric: figures[metric] for metric in METRICS if metric in figures}
 
-    plan = plan_for(list(rows), servers, run, options.seconds)
+    plan = plan_for(list(rows), [*servers, *synced], run, options.seconds)
     most_rounds = {title: row.rounds for title, row in rows.items()}
-    return dataclasses.replace(plan, most_rounds=most_rounds, close=stack.close)
+    versions = plan.versions[: len(servers)]
+    return dataclasses.replace(plan, versions=versions, most_rounds=most_rounds, close=stack.close)
 
 
 def _tables(found: Rounds) -> dict[str, str]:
     return {_TITLE: found.comparison(METRICS)}
 
 
-BENCHMARK = Benchmark("mqtt", _plan, _tables, {"mqtt": _TITLE})
+BENCHMARK = Benchmark("mqtt", _plan, _tables)
 
 
 def main(argv: Sequence[str] | None = None) -> int:

@@ -56,10 +56,6 @@ class Runs:
             figures["retained_all added_mb"] = added
         return figures
 
-    def synced(self, row: Row, server: Server) -> Figures:
-        """The same, but nats-server syncs each message."""
-        return self.plain(row, server, synced=True)
-
     def sessions(self, row: Row, server: Server) -> Figures:
         """Create sessions, and resume them."""
         with running_broker(server, self._generator) as broker:
@@ -123,6 +119,8 @@ class Row(NamedTuple):
     without: str = ""
     #: the most rounds, so that all rows take about ten minutes; 0 for no limit
     rounds: int = 3
+    #: whether nats-server is also measured with ``sync_interval: always``
+    synced: bool = False
 
 
 def _of_size(suffix: str, retained: int, sessions: int, without: str) -> dict[str, Row]:
@@ -142,11 +140,10 @@ ROWS = {
     "fan-out": Row("QoS 0, 1 to {}", "flow -e256 -s{}", 100),
     "fan-in": Row("QoS 0, {} to 1", "flow -c{}", 1000),
     "qos1": Row("QoS 1, clean session", "flow -q1"),
-    "stored": Row("QoS 1, persistent session", _STORED),
-    "synced": Row("The same, nats-server syncs", _STORED, 0, Runs.synced, "mosquitto", rounds=1),
+    "stored": Row("QoS 1, persistent session", _STORED, synced=True),
     "stored-fan-out": Row("QoS 1, 1 to {} persistent sessions", _STORED + " -e32 -s{}", 100),
     "fleet": Row("QoS 1, {} publishers with one in flight", _STORED + " -w1 -c{}", 1000, rounds=0),
-    "one": Row("QoS 1, one publisher with one in flight", _STORED + " -w1", rounds=1),
+    "one": Row("QoS 1, one publisher with one in flight", _STORED + " -w1", synced=True),
     "shared": Row(
         "QoS 1, shared by 4 sessions", _STORED + " -G -s4", without="nats-server", rounds=1
     ),

@@ -77,7 +77,7 @@ def _tables(found: Rounds) -> dict[str, str]:
     return {_TITLE: found.comparison(_METRICS)}
 
 
-BENCHMARK = Benchmark("replicas", _plan, _tables, {"replicas": _TITLE})
+BENCHMARK = Benchmark("replicas", _plan, _tables)
 
 
 def main(argv: Sequence[str] | None = None) -> int:

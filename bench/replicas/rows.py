@@ -140,7 +140,11 @@ ROWS = (
     Row("pull", "pulled and acknowledged", partial(_pull, "limits")),
     Row("queue", "a work queue emptied", partial(_pull, "workqueue")),
     Row("kill", "next acknowledgement after kill -9", partial(_take_over, signal.SIGKILL)),
-    Row("silence", "the same after the leader falls silent", partial(_take_over, signal.SIGSTOP)),
+    Row(
+        "silence",
+        "next acknowledgement after the leader falls silent",
+        partial(_take_over, signal.SIGSTOP),
+    ),
     Row("catch-up", "a new replica gets {} messages", _catch_up, 5_000_000),
     Row("idle", "{} idle streams", _rest, 1000),
     Row("fleet", "{} idle streams", _rest, 10_000, usual=False),

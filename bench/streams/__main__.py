@@ -75,7 +75,7 @@ def _tables(found: Rounds) -> dict[str, str]:
     return {_TITLE: table(header, found.medians(forms))}
 
 
-BENCHMARK = Benchmark("streams", _plan, _tables, {"space": _TITLE})
+BENCHMARK = Benchmark("streams", _plan, _tables)
 
 
 def main(argv: Sequence[str] | None = None) -> int:

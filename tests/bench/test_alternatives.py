@@ -45,7 +45,7 @@ def test_picture_has_ratios_of_the_rounds() -> None:
     drawn = picture(FOUND, SYSTEMS)
     assert drawn.series == (("pubsub / Redis", False),)
     first = drawn.lines[0]
-    assert (first.label, first.bars[0].spread.median) == ("stored together, on disk", 2.5)
+    assert (first.label, first.bars[0].ratio.value) == ("stored together, on disk", 2.5)
 
 
 def test_system_that_ends_at_its_start_is_reported(tmp_path: Path) -> None:

@@ -17,7 +17,7 @@ from tests.bench.made_up import cells, rounds_of
 LABELS = {"native": "pubsub native", "peer": "nats 2"}
 
 
-def test_table_has_medians_ranges_and_ratios_by_round() -> None:
+def test_table_has_medians_ranges_and_ratios() -> None:
     found = rounds_of(
         *("PINGs", 3, LABELS),
         native=[{"p999": 1.0, "longest": longest} for longest in (2.0, 3.0, 40.0)],

@@ -51,7 +51,7 @@ def test_disk_is_thawed_and_unmounted_after_an_error():
     ("words", "shown"),
     [
         ("cold --messages 3000", "frozen: another client's PING"),
-        ("writes --setups one --rows jobs", "one server: jobs (1 round)"),
+        ("writes --setups one --rows jobs", "one server: jobs"),
     ],
 )
 def test_no_call_fails(words, shown, capsys):

@@ -7,7 +7,7 @@ import shlex
 import pytest
 
 from bench.everyday import __main__ as command
-from bench.everyday.report import comparison, headlines
+from bench.everyday.report import comparison
 from bench.everyday.rows import OPERATIONS, SETUPS
 from bench.publishing import Conditions
 from bench.rounds import Rounds
@@ -21,15 +21,14 @@ def lines_of(table):
     return {title: rest for title, *rest in map(cells, table.splitlines()[2:])}
 
 
-def test_tables_show_the_worst_row_and_the_errors_of_the_peer():
+def test_table_shows_the_mean_and_the_errors_of_the_peer():
     usual = {"rate": 4096.0, "cpu": 20.0, "p50": 1.0, "p99": 2.0, "failed": 0}
     runs = {f"one {name}": {"native": [usual], "peer": [usual]} for name in OPERATIONS}
     runs["one objects"]["native"] = [usual | {"rate": 1.0}]
     runs["one events"]["peer"] = [usual | {"failed": 7}]
     found = Rounds(Conditions("", "", [], 1, 2.0), {"native": "pubsub", "peer": "nats"}, runs)
-    short, long = lines_of(headlines(found, "peer")), lines_of(comparison(found, "peer"))
-    assert short["one server: `objects`, the worst row"][:2] == ["1/s", "4,096/s"]
-    assert short["one server: geometric mean of 12 rows"][2] == long["geometric mean"][1] == "0.50×"
+    long = lines_of(comparison(found, "peer"))
+    assert long["geometric mean"][1] == "0.50×"
     assert long["events (rounds with errors of the peer: 1)"][:2] == ["4,096 / 4,096", "1.00×"]
 
 

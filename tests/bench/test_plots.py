@@ -19,7 +19,7 @@ def test_picture_has_a_line_for_each_row_and_a_bar_for_each_comparison(results: 
         ("pubsub python / nats-server 2.9.10", False),
     )
     (line,) = throughput.lines
-    assert [(bar.series, round(bar.spread.median, 2)) for bar in line.bars] == [(0, 3.0), (1, 0.1)]
+    assert [(bar.series, round(bar.ratio.value, 2)) for bar in line.bars] == [(0, 3.0), (1, 0.1)]
     assert line.target is not None
     assert (line.target.bound, line.judged) == (2.5, 1)
 

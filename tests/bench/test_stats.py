@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from bench.stats import quantile, ratios, spread
+from bench.stats import Quotient, quantile, quotient, spread
 
 numbers = st.lists(st.floats(-1e6, 1e6), min_size=2, max_size=20)
 
@@ -32,9 +32,14 @@ def test_quantile_of_no_values_is_an_error() -> None:
         spread([])
 
 
-def test_ratios_are_computed_by_round() -> None:
-    assert ratios([2.0, 9.0], [1.0, 3.0]) == [2.0, 3.0]
+def test_ratio_is_the_quotient_of_the_medians_with_the_range_of_the_rounds() -> None:
+    assert quotient([2.0, 9.0, 12.0], [1.0, 3.0, 2.0]) == Quotient(4.5, 2.0, 6.0)
 
 
-def test_rounds_without_a_value_on_both_sides_are_left_out() -> None:
-    assert ratios([2.0, 9.0, 4.0], [1.0, 0.0]) == [2.0]
+def test_range_leaves_out_rounds_without_a_ratio() -> None:
+    assert quotient([2.0, 9.0, 4.0], [1.0, 0.0]) == Quotient(8.0, 2.0, 8.0)
+
+
+@pytest.mark.parametrize(("ours", "theirs"), [([], [1.0]), ([1.0], []), ([1.0], [0.0])])
+def test_ratio_needs_two_medians(ours: list[float], theirs: list[float]) -> None:
+    assert quotient(ours, theirs) is None

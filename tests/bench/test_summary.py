@@ -18,7 +18,7 @@ from tests.bench.made_up import MIXED, NATIVE, PEER, PYTHON, made_up, with_mixed
 def test_ratios_pair_the_rounds(results: Results) -> None:
     found = ratio(results, "flow-1-1-128", "rate", "native", PEER.key)
     assert found is not None
-    assert (found.minimum, found.median, found.maximum) == (3.0, 3.0, 3.0)
+    assert (found.minimum, found.value, found.maximum) == (3.0, 3.0, 3.0)
 
 
 def test_without_figures_there_is_no_ratio(results: Results) -> None:
@@ -84,7 +84,7 @@ def test_mixed_system_is_compared_with_its_peer_only() -> None:
     results = with_mixed()
     found = mixed_ratio(results, "routed-1-1", "rate", MIXED)
     assert found is not None
-    assert found.median == 1.5
+    assert found.value == 1.5
     assert mixed_ratio(results, "publish-128", "rate", MIXED) is None
     assert {r.peer for r in ratio_table(results)} == {PEER.key}
     assert MIXED.key in {figure.server for figure in figures(results)}

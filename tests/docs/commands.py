@@ -28,7 +28,6 @@ NOT_RUN: dict[str, dict[Part, str]] = {
     ),
 }
 
-_LIST = "test_benchmark_lists_its_parts"
 _SHORT = "test_short_benchmark_prints_its_results"
 _INSTALL = "test_reader_installs_a_server_with_the_compiled_router"
 
@@ -53,30 +52,7 @@ OWN_TEST: dict[str, dict[Part, str]] = {
         0: "test_browser_opens_the_dashboard",
         1: "test_npm_has_the_committed_plotting_library",
     },
-    "docs/topics/alternatives.rst": {0: _LIST, 1: "test_bench_measures_all_alternatives"},
-    "docs/topics/benchmarks.rst": {
-        "python -m bench": "test_bench_measures_every_row",
-        'python -m bench --rows requests --peer nats-server --peer "$NATS_SERVER"': (
-            "test_bench_measures_two_peers"
-        ),
-        "python -m bench --quick --rows publish --rows requests-16": _SHORT,
-        "python -m bench --rows publish --compare bench/results/latest.json": (
-            "test_bench_compares_with_saved_results"
-        ),
-        "python -m bench --publish": "test_bench_rewrites_the_published_results",
-        1: _SHORT,
-        "python -m bench.streams --scale 10 --publish": "test_bench_measures_smaller_streams",
-        'python -m bench.streams --rows "*one subject" --rounds 1': (
-            "test_bench_measures_one_stream"
-        ),
-        3: "test_bench_measures_slow_links",
-        "python -m bench.bystanders --rounds 3": "test_bench_measures_all_waits",
-        'python -m bench.bystanders --actions nothing "million subscriptions end"'
-        ' "30,000 UNSUBs" "CONNECT 20,000" "refused PUBs" --publish': (
-            "test_bench_measures_some_waits"
-        ),
-        "python -m bench.bystanders --list": _LIST,
-    },
+    "bench/README.rst": {0: _SHORT, 1: _SHORT, 2: "test_bench_rewrites_the_published_results"},
     "docs/topics/durability.rst": {
         0: "test_crash_campaign_finds_no_broken_promise",
         **dict.fromkeys(
@@ -87,11 +63,6 @@ OWN_TEST: dict[str, dict[Part, str]] = {
             ),
             "test_search_for_faults_of_clusters_finds_none",
         ),
-    },
-    "docs/topics/growth.rst": {
-        "python -m bench.growth --list": _LIST,
-        "python -m bench.growth --rows wake watch-key --scale 10 --rounds 1": _SHORT,
-        "python -m bench.growth --publish": "test_bench_measures_growth",
     },
     "docs/topics/workers.rst": {0: "test_bench_measures_workers"},
 }

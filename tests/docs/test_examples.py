@@ -31,6 +31,7 @@ EXAMPLES = ROOT / "examples"
 PAGES = [
     ROOT / "README.md",
     ROOT / "CONTRIBUTING.md",
+    ROOT / "bench/README.rst",
     *sorted(EXAMPLES.glob("*/README.md")),
     *sorted((ROOT / "docs").rglob("*.rst")),
 ]

@@ -18,14 +18,12 @@ from pathlib import Path
 
 import pytest
 
-from bench.alternatives.systems import all_systems
-from bench.bystanders.actions import ACTIONS
-from bench.published import published_rows
 from bench.results import Results, load
-from bench.rows import ROWS, Row, select
+from bench.rows import Row, select
 from bench.servers import peer_server
+from tests.bench.test_cloud import needs_disk
 from tests.docs.checkout import SWITCH, Checkout, fingerprint
-from tests.docs.commands import commands, documented
+from tests.docs.commands import commands, documented, lines
 from tests.docs.terminal import Terminal, need
 from tests.docs.test_examples import ROOT
 from tests.router.recording import native_backend
@@ -40,7 +38,6 @@ pytestmark = [
 
 #: exit statuses of ``python -m bench`` on a busy machine: success, or a missed target
 MEASURED = (0, 3)
-REGRESSED = 4
 NATIVE = "pubsub native"
 Installed = Callable[..., Checkout]
 
@@ -259,40 +256,15 @@ def _saved(output: str, rows: Sequence[Row], *peers: str) -> Results:
     return results
 
 
-def _has_figures(output: str, *cells: str) -> bool:
-    """Whether a line of a table begins with these cells, and continues with a number."""
-    start = "".join(rf"\| +{re.escape(cell)} +" for cell in cells)
-    return re.search(rf"(?m)^{start}\| +\d", output) is not None
-
-
-@documented
-def test_bench_measures_every_row(command: str, built: Checkout, peer: str) -> None:
-    _saved(built.run(command, MEASURED), ROWS, peer)
-
-
-@documented
-def test_bench_measures_two_peers(command: str, built: Checkout, peer: str) -> None:
-    current = peer_server(str(_current_server())).label
-    if current == peer:
-        pytest.skip(f"NATS_SERVER is {peer}, too: put another version on PATH")
-    built.environment["NATS_SERVER"] = str(_current_server())
-    results = _saved(built.run(command, MEASURED), select(["requests"]), peer, current)
-    assert all(len(by_server) == 4 for by_server in results.runs.values())
-
-
-@documented
-def test_bench_compares_with_saved_results(command: str, built: Checkout, peer: str) -> None:
-    output = built.run(command, (*MEASURED, REGRESSED))
-    _saved(output, select(["publish"]), peer)
-    assert re.search(r"(?m)^\| publish-128: .*\| +[+-][\d.]+% +\|", output)
-
-
+@needs_disk
 @documented
 def test_bench_rewrites_the_published_results(
     command: str, built: Checkout, current_peer: str
 ) -> None:
-    _saved(built.run(command, MEASURED), published_rows(), current_peer)
-    for name in ("README.md", "docs/topics/benchmark-results.rst", "bench/results/latest.md"):
+    need("go", "see https://go.dev/dl/")
+    for line in lines(command):
+        built.run(line, MEASURED)
+    for name in ("README.md", "docs/topics/performance.rst", "bench/RESULTS.rst"):
         text = (built.directory / name).read_text(encoding="utf-8")
         assert text != (ROOT / name).read_text(encoding="utf-8")
         assert current_peer.split()[-1] in text
@@ -302,66 +274,3 @@ def test_bench_rewrites_the_published_results(
 def test_bench_measures_workers(command: str, built: Checkout, peer: str) -> None:
     rows = select(["workers", "flow-1-1-128", "reconnect-64"])
     assert not _saved(built.run(command, MEASURED), rows, peer).skipped
-
-
-@documented
-def test_bench_measures_smaller_streams(command: str, built: Checkout, peer: str) -> None:
-    output = built.run(command)
-    for server in (NATIVE, peer):
-        assert _has_figures(output, "1,000,000 messages of 100,000 subjects", server)
-        assert _has_figures(output, "1,000 idle streams with a consumer", server)
-
-
-@documented
-def test_bench_measures_one_stream(command: str, built: Checkout) -> None:
-    output = built.run(command)
-    assert _has_figures(output, "10,000,000 messages of one subject", NATIVE)
-    assert "idle streams" not in output
-
-
-@documented
-def test_bench_measures_growth(command: str, built: Checkout, current_peer: str) -> None:
-    assert current_peer in built.run(command)
-    page = "docs/topics/growth.rst"
-    assert (built.directory / page).read_bytes() != (ROOT / page).read_bytes()
-
-
-@documented
-def test_bench_measures_slow_links(command: str, built: Checkout, current_peer: str) -> None:
-    output = built.run(command)
-    for mode in ("off", "s2_auto"):
-        assert _has_figures(output, mode, NATIVE)
-        assert _has_figures(output, mode, current_peer)
-
-
-@documented
-def test_bench_measures_all_waits(command: str, built: Checkout, current_peer: str) -> None:
-    output = built.run(command)
-    assert f"native / {current_peer}" in output
-    assert not [action.name for action in ACTIONS if not _has_figures(output, action.name)]
-
-
-@documented
-def test_bench_measures_some_waits(command: str, built: Checkout) -> None:
-    output = built.run(command)
-    names = [action.name for action in ACTIONS]
-    measured = [name for name in names if _has_figures(output, name)]
-    assert "a million subscriptions end" in measured
-    assert "PINGs" not in measured
-
-
-@documented
-def test_bench_measures_all_alternatives(
-    command: str, built: Checkout, current_peer: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    need("go", "https://go.dev/doc/install")
-    need("mvn", "apt-get install maven")
-    for program in ("redis-server", "rabbitmq-server"):
-        need(program, f"micromamba create -p DIR -c conda-forge {program}, and add DIR/bin to PATH")
-    output = built.run(command)
-    # the labels contain the version of the nats-server that the command has found
-    monkeypatch.setenv("PATH", built.environment["PATH"])
-    for system in all_systems("", ""):
-        assert f"\n5 {system.label}, storing and reading: {{'alone': " in output
-    page = "docs/topics/alternatives.rst"
-    assert (built.directory / page).read_bytes() != (ROOT / page).read_bytes()

@@ -147,14 +147,7 @@ def test_signal_reloads_the_only_server(command: str, tmp_path: Path) -> None:
 
 
 #: a part of a command: a text that the command prints when it has done its work
-RESULTS = {
-    "bench.alternatives --list": "pubsub-later: pubsub",
-    "bench.growth --list": "wake: waiting consumers",
-    "bench.growth --rows": "100 / 1,000 waiting consumers",
-    "bench.micro": "| churn",
-    "bench --quick": "saved as ",
-    "bench.bystanders --list": "a million subscriptions end",
-}
+RESULTS = {"bench.micro": "| churn", "bench --quick": "saved as "}
 
 
 def _benchmark(command: str, directory: Path) -> None:
@@ -166,11 +159,6 @@ def _benchmark(command: str, directory: Path) -> None:
     with Terminal(directory) as terminal:
         terminal.run(command.replace(" /tmp/", " ./"), takes=120)
         terminal.see(result)
-
-
-@documented
-def test_benchmark_lists_its_parts(command: str, tmp_path: Path) -> None:
-    _benchmark(command, tmp_path)
 
 
 @pytest.mark.slow
