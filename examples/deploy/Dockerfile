@@ -11,8 +11,12 @@ RUN --mount=type=bind,from=build,source=/wheels,target=/wheels \
     pip install --no-cache-dir --no-index --find-links /wheels 'txpubsub[all]'
 # The official Helm chart calls this name to begin lame duck mode.
 RUN ln -s pubsub-server /usr/local/bin/nats-server
-RUN useradd --system pubsub
-USER pubsub
+# Existing volumes belong to 999, Debian's first system id. pubsub-admin keeps state in the home.
+RUN groupadd --system --gid 999 pubsub \
+    && useradd --system --uid 999 --gid 999 --create-home pubsub \
+    && install -d -o 999 -g 999 /data
+# numeric, so that Kubernetes can verify runAsNonRoot
+USER 999:999
 EXPOSE 4222 8222
 # exec form: signals reach the server
 ENTRYPOINT ["pubsub-server"]
