@@ -50,8 +50,8 @@ spec:
         fsGroup: 1000
       containers:
         - name: pubsub
-          # built from examples/deploy/Dockerfile
-          image: registry.example.com/pubsub:0.2.0
+          # a placeholder for your build of examples/deploy/Dockerfile
+          image: registry.example.com/pubsub:0.3.0
           args: ["-c", "/etc/pubsub/server.conf"]
           env:
             - name: POD_NAME

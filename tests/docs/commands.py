@@ -20,8 +20,11 @@ Test = TypeVar("Test", bound=Callable[..., None])
 NOT_RUN: dict[str, dict[Part, str]] = {
     "docs/howto/deploy.rst": {
         1: "needs docker and its registry; no test builds the image",
-        2: "needs Kubernetes; tests/docs/test_deploy_examples.py reads the manifest",
     },
+    "docs/howto/kubernetes.rst": dict.fromkeys(
+        range(5),
+        "needs Kubernetes; test_helm_values.py and test_deploy_examples.py run plain processes",
+    ),
     "docs/howto/install.rst": dict.fromkeys(
         range(3),
         "has the reader's URL; tests/test_install.py installs from a repository and a wheel",

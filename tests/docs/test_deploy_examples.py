@@ -94,7 +94,7 @@ def test_server_answers_the_probes_and_leaves_by_lame_duck_mode(
         server.kill()
 
 
-def _status(server: ChildServer, path: str) -> int:
+def status(server: ChildServer, path: str) -> int:
     try:
         with urlopen(f"{server.http_url}{path}", timeout=PATIENCE) as answer:
             return int(answer.status)
@@ -120,8 +120,8 @@ def test_update_of_three_servers_that_waits_for_their_probes_keeps_all_replicas_
         shared = shared.replace(f"{name}.{manifest.service_name}:6222", f"127.0.0.1:{port}")
 
     def is_started(server: ChildServer) -> bool:
-        assert [_status(server, path) for path in others] == [200, 200]
-        return _status(server, startup) == 200
+        assert [status(server, path) for path in others] == [200, 200]
+        return status(server, startup) == 200
 
     with ExitStack() as stack:
         site = Site(tmp_path, stack)
