@@ -56,7 +56,7 @@ OWN_TEST: dict[str, dict[Part, str]] = {
         1: "test_npm_has_the_committed_plotting_library",
     },
     "bench/README.rst": {0: _SHORT, 1: _SHORT, 2: "test_bench_rewrites_the_published_results"},
-    "docs/topics/durability.rst": {
+    "docs/internals/fault-testing.rst": {
         0: "test_crash_campaign_finds_no_broken_promise",
         **dict.fromkeys(
             (
