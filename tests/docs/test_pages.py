@@ -9,6 +9,8 @@ from __future__ import annotations
 import functools
 import importlib
 import re
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -64,8 +66,8 @@ def _is_broken(page: Path, link: str) -> bool:
     target = (page.parent / path).resolve() if path else page
     if path.startswith("/") or not target.exists():
         return True
-    # the built manual has only its pages
-    if page in PAGES and target not in PAGES:
+    # the built manual has its pages, and copies of the files outside docs/ that they link to
+    if page in PAGES and target not in PAGES and (target.is_dir() or target.is_relative_to(DOCS)):
         return True
     return bool(anchor) and target.suffix == ".rst" and anchor not in _anchors(target)
 
@@ -105,11 +107,30 @@ def test_links_in_markdown_work(name: str) -> None:
 
 
 def test_broken_links_are_found() -> None:
-    page = DOCS / "howto" / "tls.rst"
-    assert not _is_broken(page, "../topics/durability.rst#a-full-disk")
-    assert not _is_broken(page, "#pin-certificates")
-    for link in ("durability.rst", "../topics/durability.rst#no", "#no", "../../README.md"):
+    page = DOCS / "howto" / "hooks.rst"
+    for link in ("../topics/clusters.rst#jetstream", "#write-a-hook", "../../examples/hello.py"):
+        assert not _is_broken(page, link), link
+    for link in ("clusters.rst", "../topics/clusters.rst#no", "#no"):
         assert _is_broken(page, link), link
+    for link in ("../../examples/no.py", "../../examples/", "../conf.py"):
+        assert _is_broken(page, link), link
+
+
+def test_built_manual_contains_the_repository_files_that_it_links_to(tmp_path: Path) -> None:
+    pytest.importorskip("sphinx")
+    docs, site = tmp_path / "docs", tmp_path / "site"
+    (docs / "howto").mkdir(parents=True)
+    (tmp_path / "hello.py").write_text("example")
+    (tmp_path / "RESULTS.rst").write_text("tables")
+    (docs / "index.rst").write_text("Manual\n======\n\nAll\n---\n\n* `A <howto/a.rst>`__\n")
+    (docs / "howto" / "a.rst").write_text(
+        "A\n===\n\n`x <../../hello.py>`__ `y <../../RESULTS.rst#b>`__ `z <../index.rst#all>`__\n"
+    )
+    subprocess.run([sys.executable, "-m", "sphinx", "-qW", "-c", DOCS, docs, site], check=True)
+    html = (site / "howto" / "a.html").read_text(encoding="utf-8")
+    *files, page = re.findall(r'href="([^"]+)">[xyz]</a>', html)
+    assert [(site / "howto" / file).read_text() for file in files] == ["example", "tables"]
+    assert page == "../index.html#all"
 
 
 def test_index_lists_every_page() -> None:
