@@ -11,7 +11,7 @@ select the lines from, and before, the first one with that text.
 The lines between these comments are the result of a function in ``GENERATED``, for the words after
 its name::
 
-    .. generated: server_line RouteInfo
+    .. generated: sections pubsub.embed
 
     .. end of generated
 """

@@ -25,7 +25,6 @@ from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.monitor.metrics.page import GROUPS
 from pubsub.steps import complete
 from pubsub.values.jetstream import NO_LIMITS
-from pubsub.wire import server_lines
 
 __all__ = [
     "api_errors",
@@ -37,7 +36,6 @@ __all__ = [
     "health_checks",
     "health_conditions",
     "metrics",
-    "server_line",
     "stream_changes",
     "stream_fields",
     "stream_refusals",
@@ -97,18 +95,6 @@ def client_errors() -> list[str]:
         closes = fault.closed_state.value if fault.closed_state else "stays open"
         rows.append((f"``{wire}``" if wire else "nothing", when, closes, f"``{fault.__name__}``"))
     return _table("30 30 20 20", ("Sent in ``-ERR``", "When", "Closes, with reason", "Class"), rows)
-
-
-def server_line(name: str) -> list[str]:
-    """One row for each field of a line between servers."""
-    line: type[server_lines.ServerLine] = getattr(server_lines, name)
-    rows = []
-    for _, wire in line.wire_fields():
-        notes = "" if wire.always else " Left out when it is empty."
-        if wire.key in line.UNREAD.split():
-            notes += " Not read by this server."
-        rows.append((f"``{wire.key}``", wire.kind.name, wire.since, f"{wire.meaning}{notes}"))
-    return _table("22 18 10 50", ("Field", "Value", "Since", "Meaning"), rows)
 
 
 def health_checks() -> list[str]:

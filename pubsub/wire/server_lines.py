@@ -1,8 +1,8 @@
 """INFO and CONNECT between servers, with a description of each field.
 
-These classes parse and write the lines, and ``docs/reference/server-protocol.rst`` shows the fields
-in tables. The fields are those of nats-server 2.15 (``server.go``: Info; ``route.go``: connectInfo;
-``leafnode.go``: leafConnectInfo), and are written in the order of the class.
+These classes parse and write the lines. The fields are those of nats-server 2.15 (``server.go``:
+Info; ``route.go``: connectInfo; ``leafnode.go``: leafConnectInfo), and are written in the order of
+the class.
 
 As in Go, unknown fields are ignored, and a missing field or ``null`` is an empty value. A value of
 another type than the declared one makes the whole line malformed.
