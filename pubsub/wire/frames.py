@@ -1,6 +1,6 @@
 """WebSocket frames, by the library ``websockets``, which has no I/O.
 
-docs/topics/websocket.rst compares it with others. It needs several microseconds for a frame, so
+The library needs several microseconds for a frame, so
 :class:`pubsub.wire.frame_reader.FrameReader` reads the messages of the peer. Import this module
 only if a listener for WebSocket is configured, since the library is optional.
 """

@@ -254,7 +254,7 @@ def mqtt(blocks: list[str], start: Start) -> None:
         terminal.see("valves/7/set half open")
 
 
-@session("docs/howto/browser.rst")
+@session("docs/howto/websocket.rst")
 def browser(blocks: list[str], start: Start) -> None:
     """tests/interop/test_browser.py runs the script of the page."""
     serve, publish = blocks
@@ -300,27 +300,19 @@ def fleet(blocks: list[str], start: Start) -> None:
             terminal.run(f"until nats {info}\": 0'; do sleep 0.5; done")
 
 
-@session("docs/howto/compress-streams.rst")
-def compress_streams(blocks: list[str], start: Start) -> None:
-    (add,) = blocks
-    with start() as terminal:
-        terminal.type("pubsub-server -js -sd ./streams &")
-        terminal.see(READY)
-        terminal.run(add)
-        terminal.run("nats stream info LOGS")
-        terminal.see("Compression: S2")
-
-
-@session("docs/howto/encrypt-streams.rst")
-def encrypt_streams(blocks: list[str], start: Start) -> None:
-    (create_key,) = blocks
-    page = "docs/howto/encrypt-streams.rst"
+@session("docs/howto/stream-storage.rst")
+def stream_storage(blocks: list[str], start: Start) -> None:
+    add, create_key = blocks
+    page = "docs/howto/stream-storage.rst"
     config = next(b.text for b in BLOCKS if b.kind == "config" and str(b).startswith(page))
     with start() as terminal:
         terminal.write("server.conf", config)
         terminal.run(create_key)
-        terminal.type("pubsub-server -c server.conf &")
+        terminal.type(SERVER)
         terminal.see(READY)
+        terminal.run(add)
+        terminal.run("nats stream info LOGS")
+        terminal.see("Compression: S2")
 
 
 @session("docs/howto/back-up-streams.rst")

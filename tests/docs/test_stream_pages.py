@@ -21,14 +21,10 @@ from tests.patience import PATIENCE
 
 PAGES = (
     "../../tutorial/streams",
-    "../key-value",
-    "../object-store",
+    "../stream-recipes",
     "../work-queue",
     "../order-per-key",
     "../exactly-once",
-    "../store-together",
-    "../count",
-    "../publish-later",
     "../trace-messages",
 )
 
