@@ -17,7 +17,7 @@ import pytest
 from docutils import nodes
 from docutils.core import publish_doctree
 
-from docs.refresh.pages import DOCS, PAGES, ROOT, fill, refreshed
+from docs.refresh.pages import COPY, DOCS, PAGES, ROOT, fill, refreshed
 from tests.docs.howtos import reachable
 from tests.releases.surface import MODULES
 
@@ -29,7 +29,7 @@ _SETTINGS = {
     "halt_level": 5,
     "warning_stream": False,
 }
-ALL = [*PAGES, ROOT / "NEWS.rst"]
+ALL = [*PAGES, ROOT / "NEWS.rst", *sorted((ROOT / "bench").glob("*.rst"))]
 
 
 def _name(page: Path) -> str:
@@ -135,6 +135,17 @@ def test_built_manual_contains_the_repository_files_that_it_links_to(tmp_path: P
 
 def test_index_lists_every_page() -> None:
     assert reachable() == {*PAGES} - {DOCS / "index.rst"}
+
+
+def test_users_have_at_most_68_pages() -> None:
+    """Extend or merge pages instead of raising the limit."""
+    assert len([page for page in PAGES if page.parent != DOCS / "internals"]) <= 68
+
+
+@pytest.mark.parametrize("page", PAGES, ids=_name)
+def test_long_examples_are_linked_and_not_copied(page: Path) -> None:
+    for copy in COPY.finditer(page.read_text(encoding="utf-8")):
+        assert len(copy[0].removeprefix(copy["head"]).strip().splitlines()) <= 45, copy["path"]
 
 
 @pytest.mark.parametrize("page", PAGES, ids=_name)
