@@ -1,4 +1,4 @@
-<!-- Tells Maven to copy Kafka's libraries to bench/build/kafka: see docs/topics/alternatives.rst. -->
+<!-- Tells Maven to copy Kafka's libraries to bench/build/kafka: see bench/README.rst. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>pubsub</groupId>

@@ -75,7 +75,7 @@ def test_referenced_files_and_names_exist(page: Path) -> None:
     assert [reference for reference in references(page) if missing(*reference)] == []
 
 
-@pytest.mark.parametrize("page", ["CONTRIBUTING.md", "docs/topics/architecture.rst"])
+@pytest.mark.parametrize("page", ["CONTRIBUTING.md", "docs/internals/architecture.rst"])
 def test_pages_for_developers_refer_to_code(page: str) -> None:
     """A pattern that finds nothing would make the test above pass."""
     assert len([name for _, name in references(ROOT / page) if name]) > 15

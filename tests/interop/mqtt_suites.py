@@ -1,6 +1,6 @@
 """Runs a public MQTT test suite from its checkout against a new server on loopback.
 
-``docs/reference/mqtt-conformance.rst`` has the commands, the versions and the results.
+``docs/internals/mqtt-conformance.rst`` has the commands, the versions and the results.
 """
 
 from __future__ import annotations
