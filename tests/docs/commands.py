@@ -1,4 +1,4 @@
-"""The shell blocks of the documentation, their tests, and the reasons why two are not run."""
+"""The shell blocks of the documentation, their tests, and the reasons why some are not run."""
 
 from __future__ import annotations
 
@@ -16,8 +16,12 @@ __all__ = ["NOT_RUN", "OWN_TEST", "PAGES", "commands", "documented", "for_sessio
 Part = int | str
 Test = TypeVar("Test", bound=Callable[..., None])
 
+_STAGE = "a release stage of .ci/run, which would otherwise run twice"
+
 #: page: a part that no test runs: the reason, and what is tested instead
 NOT_RUN: dict[str, dict[Part, str]] = {
+    "CONTRIBUTING.md": dict.fromkeys((".venv/bin/tox", 3, 4), _STAGE),
+    "docs/internals/fault-testing.rst": dict.fromkeys(range(2), _STAGE),
     "docs/howto/deploy.rst": {
         1: "needs docker and its registry; no test builds the image",
     },
@@ -40,10 +44,7 @@ OWN_TEST: dict[str, dict[Part, str]] = {
     "README.md": {0: "test_reader_runs_a_server", 1: "test_reader_runs_the_tests"},
     "CONTRIBUTING.md": {
         0: "test_contributor_installs_the_tools",
-        ".venv/bin/tox": "test_contributor_passes_all_environments",
         ".venv/bin/tox run -e py312-native -- tests/router": "test_contributor_runs_a_subset",
-        3: "test_contributor_compiles_and_runs_the_sanitizers",
-        4: "test_contributor_kills_servers",
     },
     "docs/tutorial/index.rst": {0: _INSTALL, 8: "test_signal_reloads_the_only_server"},
     "docs/reference/monitoring.rst": {
@@ -56,17 +57,6 @@ OWN_TEST: dict[str, dict[Part, str]] = {
         1: "test_npm_has_the_committed_plotting_library",
     },
     "bench/README.rst": {0: _SHORT, 1: _SHORT, 2: "test_bench_rewrites_the_published_results"},
-    "docs/internals/fault-testing.rst": {
-        0: "test_crash_campaign_finds_no_broken_promise",
-        **dict.fromkeys(
-            (
-                "python -m tests.crash.cluster --minutes 20",
-                "python -m tests.simulation --minutes 30",
-                "python -m tests.oracle --servers 3",
-            ),
-            "test_search_for_faults_of_clusters_finds_none",
-        ),
-    },
     "docs/topics/workers.rst": {0: "test_bench_measures_workers"},
 }
 

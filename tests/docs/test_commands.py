@@ -107,12 +107,12 @@ def subscribe(terminal: Terminal, command: str, server: str = SERVER) -> None:
 
 @session("README.md")
 def readme(blocks: list[str], start: Start) -> None:
-    store, daemon = blocks
+    (daemon,) = blocks
     with start() as terminal:
         terminal.type(f"{daemon} &")
         terminal.see(READY)
-        terminal.run(store)
-        terminal.see("one tea")
+        terminal.run("nats stream add ORDERS --subjects orders --defaults")
+        terminal.see("Stream ORDERS was created")
 
 
 @session("CONTRIBUTING.md", slow=True)

@@ -32,7 +32,7 @@ pytestmark = [
     pytest.mark.skipif(
         not os.environ.get(SWITCH), reason=f"takes long: tox run -e commands, or set {SWITCH}=1"
     ),
-    # the longest, tox with four versions of Python, takes more than an hour on two cores
+    # the longest, the published benchmarks, takes about an hour on two cores
     pytest.mark.time_limit(6 * 3600),
 ]
 
@@ -178,38 +178,11 @@ def test_contributor_installs_the_tools(command: str, installed: Installed, tmp_
 
 
 @documented
-def test_contributor_passes_all_environments(command: str, contributor: Checkout) -> None:
-    """tox skips the versions of Python that are not installed."""
-    output = contributor.run(command)
-    assert {"lint", "types", "docs"} < _succeeded(output)
-    assert max(_passed(output)) > 1000
-
-
-@documented
 def test_contributor_runs_a_subset(command: str, request: pytest.FixtureRequest) -> None:
     need("python3.12", "install it, or name it in PYENV_VERSION")
     output = request.getfixturevalue("contributor").run(command)
     assert _succeeded(output) == {"py312-native"}
     assert _passed(output)
-
-
-@documented
-def test_contributor_compiles_and_runs_the_sanitizers(command: str, contributor: Checkout) -> None:
-    # without it, the modules of the installation would pass for the work of the command
-    module = next(contributor.directory.glob("pubsub/router/native/*.so"))
-    module.unlink()
-    output = contributor.run(command)
-    assert module.exists()
-    assert _succeeded(output) == {"sanitize"}
-    assert _passed(output)
-
-
-@documented
-def test_contributor_kills_servers(command: str, contributor: Checkout) -> None:
-    output = contributor.run(command)
-    assert _succeeded(output) == {"crash"}
-    assert "kept 5 times of 5" in output
-    assert re.search(r"Broken promises\n +- 0\n", output)
 
 
 @documented
@@ -225,22 +198,6 @@ def test_onefile_is_built_and_starts(command: str, tmp_path: Path, log: Path) ->
     shutil.move(copy.directory / "dist/pubsub-server", tmp_path)
     shutil.rmtree(copy.directory)
     _serves(tmp_path, "./pubsub-server")
-
-
-@documented
-def test_crash_campaign_finds_no_broken_promise(command: str, built: Checkout) -> None:
-    output = built.run(command)
-    assert re.search(r"Duration\n +- 6\d minutes", output)
-    assert re.search(r"Broken promises\n +- 0\n", output)
-    assert "noticed: " in output
-    assert "NOT NOTICED" not in output
-
-
-@documented
-def test_search_for_faults_of_clusters_finds_none(command: str, built: Checkout) -> None:
-    """Each command fails after a finding."""
-    need("go", "see https://go.dev/dl/")
-    assert built.run(command).strip()
 
 
 def _saved(output: str, rows: Sequence[Row], *peers: str) -> Results:
