@@ -28,6 +28,7 @@ from typing import Any
 
 from twisted.logger import globalLogBeginner
 
+from tests.jetstream.store.disk import free_discarded
 from tests.simulation.controls import CONTROLS
 from tests.simulation.fleet.controls import FLEET_CONTROLS
 from tests.simulation.fleet.simulation import FleetSimulation
@@ -85,6 +86,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     with contextlib.suppress(KeyboardInterrupt):
         for seed in count(first):
             _examine(seed, options, totals, findings)
+            free_discarded()
             # no finalizer of one history may run during the next one
             gc.collect()
             now = time.monotonic()
