@@ -27,24 +27,23 @@ class Line(NamedTuple):
 
 
 _CORE = Line("Publish and subscribe, 128 B", "latest", "flow-1-1-128")
-_REQUESTS = Line("Request and reply, 16 clients", "latest", "requests-16")
 _PIPELINED = Line("Publish to a stream, 4,096 messages in flight", "latest", "store-4096")
 _SINGLE = Line("Publish to a stream, one message at a time", "latest", "store-1")
 _JOBS = Line("Work queue, 32 clients, 3 replicas, TLS", "everyday", "three-tls jobs")
 _CLOUD = Line("Publish to a stream, 32 clients, emulated cloud disk", "cloud", "one publish")
-_HISTORY = Line(
-    "Key-value history, 32 clients, 3 replicas, TLS", "everyday", "three-tls kv-history"
+_OBJECTS = Line(
+    "Object store, 1 MiB, 3 replicas, emulated cloud disk", "cloud", "three-tls objects"
 )
 _FAILOVER = Line(
-    "Failover after the leader is killed (lower is better)",
+    "Failover after the leader hangs (lower is better)",
     "replicas",
-    "next acknowledgement after kill -9",
+    "next acknowledgement after the leader falls silent",
     "seconds",
     _SECONDS,
 )
 _MEMORY = Line("Memory of an empty server (lower is better)", "latest", "startup", "rss", _BYTES)
 
-README = (_CORE, _REQUESTS, _PIPELINED, _SINGLE, _CLOUD, _JOBS, _HISTORY, _FAILOVER, _MEMORY)
+README = (_CORE, _PIPELINED, _SINGLE, _JOBS, _CLOUD, _OBJECTS, _FAILOVER, _MEMORY)
 
 #: The tables of the performance page, by the name in their marks.
 SECTIONS = {
@@ -52,18 +51,18 @@ SECTIONS = {
         Line("Publish to a stream, 32 clients, one server", "everyday", "one publish"),
         Line("Publish to a stream, 32 clients, 3 replicas, TLS", "everyday", "three-tls publish"),
         _JOBS,
-        _HISTORY,
+        Line("Object store, 1 MiB, 3 replicas, TLS", "everyday", "three-tls objects"),
     ),
     "cloud": (
         _CLOUD,
-        Line("Put and get objects of 1 MiB, 3 replicas, TLS", "cloud", "three-tls objects"),
+        _OBJECTS,
         Line("Cold cache: get random messages", "cold", _COLD, "get rate"),
         Line("Cold cache: replay one subject after another", "cold", _COLD, "replay rate"),
     ),
     "core": (
         _CORE,
         Line("Publish and subscribe, 128 B, TLS", "latest", "tls-1-1"),
-        _REQUESTS,
+        Line("Request and reply, 16 clients", "latest", "requests-16"),
         Line("New TLS connections, one at a time", "latest", "reconnect-tls"),
     ),
     "streams": (_PIPELINED, _SINGLE, Line("Consume and acknowledge", "latest", "consume-acked")),
@@ -72,8 +71,8 @@ SECTIONS = {
         Line("Publish, one message at a time", "replicas", "stored, one in flight"),
         _FAILOVER,
         _FAILOVER._replace(
-            title="Failover after the leader hangs (lower is better)",
-            row="next acknowledgement after the leader falls silent",
+            title="Failover after the leader is killed (lower is better)",
+            row="next acknowledgement after kill -9",
         ),
     ),
     "mqtt": (
@@ -91,7 +90,7 @@ SECTIONS = {
         ),
     ),
     "move": (
-        Line("First run, while clients work", "move", _MOVED, "first", _SECONDS),
+        Line("First run: the whole stream", "move", _MOVED, "first", _SECONDS),
         Line("Last run: the downtime", "move", _MOVED, "last", _SECONDS),
     ),
     "memory": (

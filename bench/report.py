@@ -54,6 +54,7 @@ def times(value: float) -> str:
         # the other one has done next to nothing
         return "≥ 10000×"
     digits = 0 if value >= 100 else 1 if value >= 10 else 2 if value >= 0.1 else 3
+    digits += value < 0.01
     return f"{value:.{digits}f}×"
 
 

@@ -42,7 +42,7 @@ def test_every_page_shows_the_quotient_of_the_medians(copy: Path) -> None:
     """The median of the rounds' own ratios would be 500."""
     file = copy / "bench/results/latest.json"
     saved = json.loads(file.read_text())
-    for key, runs in saved["runs"]["requests-16"].items():
+    for key, runs in saved["runs"]["flow-1-1-128"].items():
         *pair, last = (1000, 2000, 1554) if key == "native" else (2, 1, 4)
         rates = pair * (len(runs) // 2) + [last]
         for run, rate in zip(runs, rates, strict=True):
