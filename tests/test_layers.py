@@ -124,6 +124,7 @@ REACTOR = (
 #: Public functions that nothing in the package calls, and their callers.
 CALLED_FROM_OUTSIDE = {
     "monitoring_port": "programs with a server inside",
+    "UserRefused": "plugins written for the first release; deprecated",
 }
 
 #: Words that public names must not contain. The nouns and verbs of NATS say more: announce, send,
