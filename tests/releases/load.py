@@ -87,6 +87,9 @@ class Load:
         with closing(Caller(ports)) as caller:
             for name, config in _STREAMS.items():
                 caller.api(f"STREAM.CREATE.{name}", name=name, num_replicas=3, **config)
+            # each release continues from the position that the other one has stored
+            copy = {"sources": [{"name": "LOG"}], "num_replicas": 3}
+            caller.api("STREAM.CREATE.COPY", name="COPY", **copy)
             plain = {"durable_name": "c", "ack_policy": "explicit", "ack_wait": 10**9}
             in_order = {**plain, "metadata": {"pubsub.max_ack_pending_per_key": "1"}}
             for name, consumer in ("LOG", plain), ("JOBS", in_order):

@@ -137,6 +137,8 @@ class Upgrade:
         kept = {"JOBS": 0, "LOG": done["LOG"], "MEMORY": 50, "KV_b": 10}
         expected = {name: (done[name], number) for name, number in kept.items()}
         expected |= {f"NEW{number}": (2, 1) for number in range(next(self._numbers))}
+        expected["COPY"] = expected["LOG"]
+        wait_for(lambda: self.caller.api("STREAM.INFO.COPY")["state"]["last_seq"] >= done["LOG"])
         for server in self.cluster.servers:
             self.lead(server)
             states = {name: self.caller.api(f"STREAM.INFO.{name}")["state"] for name in expected}
