@@ -2,7 +2,7 @@
 
 A release is recorded by running this file with the Python of an installation of it::
 
-    python tests/releases/surface.py > tests/releases/COMMIT.txt
+    python tests/releases/surface.py > tests/releases/VERSION.txt
 
 Each line is a dotted name, and for what can be called its parameters. ``=`` marks a default.
 """

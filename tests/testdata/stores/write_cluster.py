@@ -1,14 +1,15 @@
 """Writes the stores of a simulated cluster after a power cut, with the code of a release. Run it in
 a built checkout of that release::
 
-    PYTHONPATH=. .venv/bin/python /path/to/write_cluster.py /path/to/NAME.tar.gz
+    PYTHONPATH=. .venv/bin/python /path/to/write_cluster.py /path/to/NAME.tar.gz SEED
 
-=========  ========
-NAME       COMMIT
-=========  ========
-cluster-1  7773f4eb
-cluster-2  bde7eefa
-=========  ========
+=========  ========  ====
+NAME       COMMIT    SEED
+=========  ========  ====
+cluster-1  7773f4eb  4
+cluster-2  bde7eefa  4
+cluster-3  v0.3.0    7
+=========  ========  ====
 
 The servers restart once, so one part of the state is in their stores, and one only in their Raft
 logs. ``tests/releases/test_stored_cluster.py`` says what they have.
@@ -51,7 +52,7 @@ def fill(cluster, name):
 
 
 # The seed decides which unsynced writes survive. A test needs one with which no segment does.
-cluster = Cluster(seed=4, more="mqtt { port: 1883 }")
+cluster = Cluster(seed=int(sys.argv[2]), more="mqtt { port: 1883 }")
 with cluster, tarfile.open(sys.argv[1], "w:gz") as archive:
     fill(cluster, "STORED")
     for machine in cluster:

@@ -13,6 +13,7 @@ file-2     d7895325  encrypted
 file-3     267cea3c  plain, with a manifest
 file-4     63b95e30  a replica
 file-5     bde7eefa  plain
+file-6     v0.3.0    plain
 keys-1     09fdc4bc  got its key when its oldest segments were in an archive: they stay plain
 journal-1  09fdc4bc  after a power failure: the last commits are only in the journal
 archive-1  09fdc4bc  compressed, with the oldest segments in an archive
@@ -81,6 +82,8 @@ def write(name, root):
     (root / "pubsub").mkdir()
     clock = Clock()
     store, streams = open_store(name, root, clock, key=False), []
+    if name == "file-6":
+        store.upgrade()
     for each in "ABCD" if name == "journal-1" else "A":
         config = {"name": each, "subjects": [f"{each}.*"], "storage": "file", "max_msgs": 500}
         streams.append(store.create("$G", each, json.dumps(config).encode(), CREATED, 1))
