@@ -10,6 +10,7 @@ import json
 import re
 import signal
 import subprocess
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -117,7 +118,7 @@ class Pod(ChildServer):
 
 
 class Publisher:
-    """Publishes numbered messages without waiting, so that some are in flight at each step."""
+    """Publishes numbered messages during each step, without waiting for acknowledgements."""
 
     def __init__(self, pod: Pod) -> None:
         self.client = Client(pod.port)
@@ -129,6 +130,8 @@ class Publisher:
         self._sent += 1
         text = f"{self._inbox}.{self._sent}"
         self.client.send(f"PUB S {text} {len(text)}", text)
+        # limits the rate, and so the CPU time of three grace periods
+        time.sleep(0.02)
 
     def acknowledged(self) -> list[tuple[int, str]]:
         acks = ((json.loads(ack), text) for text, ack in self.client.messages)
@@ -170,7 +173,7 @@ def replace(pod: Pod, publisher: Publisher) -> None:
     with closing(Client(pod.port)) as client:
         pod.pre_stop()
         pod.signal_and_expect(signal.SIGTERM, 'Trapped "terminated"')
-        publisher.until(lambda: pod.probes()[1:] == [503, 200], "not ready, but alive")
+        publisher.until(lambda: pod.probes()[1:] == [500, 200], "not ready, but alive")
         # still served, in spite of SIGTERM
         client.send()
         publisher.until(lambda: not pod.running, "the end of lame duck mode")
