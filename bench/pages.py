@@ -113,7 +113,7 @@ def rendered() -> dict[str, str]:
     latest = published.as_rounds(results.load(publishing.path("bench/results/latest.json")))
     saved = {"latest": latest} | {name: each.load() for name, each in present.items()}
     _check(saved)
-    tables = {"latest": published.tables(latest)}
+    tables: dict[str, Mapping[str, str]] = {"latest": published.tables(latest)}
     tables |= {name: each.tables(saved[name]) for name, each in present.items()}
     full = "\n\n".join(
         f"{title}\n{'-' * len(title)}\n\n{_csv_table(text)}\n\n{saved[name].caption('``')}"

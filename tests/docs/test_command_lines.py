@@ -71,7 +71,7 @@ def test_parser_accepts_a_command_line(
 
 def test_command_lines_are_found() -> None:
     assert len(COMMAND_LINES) > 20
-    assert "python -m tests.crash --minutes 60" in COMMAND_LINES
+    assert "python -m tests.crash --minutes 10" in COMMAND_LINES
 
 
 def test_documented_extras_exist() -> None:
