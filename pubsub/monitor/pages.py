@@ -6,6 +6,7 @@ The status codes, headers and texts are those of nats-server 2.15.
 from __future__ import annotations
 
 import posixpath
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeAlias, cast
@@ -157,7 +158,8 @@ class Pages:
         :param caller: browsers get the dashboard at the path ``/``, and programs a list of all
             pages.
         """
-        page = self._pages.get(path)
+        # The Helm chart's exporter requests //varz, which nats-server redirects to /varz.
+        page = self._pages.get(re.sub("//+", "/", path))
         if path.startswith(self._dashboard_base):
             page = self._dashboard_file(path[len(self._dashboard_base) :])
         elif path == self._base and "text/html" in caller.accept and query != b"plain":

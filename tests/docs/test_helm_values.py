@@ -231,6 +231,13 @@ def test_pod_with_an_alert_starts_but_would_fail_the_default_probe(pods: list[Po
     assert status(pod, "/healthz") == 503
 
 
+def test_exporter_finds_the_pages_although_its_url_ends_in_a_slash(tmp_path: Path) -> None:
+    with ChildServer(tmp_path, args=["-m", "-1"]) as server:
+        for page in "varz", "connz", "routez", "subsz", "jsz?consumers=true", "leafz", "gatewayz":
+            assert status(server, f"//{page}") == 200
+        assert status(server, "//nope") == 404
+
+
 def test_probes_are_the_checks_of_the_health_table() -> None:
     assert [STARTUP.path, READINESS.path, LIVENESS.path] == PROBES
 

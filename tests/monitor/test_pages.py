@@ -130,7 +130,7 @@ def test_each_variable_of_the_process_has_a_line(pages: Pages) -> None:
 
 
 @pytest.mark.parametrize(
-    "path", ["/nope", "/varz/", "/VARZ", "/connz/x", "//varz", "", "/debug", "/%2e"]
+    "path", ["/nope", "/varz/", "/VARZ", "/connz/x", "//nope", "", "/debug", "/%2e"]
 )
 def test_unknown_path_is_not_found(pages: Pages, path: str) -> None:
     assert get(pages, path, b"") == Got(
