@@ -101,7 +101,7 @@ class _Failures:
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if report.failed:
             self._failed.append(report)
-            if self._config.option.tier:
+            if self._config.option.tier or self._config.getoption("numprocesses", None):
                 lines = report.longreprtext.splitlines()[-_LINES:]
                 self._show("\n    ".join([f"FAILED {report.nodeid} ({report.when})", *lines]))
 
