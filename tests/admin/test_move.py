@@ -420,6 +420,30 @@ def test_the_files_of_an_old_nats_server_are_compared_too(site, move):
     assert take(target, "S") == 1
 
 
+@pytest.mark.interop
+@pytest.mark.slow
+def test_an_old_nats_cluster_gets_an_incremental_move_and_a_rollback(site, move):
+    """In a cluster, the files of a stream have another creation time than its info."""
+    ports = {"old": free_port(), "other": free_port()}
+    routes = json.dumps([f"nats://127.0.0.1:{port}" for port in ports.values()])
+    for name, port in ports.items():
+        block = f"cluster {{ name: c, listen: 127.0.0.1:{port}, routes: {routes} }}\n"
+        site.start(name, "debian", site.jetstream(name) + block + USERS)
+    config = site.jetstream("new").replace("{", '{ backup_format: "2.9", ', 1)
+    site.start("new", "native", config + USERS)
+    wait_for(lambda: not any(map(site.health, ports)), "the cluster")
+    source = site.client("a", "old")
+    source.insist("STREAM.CREATE.S", {"name": "S"})
+    wait_for(lambda: source.request("S", "1") != NO_RESPONDERS, "the stream")
+    assert move("old", "new", "--yes")[0] == 0
+    source.request("S", "2")
+    status, output = move("old", "new", "--yes")
+    assert (status, lines_with(output, "update")) == (0, ["S"]), output
+    source.insist("STREAM.DELETE.S")
+    status, output = move("new", "old", "--yes")
+    assert (status, source.stored()) == (0, 2), output
+
+
 @both_directions
 def test_what_clients_have_done_at_the_target_stays(site, move, kinds, monkeypatch):
     source, target = start(site, old=kinds[0], new=kinds[1])

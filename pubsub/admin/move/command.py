@@ -193,7 +193,8 @@ class _Move:
         bar.label = label
 
         async def counted(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-            if added:
+            # Updates name the creation time of the info. A backup of files may have another one.
+            if added or not (source.has_archives or target.is_nats_server):
                 yield archive_prefix(stream, added)
             async for chunk in chunks:
                 yield chunk

@@ -214,9 +214,11 @@ class DescribedStream:
             return "a configuration has changed"
         wanted = self.config_for(copy, changes)
         wanted["sources"] = [*map(_without_start, wanted.get("sources") or ())]
+        # nats-server 2.9 lacks this field, whose default is not empty
+        found = {"compression": "none"} | copy.config
         for key, value in wanted.items():
-            if _lacks(value, copy.config.get(key)):
-                return f"its {key} is {json.dumps(value)}, not {json.dumps(copy.config.get(key))}"
+            if _lacks(value, found.get(key)):
+                return f"its {key} is {json.dumps(value)}, not {json.dumps(found.get(key))}"
         return ""
 
     def other_structure(self, copy: DescribedStream) -> str:

@@ -153,7 +153,9 @@ class StreamFiller:
         elif isinstance(content, Removal):
             yield from self._remove(content)
         elif isinstance(content, Creation):
-            self._created = _in_range(content.time)
+            created = _in_range(content.time)
+            # our prefix has the time of the stream; nats-server's files have that of one replica
+            self._created = self._created or created
         elif isinstance(content, SavedRecord):
             self._records[content.name] = content
         else:
