@@ -48,3 +48,5 @@ jobs:
         env:
           PUBSUB_EXTENSIONS: "yes"
           PUBSUB_RAFT: "yes"
+          # Below the default, the paths of the tests' Unix sockets would exceed 104 bytes.
+          TMPDIR: /tmp

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
+import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -66,6 +67,7 @@ def test_ready_is_sent_when_the_last_part_starts(tmp_path: Path, manager: Manage
     assert manager.messages() == []
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has abstract sockets")
 def test_abstract_socket_is_notified(tmp_path: Path) -> None:
     name = f"pubsub-test-{os.getpid()}"
     manager = Manager(f"\0{name}")

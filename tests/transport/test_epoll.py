@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import sys
 import time
 from collections import Counter
 from collections.abc import Callable
@@ -14,6 +15,8 @@ from twisted.python import log
 from pubsub.transport.reactor import batching_reactor, python_reactor
 from pubsub.values.links import TURN
 from tests.router.recording import native_backend
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has epoll")
 
 
 @pytest.fixture(params=[python_reactor, batching_reactor])

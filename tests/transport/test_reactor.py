@@ -14,6 +14,8 @@ import pytest
 from pubsub.transport.reactor import install_if_possible
 from tests.router.recording import native_backend
 
+needs_epoll = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has epoll")
+
 
 @pytest.fixture(autouse=True)
 def compiled() -> None:
@@ -44,6 +46,7 @@ def test_installed_reactor_is_kept() -> None:
     assert still is reactor
 
 
+@needs_epoll
 def test_install_makes_it_the_reactor() -> None:
     assert (
         run(
@@ -69,6 +72,7 @@ def test_without_the_extension_install_fails_with_the_reason() -> None:
 @pytest.mark.parametrize(
     ("arguments", "disabled"), [("", "1"), ("compiled=False", "")], ids=["extensions", "router"]
 )
+@needs_epoll
 def test_without_the_compiled_router_the_reactor_is_in_python(
     arguments: str, disabled: str
 ) -> None:
@@ -150,6 +154,7 @@ def test_reactor_supports_threads_processes_and_timers(router: str) -> None:
     ]
 
 
+@needs_epoll
 def test_timers_use_the_monotonic_clock() -> None:
     """Setting the wall clock back does not delay them."""
     script = """
@@ -203,5 +208,6 @@ task.react(lambda reactor: defer.ensureDeferred(main(reactor)))
 """
 
 
+@needs_epoll
 def test_exception_closes_one_connection_and_is_logged() -> None:
     assert run(BROKEN) == "1 ['ZeroDivisionError']\n2"
