@@ -44,7 +44,8 @@ _SUITE = """
 def like_ours(pytester: pytest.Pytester, suite: str) -> None:
     """Create a directory of tests with this project's conftest."""
     folder = pytester.mkdir("tests")
-    for name in ("conftest", "failures", "patience", "ports", "thorough", "tiers", "timelimit"):
+    imported = ("blocking", "failures", "patience", "ports", "thorough", "tiers", "timelimit")
+    for name in ("conftest", *imported):
         shutil.copy(Path(__file__).with_stem(name), folder)
     folder.joinpath("test_suite.py").write_text(dedent(suite))
 

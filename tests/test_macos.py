@@ -37,7 +37,9 @@ def test_more_clients_than_select_takes_store_messages(tmp_path, free_port) -> N
     flags = ["-a", "127.0.0.1", "-p", str(port), "-js", "-sd", str(tmp_path)]
     with ExitStack() as stack:
         command = [sys.executable, "-c", SERVER, *flags]
-        server = stack.enter_context(subprocess.Popen(command, stderr=subprocess.PIPE, text=True))
+        # in the checkout, it would not import the installed package
+        server = subprocess.Popen(command, cwd=tmp_path, stderr=subprocess.PIPE, text=True)
+        stack.enter_context(server)
         stack.callback(server.kill)
         log = ""
         while "Server is ready" not in log:

@@ -79,6 +79,8 @@ def test_a_shared_message_waits_for_a_member_that_may_read_it(
     sender.publish("open/a", b"passes", qos)
     assert few.payloads(1) == [b"passes"]
     if not config:
+        # without this round trip, the stop may overtake the PUBACK
+        assert few.unread() == 0
         site.server.stop()
         site.server.start()
         sender, few = site.device(), site.device(**_login("few"))

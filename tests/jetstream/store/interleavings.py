@@ -18,8 +18,8 @@ import time
 import traceback
 from collections import Counter
 from collections.abc import Callable
-from copy import deepcopy
 from functools import partial
+from itertools import tee
 from random import Random
 from typing import Any
 
@@ -527,7 +527,7 @@ class Interleaving:
         disk = self.files.disk
         called, disk.on_call = disk.on_call, lambda name, path: None
         self._successor = self.files.copy()
-        self._successor._ids = deepcopy(self.files._ids)
+        self.files._ids, self._successor._ids = tee(self.files._ids)
         disk.on_call = called
         if self.chance.random() < 0.7:
             self._successor.disk.crash(Random(self.chance.random()))
