@@ -141,6 +141,8 @@ def test_servers_of_different_domains_answer_only_their_own_clients(site: Site, 
         admin.send("SUB $SYS.SERVER.*.STATSZ 1")
         while len({subject for subject, _ in admin.messages}) < 2:
             admin.read()
+    # a new server first waits for the announcements from behind its gateway
+    wait_for(lambda: not site.health() and not site.health("b"), "health")
     first, second = site.client("a"), site.client("a", "b")
     assert (first.create("S"), second.create("T")) == (0, 0)
     # the requests have reached the other server when this message has
