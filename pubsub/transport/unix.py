@@ -30,7 +30,7 @@ class RestingUnixPort(RestingPort, unix.Port):
 
     def place(self) -> str:
         """The path of the socket, for the log."""
-        return os.fsdecode(self._bindPath)
+        return os.fsdecode(self.socket.getsockname())
 
 
 class UnixListener:

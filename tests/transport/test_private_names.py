@@ -33,7 +33,6 @@ USED = {
         "_aborting _addressType _closeSocket _closeWriteConnection _postLoseConnection"
         " _tempDataBuffer _tempDataLen _writeDisconnected _writeDisconnecting"
     ),
-    "twisted.internet.unix:Port": "_bindPath",
     "twisted.protocols.tls:TLSMemoryBIOProtocol": (
         "_appSendBuffer _flushReceiveBIO _flushSendBIO _handshakeDone _lostTLSConnection"
         " _tlsConnection _tlsShutdownFinished"

@@ -34,6 +34,7 @@ def test_out_of_descriptors_the_unix_socket_pauses_and_logs_it_once(
     port._log = Logger("test", observer=lambda event: lines.append(formatEvent(event)))
     real = port.socket
     port.socket = Full()
+    port.socket.getsockname = real.getsockname
     port.doRead()
     assert lines == [f"Temporary Accept Error({path}: Too many open files), sleeping 10ms"]
     assert reactor.readers == []
