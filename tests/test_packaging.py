@@ -193,7 +193,7 @@ def test_message_about_the_compiler_is_written_to_the_terminal(tmp_path: Path) -
     result = subprocess.run(
         [sys.executable, "-c", code],
         cwd=_tiny(tmp_path),
-        env={**os.environ, "PUBSUB_EXTENSIONS": "maybe", **NO_COMPILER},
+        env={**os.environ, "PUBSUB_EXTENSIONS": "maybe", "PUBSUB_RAFT": "no", **NO_COMPILER},
         stdout=subprocess.PIPE,
         text=True,
     )

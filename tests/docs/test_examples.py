@@ -21,6 +21,7 @@ import nats.errors
 import pytest
 
 from docs.refresh.pages import COPY
+from pubsub.consensus import library
 from pubsub.testing.child import ChildServer
 from pubsub.testing.plugin import ServerFactory
 from tests.certs import Authority
@@ -166,6 +167,8 @@ def test_python_in_a_page_runs(
         ast.parse(block.text)
         assert "python -m asyncio" in block.page.read_text(encoding="utf-8"), "await needs a hint"
         return
+    if "pubsub_cluster" in block.text and (reason := library.missing()):
+        pytest.skip(reason)
     monkeypatch.setenv("PASSWORD", "secret")
     paths = [str(EXAMPLES / "authenticator"), *filter(None, sys.path)]
     monkeypatch.setenv("PYTHONPATH", os.pathsep.join(paths))

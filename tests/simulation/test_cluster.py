@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.consensus.kit import needs_engine
 from tests.simulation.client import NO_RESPONDERS
 from tests.simulation.cluster import Cluster
 
@@ -73,6 +74,7 @@ def test_messages_wait_while_a_server_is_paused_or_cut_off(cluster: Cluster) -> 
     assert first[0].json["seq"] == 1
 
 
+@needs_engine
 def test_long_links_narrow_links_and_slow_syncs_take_their_simulated_time() -> None:
     with Cluster(3) as cluster:
         cluster.client().stream("S")

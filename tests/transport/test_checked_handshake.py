@@ -117,8 +117,11 @@ def test_resumed_sessions_are_not_possible(ca, client, check) -> None:
     check.result.callback("")
     first.server.transport.write(b"INFO")
     first.receive()
-    session = first.client.session
-    assert session is None or not session.has_ticket
+    # some versions of OpenSSL still send a ticket, which refers to no session
+    second = Conversation(first.tls, first.clock, first.context)
+    second.client.session = first.client.session
+    assert not second.handshake().client.session_reused
+    assert check.chains == [[client.certificate, ca.certificate]] * 2
 
 
 def test_servers_are_checked_too(ca: Authority, check: Check) -> None:

@@ -14,6 +14,7 @@ from pubsub.connection.base import Connection
 from pubsub.jetstream.origins import held
 from pubsub.jetstream.origins.reader import OriginReader
 from pubsub.jetstream.origins.rollback import RollbackCheck
+from tests.consensus.kit import needs_engine
 from tests.simulation.cluster import Cluster
 
 _CONFIG = """
@@ -329,6 +330,7 @@ def test_consumer_of_a_removed_source_is_deleted_when_its_site_returns(
     assert not repeated
 
 
+@needs_engine
 def test_no_replica_of_a_diverged_mirror_answers_gets_until_it_is_promoted() -> None:
     with Cluster() as cluster:
         client, last = cluster.client(), {"last_by_subj": "O.key"}

@@ -22,7 +22,7 @@ VARIABLE |= {"pinned_id", "bytes", "request"}
 _RANDOM = re.compile(r"(?<=JS_MIRROR_)[\w-]+")
 #: the advisories about a deleted stream and its consumers; nats-server can lose them
 _OF_DELETION = re.compile(
-    r"\$JS\.EVENT\.ADVISORY\.(STREAM\.DELETED\.|CONSUMER\.DELETED\.\w\.[cg] )"
+    r"\$JS\.EVENT\.ADVISORY\.(STREAM\.DELETED\.|CONSUMER\.DELETED\.\w\.([cg]|JS_MIRROR_) )"
 )
 
 

@@ -10,6 +10,7 @@ from twisted.internet.defer import succeed
 
 from pubsub.jetstream.replicas.replica import Replica
 from pubsub.jetstream.store.files import startup, store
+from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import health
 from tests.jetstream.replicas.failover import failover
 from tests.jetstream.replicas.recovering import (
@@ -118,6 +119,7 @@ def test_a_disk_that_fills_while_a_group_ends(monkeypatch: pytest.MonkeyPatch, t
 
 
 @pytest.mark.parametrize("tries_again", [True, False])
+@needs_engine
 def test_replicas_that_all_have_started_on_full_disks_open_when_there_is_room(
     monkeypatch: pytest.MonkeyPatch, tries_again: bool
 ) -> None:
