@@ -40,6 +40,7 @@ from pubsub.jetstream.streams.snapshots import Snapshot
 from pubsub.router.subjects import has_wildcard
 from pubsub.steps import Hurried
 from pubsub.store_interfaces import StoredMessage, StoreFailed, SubjectState
+from pubsub.wire.headers import get_header
 from pubsub.wire.long_json import read_payload
 
 if TYPE_CHECKING:
@@ -159,7 +160,7 @@ class DirectGet:
         """
         if not reply:
             return
-        level = h.read_headers(headers).get(h.REQUIRED_API_LEVEL) if headers else None
+        level = get_header(headers, h.REQUIRED_API_LEVEL) if headers else None
         commits = self._commits
         if commits is not None and (commits.ended != self._ended or commits.ended == commits.begun):
             self._ended, self._behind = commits.ended, 0
