@@ -17,6 +17,8 @@ jobs:
       matrix:
         include:
           - { python: "3.11", stage: tox-lint }
+          - { python: "3.11", stage: tox-types }
+          - { python: "3.11", stage: tox-docs }
           - { python: "3.11", stage: packaging }
           - { python: "3.10", stage: tox-py310-native }
           - { python: "3.11", stage: tox-py311-native }

@@ -120,6 +120,7 @@ def test_the_same_requests_cause_the_same_events(site: Site) -> None:
     assert theirs == [each for each in ours if each in theirs or not _OF_DELETION.match(each)]
     deleted = [each.split()[0][-1] for each in ours if ".STREAM.DELETED." in each.split()[0]]
     assert deleted == ["B", "M", "S"]
+    assert sum(each.split()[0].endswith("CONSUMER.DELETED.S.JS_MIRROR_") for each in ours) == 1
 
 
 def test_reading_a_message_is_neither_audited_nor_counted(site: Site, kind: str) -> None:

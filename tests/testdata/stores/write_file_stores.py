@@ -13,7 +13,7 @@ file-2     d7895325  encrypted
 file-3     267cea3c  plain, with a manifest
 file-4     63b95e30  a replica
 file-5     bde7eefa  plain
-file-6     v0.3.0    plain
+file-6     0.3.0rc1  plain
 keys-1     09fdc4bc  got its key when its oldest segments were in an archive: they stay plain
 journal-1  09fdc4bc  after a power failure: the last commits are only in the journal
 archive-1  09fdc4bc  compressed, with the oldest segments in an archive
