@@ -409,7 +409,7 @@ def _used_names() -> Counter[str]:
     for folder, kind in (("docs", "*.rst"), ("docs", "*.py"), ("examples", "*.py")):
         others += (ROOT / folder).rglob(kind)
     others += [*(ROOT / "bench").rglob("*.py"), *(ROOT / "twisted").rglob("*.py")]
-    for path in others:
+    for path in {*others} - {*(ROOT / "docs" / "_build").rglob("*")}:
         names.update(re.findall(r"\w+", path.read_text(encoding="utf-8")))
     return names
 

@@ -34,7 +34,8 @@ PAGES = [
     ROOT / "CONTRIBUTING.md",
     ROOT / "bench/README.rst",
     *sorted(EXAMPLES.glob("*/README.md")),
-    *sorted((ROOT / "docs").rglob("*.rst")),
+    # Sphinx copies linked pages into its output
+    *sorted({*ROOT.glob("docs/**/*.rst")} - {*ROOT.glob("docs/_build/**/*.rst")}),
 ]
 
 #: ```` ```text session ```` in Markdown
