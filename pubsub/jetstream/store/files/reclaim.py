@@ -274,7 +274,9 @@ class Reclaimer:
         if not self._due and not self._eraser.stuck:
             return None
         reserve = self._group.reserve
-        most = min(_MOST, reserve.available - _LITTLE) if reserve.is_short else _MOST
+        # also with a whole reserve: a join that does not fit would be chosen again and again
+        is_known = reserve.is_short or reserve.available
+        most = min(_MOST, reserve.available - _LITTLE) if is_known else _MOST
         unfit = self._damaged | self._eraser.torn
         for damaged, adjacent in groupby(older, lambda each: each.key in unfit):
             if not damaged and (run := self._choose([*adjacent], live, most)):

@@ -54,7 +54,7 @@ class _ReserveFile:
     def __init__(self, disk: Disk, directory: str) -> None:
         self._disk, self._directory = disk, directory
         self._descriptor = -1
-        self.size = self.free = 0
+        self.size = self.free = self._lent = 0
 
     def close(self) -> None:
         if self._descriptor >= 0:
@@ -62,16 +62,20 @@ class _ReserveFile:
             self._descriptor = -1
 
     def release(self, size: int, kept: int) -> bool:
+        # what jobs have borrowed comes back, so the commits beside them count it as kept
+        kept = max(kept - self._lent, min(kept, _LAST // 4))
         return self.size - size >= kept and self.shorten(max(self.size - size - _SLACK, kept))
 
     def lend(self, size: int) -> bool:
         """Free what the disk lacks of a size; return whether it lacks any."""
-        missing = size + _SLACK - self.look()
+        before, missing = self.size, size + _SLACK - self.look()
         self.shorten(max(self.size - missing, _LAST))
+        self._lent += before - self.size
         return missing > 0
 
     def fill(self, wanted: int, refused: int) -> OSError | None:
         """Grow to a size, and check that ``refused`` more bytes fit; or take what there is."""
+        self._lent = 0
         try:
             # a quota does not show in the free bytes, so only an attempt tells what fits
             self._lengthen(max(wanted, self.size) + refused)
@@ -218,7 +222,7 @@ class Reserve:
 
     @property
     def available(self) -> int:
-        """The bytes that a job can count on."""
+        """The bytes that a job can count on, as of the last look; 0 before the first."""
         return max(self._file.size - _LAST, 0) + self._file.free
 
     def kept_from(self, *, messages: bool, removal: bool) -> int:

@@ -184,6 +184,57 @@ def test_messages_get_only_a_small_part_of_the_reserve() -> None:
     assert len(files.disk.copy_of("/store/reserve")) > reserve.BASE
 
 
+@pytest.mark.parametrize("has_message", [False, True])
+def test_commit_succeeds_while_a_job_has_borrowed_the_reserve(has_message: bool) -> None:
+    files = small()
+    stream = files.create()
+    stream.append(1, b"a", b"", b"first")
+    commit(files, stream)
+    files.disk.fill()
+    stream.add_consumer("worker", bytes(5000)).delivered(1, 1, 1, 1)
+    if has_message:
+        stream.append(1, b"a", b"", bytes(5000))
+    assert files.settle(files.store._group.reserve.lend(MEGABYTE))
+    files.disk.fill()
+    commit(files, stream)
+
+    for number in range(100):
+        stream.add_consumer(f"reader {number}", bytes(5000))
+        if isinstance(files.settle(stream.commit()), Failure):
+            break
+    assert number < 99
+    files.disk.fill()
+    PURGES["all"](stream)
+    commit(files, stream)
+
+
+def test_compaction_fits_into_a_disk_that_is_almost_full(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The reserve is whole, but smaller than the remaining messages."""
+    monkeypatch.setattr(rollover, "LARGEST_SEGMENT", 300_000)
+    files = small(capacity=20 * MEGABYTE)
+    stream = files.create()
+    for _ in range(290):
+        stream.append(1, b"a", b"", bytes(10_000))
+        commit(files, stream)
+    rest(files)
+    files.disk.fill()
+    files.disk.capacity += 100_000
+    lend, loans = reserve.Reserve.lend, []
+
+    def counted(self: reserve.Reserve, size: int) -> Any:
+        loans.append(size)
+        # ends the loop of a job that fails and is retried at once
+        return lend(self, size if len(loans) < 30 else 0)
+
+    monkeypatch.setattr(reserve.Reserve, "lend", counted)
+    PURGES["two subjects"](stream)
+    commit(files, stream)
+    rest(files)
+    assert len(loans) < 30
+    assert files.store.problems() == []
+    assert size_of(files) < stream.size * 1.3
+
+
 def test_store_resumes_when_another_program_frees_space() -> None:
     files = small()
     stream = files.create()
