@@ -412,9 +412,10 @@ def _requesting_with_megabytes(server: Server, scale: int) -> Callable[[], None]
                 payload = word + text
                 client.send(b"PUB %b answers %d\r\n%b\r\n" % (subject, len(payload), payload))
                 client.ping()
-        for line in (b"a:b\r\n", b"Nats-Request-Info:\r\n", b"Nats-Trace-Only:\r\n"):
+        for header in (b"a:b", b"Nats-Request-Info:", b"Nats-Trace-Only:", b"Nats-Batch-Id:a"):
+            line = header + b"\r\n"
             headers = b"NATS/1.0\r\n%b\r\n" % (line * (MEGABYTE // len(line)))
-            for subject, _ in requests:
+            for subject, _ in [*requests, (b"s", b"")]:
                 head = b"HPUB %b answers %d %d\r\n" % (subject, len(headers), len(headers))
                 client.send(b"%b%b\r\n" % (head, headers))
                 client.ping()

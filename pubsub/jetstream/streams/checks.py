@@ -93,8 +93,7 @@ class Checks:
         hook = stream.account.hook()
         if hook is not None and (changed := self._hook(hook, subject, headers, payload)):
             headers, payload = changed
-        # longer headers are refused unread: they are too long even without the request info
-        given = h.read_headers(headers) if 0 < len(headers) <= 2 * h.MAX_HEADERS else {}
+        given = h.read_headers(headers) if headers else {}
         if h.REQUEST_INFO in given:
             headers = h.without_headers(headers, [h.REQUEST_INFO])
         if given or config.allow_msg_counter:

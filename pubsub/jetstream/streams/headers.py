@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from pubsub.config.durations import parse_duration
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
-from pubsub.wire.headers import get_headers
+from pubsub.wire.headers import get_header, get_headers
 
 __all__ = [
     "BATCH_COMMIT",
@@ -81,6 +81,10 @@ NO_EXPIRY = -1
 
 def read_headers(block: bytes) -> Mapping[bytes, bytes]:
     """The headers that begin with ``Nats-``, the first of each name; most messages have none."""
+    if len(block) > 2 * MAX_HEADERS:
+        # Too long even without the request info. The refusal needs only the message's batch.
+        names = BATCH_ID, BATCH_SEQUENCE, BATCH_COMMIT
+        return {name: value for name in names if (value := get_header(block, name)) is not None}
     return get_headers(block, b"Nats-") if b"\r\nNats-" in block else {}
 
 

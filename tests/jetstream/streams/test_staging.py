@@ -47,6 +47,8 @@ def code(answer: Any) -> int:
         ([["S.b"], ["S.b", "Nats-Rollup: sub"]], 10111),
         ([["S.b"], ["S.a", "Nats-Rollup: all"]], 10111),
         ([["S.a", "A: " + "x" * 70_000]], 10097),
+        ([["S.a", "A: " + "x" * 140_000], ["S.b"]], 10097),
+        ([["S.a"], ["S.b", "A: " + "x" * 140_000]], 10097),
     ],
 )
 def test_a_condition_that_is_not_met_refuses_the_whole_batch(
