@@ -200,7 +200,11 @@ class KeyOrder:
     @property
     def is_needless(self) -> bool:
         """Whether the rule was removed, and nothing is out of order any more."""
-        return self._limit == _UNLIMITED and self._keys.is_in_order
+        if self._limit != _UNLIMITED or not self._keys.is_in_order:
+            return False
+        # a removal that fails brings its lines back
+        commits = self._stream.commits
+        return commits.idle or max(self._gaps, default=0) <= commits.durable
 
     def close(self) -> None:
         """Leave the cursor, and free the state in steps."""

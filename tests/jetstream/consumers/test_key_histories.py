@@ -228,7 +228,8 @@ def short_lines(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pubsub.jetstream.consumers.key_progress._MOST_UNSTORED", 2)
 
 
-@pytest.mark.parametrize("seed", range(100 if THOROUGH else 5))
+# 35: a purge fails after the limit was removed
+@pytest.mark.parametrize("seed", range(100) if THOROUGH else [*range(5), 35])
 def test_consumer_delivers_what_the_model_allows_and_nothing_less(
     seed: int, tmp_path: Path
 ) -> None:
