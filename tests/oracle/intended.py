@@ -5,6 +5,7 @@ from __future__ import annotations
 from tests.interop.json_differences import MISSING, Difference
 from tests.oracle.rows import Row, code_of, consumer_of, is_higher, selected, stream_of
 from tests.oracle.situation import Situation
+from tests.oracle.view import origins
 
 
 def _counts_removed_messages(d: Difference, s: Situation) -> bool:
@@ -70,7 +71,10 @@ def _may_add_nothing(d: Difference, s: Situation) -> object:
         )
     if d.path.startswith("state"):
         is_silent = s.config.get("no_ack") or any(m.reply is None for m in s.step.messages)
-        return is_silent and s.may_free and is_higher(d) and _exceeds_the_account(s)
+        config = s.view.owner_of(d.path, 2)["config"]
+        may_free = max(config["max_msgs"], config["max_bytes"], config["max_msgs_per_subject"]) > 0
+        is_copy = s.config and origins(config) and may_free
+        return ((is_silent and s.may_free) or is_copy) and is_higher(d) and _exceeds_the_account(s)
     if "err_code" in str(d.ours):
         return False
     if s.request.startswith("STREAM.") and s.config and code_of(d.theirs) in (10028, 10047):

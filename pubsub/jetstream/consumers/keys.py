@@ -200,11 +200,13 @@ class KeyOrder:
     @property
     def is_needless(self) -> bool:
         """Whether the rule was removed, and nothing is out of order any more."""
-        if self._limit != _UNLIMITED or not self._keys.is_in_order:
-            return False
-        # a removal that fails brings its lines back
+        return self._limit == _UNLIMITED and self._keys.is_in_order and not self.may_revert
+
+    @property
+    def may_revert(self) -> bool:
+        """Whether the removal of waiting messages can still fail, which brings their lines back."""
         commits = self._stream.commits
-        return commits.idle or max(self._gaps, default=0) <= commits.durable
+        return not commits.idle and max(self._gaps, default=0) > commits.durable
 
     def close(self) -> None:
         """Leave the cursor, and free the state in steps."""

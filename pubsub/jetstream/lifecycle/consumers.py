@@ -288,7 +288,7 @@ class AccountConsumers:
         if hosted.consumers.get(known.name) is not known:
             raise ApiError(errors.CONSUMER_DOES_NOT_EXIST)
         rule, keys = rule_of(config), known.sender.keys
-        if rule is not None and keys is not None and rule.tokens != keys.tokens and keys.has_lines:
+        if rule and keys and rule.tokens != keys.tokens and (keys.has_lines or keys.may_revert):
             # their order among the new keys would be unknown
             text = f"{TOKENS} can not be updated while messages wait for their keys"
             raise ApiError(errors.CONSUMER_CREATE, text)

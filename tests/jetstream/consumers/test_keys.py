@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import json
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -17,6 +18,7 @@ from pubsub.jetstream.consumers.key_rule import LIMIT, TOKENS, keys_of, mark_of
 from pubsub.jetstream.limits import ServerLimits
 from tests.jetstream.backups.copies import back_up, restore
 from tests.jetstream.consumers.servers import HOUR, SECOND, Restartable, fetch, sequences, standing
+from tests.jetstream.consumers.test_removed import Slow
 from tests.jetstream.world import Received, World
 
 ONE = {LIMIT: "1"}
@@ -184,6 +186,27 @@ def test_tokens_change_only_while_no_message_waits(stream: World) -> None:
         assert not fetch(stream)
         stream.send(message.reply)
     assert sequences(fetch(stream)) == [4]
+
+
+@pytest.mark.parametrize("metadata", [{}, {**ONE, TOKENS: "1"}])
+def test_update_during_a_failing_purge_loses_no_waiting_message(
+    metadata: dict[str, str], tmp_path: Path
+) -> None:
+    slow = Slow(tmp_path)
+    world = slow.world
+    world.stream()
+    fill(world, "aaab")
+    got = fetch(world)
+    world.advance(1)
+    slow.is_slow = True
+    world.send("$JS.API.STREAM.PURGE.S", b'{"filter": "S.a"}')
+    config = {"durable_name": "c", "ack_policy": "explicit", "metadata": metadata}
+    update = json.dumps({"stream_name": "S", "config": config})
+    world.send("$JS.API.CONSUMER.CREATE.S.c", update.encode())
+    slow.recover(fails=True)
+    world.advance(1)
+    assert drain(world, got) == [2, 3]
+    world.close()
 
 
 def test_other_filters_select_the_waiting_messages(stream: World) -> None:
