@@ -484,7 +484,7 @@ class Interleaving:
         files = {path: bytes(file.data) for path, file in tree.items() if file}
         references = b"".join(filter(is_reference, files.values()))
         for path, data in files.items():
-            assert not path.endswith((".new", ".pack")), f"{path} is left over"
+            assert not path.endswith((".new", ".pack", ".redo")), f"{path} is left over"
             if path.startswith("/archive/") and path[9:].encode() not in references:
                 # the store has no list of its copies, so a crash can leave one behind
                 assert self.crashes, f"{path} is left over"

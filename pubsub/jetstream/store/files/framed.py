@@ -677,11 +677,8 @@ class FramedDisk(Disk):
         """Rename a file or directory."""
         with self._names(path, new):
             replaced = self._archived_name(new)
-            if f"{new}.redo" in self._failed:
-                # it belongs to the file that is replaced here, which was readable without it
-                self._failed.remove(f"{new}.redo")
-                with contextlib.suppress(FileNotFoundError):
-                    self.inner.remove(f"{new}.redo")
+            # it belongs to the file that is replaced here, which was readable without it
+            self._remove_redo(new)
             self.inner.rename(path, new)
             self._by_path.pop(new, None)
             known = [path] if path in self._by_path else list(self._by_path)
@@ -699,6 +696,14 @@ class FramedDisk(Disk):
             self.inner.remove(path)
             self._by_path.pop(path, None)
             self._no_longer_used(path, replaced)
+            self._remove_redo(path)
+
+    def _remove_redo(self, path: str) -> None:
+        """Remove the copy that a failed replacement has left: it has messages of the file."""
+        if f"{path}.redo" in self._failed:
+            self._failed.remove(f"{path}.redo")
+            with contextlib.suppress(FileNotFoundError):
+                self.inner.remove(f"{path}.redo")
 
     def _no_longer_used(self, path: str, names: list[str]) -> None:
         if names:

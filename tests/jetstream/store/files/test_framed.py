@@ -141,6 +141,19 @@ def test_crash_during_a_replacement_damages_nothing(
     assert disk.list(PATH) == ["00000001.log"]
 
 
+def test_copy_from_a_failed_replacement_is_removed_with_its_file() -> None:
+    disk = make_disk()
+    disk.replace(LOG, b"one secret three")
+    descriptor = disk.open(LOG)
+    inner_of(disk).on_call = lambda name, path: 0 if (name, path) == ("write", LOG) else None
+    with pytest.raises(OSError, match="No space"):
+        disk.write(descriptor, b"---", 0)
+    disk.close(descriptor)
+    assert len(disk.list(PATH)) == 2
+    disk.remove(LOG)
+    assert disk.list(PATH) == []
+
+
 @pytest.fixture
 def encrypted(monkeypatch: pytest.MonkeyPatch) -> None:
     """Use the tests of the recovery with encrypted files."""
