@@ -6,7 +6,7 @@ import re
 from itertools import dropwhile
 
 from tests.interop.json_differences import MISSING, Difference
-from tests.oracle.rows import Row
+from tests.oracle.rows import Row, code_of
 from tests.oracle.situation import Rules, Situation
 from tests.oracle.view import Info
 
@@ -36,9 +36,10 @@ def backup_with_a_single_consumer(s: Situation) -> object:
 
 
 @RULES.add
-def step_down_with_a_single_reader(s: Situation) -> object:
-    """The consumer stays where it is in nats-server, and keeps its pull requests."""
-    return s.request == "step_down" and any(each["num_waiting"] for each in _singles(s.stream))
+def step_down_with_a_reader(s: Situation) -> object:
+    """nats-server ends the pull requests; our next leader takes them over."""
+    consumers = s.stream["consumers"].values()
+    return s.request == "step_down" and any(each["num_waiting"] for each in consumers)
 
 
 @RULES.add
@@ -166,6 +167,9 @@ CLUSTERED = [
     Row(r"body(\.tiers\.R\d)?\.(memory|storage)",
         "the servers of nats-server learn late how much the others store",
         lambda d, s: s.request == "INFO"),
+    Row(r"body\.error", "without a tier for its own replicas, a consumer is in that of its stream",
+        lambda d, s: d.ours is MISSING and code_of(d.theirs) == 10120
+        and s.request.startswith("CONSUMER"), diverges=True),
     Row(r"body\.total", "nats-server does not count if a page of a list is empty",
         lambda d, s: s.request.endswith("LIST") and s.fields.get("offset") and not d.theirs),
     Row(r"config\.metadata(\._nats\.req\.level)?",
@@ -174,6 +178,10 @@ CLUSTERED = [
     Row(r"error\.(description|err_code)",
         "a cluster of nats-server notices first that TTLs are disabled, a single server that one "
         "is invalid", lambda d, s: (d.ours, d.theirs) in _TTL_ERRORS),
+    Row(r"error\.(description|err_code)",
+        "a cluster of nats-server notices a missing increment first, a single server a condition",
+        lambda d, s: s.view.owner_of(d.path, 1).get("err_code") == 10169
+        and any(line.startswith("Nats-Expected") for line in s.message.headers)),
     Row(r"error\.(code|description|err_code)",
         "a cluster of nats-server looks for the stream before it reads a request for a message",
         lambda d, s: s.request == "STREAM.MSG.GET" and not s.config

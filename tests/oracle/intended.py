@@ -10,6 +10,8 @@ from tests.oracle.view import origins
 
 def _counts_removed_messages(d: Difference, s: Situation) -> bool:
     """Whether nats-server has missed removals: many at once, or after a new filter."""
+    if not d.only_in_value:
+        return False
     if d.path.endswith("num_ack_pending"):
         position = consumer_of(d, s)["delivered"]["stream_seq"]
         many = d.theirs > sum(seq <= position for seq in selected(d, s, 0))
@@ -195,7 +197,8 @@ INTENDED = [
         "the counts stay exact when messages are removed, and after a restart",
         _counts_removed_messages, diverges=True),
     Row(r"num_pending", "last_per_subject selects once, and counts only what it has selected",
-        lambda d, s: consumer_of(d, s)["config"]["deliver_policy"] == "last_per_subject"
+        lambda d, s: d.only_in_value
+        and consumer_of(d, s)["config"]["deliver_policy"] == "last_per_subject"
         and is_higher(d) and (s.restarts or s.view.has_removed(*stream_of(d, s))), diverges=True),
     Row(r"body\.num_pending", "the policy last starts at the last message that still exists",
         lambda d, s: (d.ours, d.theirs) == (1, 0) and '"last"' in s.message.body

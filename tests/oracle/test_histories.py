@@ -100,7 +100,8 @@ def test_a_request_with_no_wait_ends_as_in_nats_server(
 
 def _with_fault(followed_server: str, fault: str) -> Programs:
     """Our server runs this statement before it starts."""
-    program = f"import sys; {fault}; from pubsub.__main__ import main; sys.exit(main())"
+    main = "from pubsub.__main__ import main; sys.exit(main())"
+    program = f"import sys; del sys.path[0]; {fault}; {main}"
     return Programs([followed_server], [sys.executable, "-c", program])
 
 

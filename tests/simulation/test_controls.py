@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import subprocess
-import sys
 from collections import Counter
 from itertools import count, islice
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -16,6 +14,7 @@ from pubsub.consensus.peers import RaftPeer
 from tests.consensus.kit import needs_engine
 from tests.linearizability.checker import needs_go
 from tests.simulation.cluster import Cluster
+from tests.simulation.command import COMMAND
 from tests.simulation.controls import CONTROLS, forget_votes
 from tests.simulation.hooks import Hooks
 from tests.simulation.quorums import PRE_VOTE, VOTE, VOTE_RESPONSE, Quorums, messages
@@ -70,8 +69,7 @@ def test_an_engine_that_proposes_during_a_change_of_members_is_found() -> None:
     arguments = ["--seed", str(_seeds()[0]), "--minutes", "1", "--first"]
     arguments += ["--control", "propose-during-a-change-of-members"]
     done = subprocess.run(
-        [sys.executable, "-m", "tests.simulation", *arguments],
-        cwd=Path(__file__).parents[2],
+        [*COMMAND, *arguments],
         stdout=subprocess.PIPE,
         text=True,
         check=False,

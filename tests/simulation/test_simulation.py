@@ -9,11 +9,11 @@ import os
 import subprocess
 import sys
 from collections import Counter
-from pathlib import Path
 
 import pytest
 
 from tests.consensus.kit import needs_engine
+from tests.simulation.command import COMMAND
 from tests.simulation.simulation import Simulation
 from tests.thorough import rounds
 
@@ -52,8 +52,7 @@ def test_a_seed_gives_the_same_history_in_another_process() -> None:
     simulation = Simulation(7, details=True)
     simulation.live()
     done = subprocess.run(
-        [sys.executable, "-m", "tests.simulation", "--seed", "7", "--details", "--log", "100000"],
-        cwd=Path(__file__).parents[2],
+        [*COMMAND, "--seed", "7", "--details", "--log", "100000"],
         env={**os.environ, "PYTHONHASHSEED": "1"},
         stdout=subprocess.PIPE,
         text=True,

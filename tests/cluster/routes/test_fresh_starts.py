@@ -73,7 +73,8 @@ def started(directory, certified=""):
         for number, address in enumerate(ADDRESSES):
             path, folder = directory / f"{number}.conf", directory / str(number)
             path.write_text(CONFIG.format(number=number, address=address, folder=folder, **values))
-            process = subprocess.Popen([sys.executable, "-c", PROGRAM, "-c", str(path)])
+            # not in the checkout, which would hide an installed package
+            process = subprocess.Popen([sys.executable, "-c", PROGRAM, "-c", path], cwd=directory)
             stack.callback(stack.enter_context(process).kill)
         yield pages
 

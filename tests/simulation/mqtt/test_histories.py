@@ -10,11 +10,11 @@ import subprocess
 import sys
 from collections import Counter
 from itertools import count, islice
-from pathlib import Path
 
 import pytest
 
 from tests.consensus.kit import needs_engine
+from tests.simulation.command import COMMAND
 from tests.simulation.mqtt.controls import MQTT_CONTROLS
 from tests.simulation.mqtt.simulation import MqttSimulation
 from tests.simulation.search import is_exposed
@@ -46,8 +46,7 @@ def test_a_seed_gives_the_same_history_in_another_process() -> None:
     simulation.live()
     arguments = ["--mqtt", "--seed", str(_SEEDS[0]), "--details", "--log", "100000"]
     done = subprocess.run(
-        [sys.executable, "-m", "tests.simulation", *arguments],
-        cwd=Path(__file__).parents[3],
+        [*COMMAND, *arguments],
         env={**os.environ, "PYTHONHASHSEED": "1"},
         stdout=subprocess.PIPE,
         text=True,
