@@ -71,7 +71,7 @@ class ServerConnection(SynchronizedConnection):
         self.dialled = dialled
         self.no_reconnect = False
         self.credentials = ("", "")
-        self._separates_domains = False
+        self.separates_domains = False
 
     # methods that routes and gateways define
 
@@ -151,8 +151,8 @@ class ServerConnection(SynchronizedConnection):
 
     def separate_domains(self, separates: bool) -> None:
         """Keep the requests for one JetStream from crossing in either direction, or let them."""
-        if self.link is not None and separates != self._separates_domains:
-            self._separates_domains = separates
+        if self.link is not None and separates != self.separates_domains:
+            self.separates_domains = separates
             enter, leave = (_may_enter, _may_leave) if separates else (None, None)
             self.link.set_permissions(enter, None, leave)
 

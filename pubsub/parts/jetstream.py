@@ -206,6 +206,10 @@ class Streams(_JetStreamPart):
     def _is_addressed(self, requester: object) -> bool:
         return self._peers is None or self._peers.is_addressed(requester)
 
+    @property
+    def _refusal(self) -> str:
+        return "" if self.replication is None else self.replication.refusal
+
     def _give_way(self) -> None:
         """Suspend JetStream while there is another one that it cannot join."""
         rivals = self._peers.rivals() if self._peers is not None else []
@@ -214,7 +218,7 @@ class Streams(_JetStreamPart):
         elif self._rivals and not rivals:
             self._log.info("JetStream resumes: there is no other one in its domain any more")
         self._rivals = rivals
-        suspended = bool(rivals or (self.replication is not None and self.replication.refusal))
+        suspended = bool(rivals or self._refusal)
         if suspended == self._is_suspended:
             return
         self._is_suspended = suspended
@@ -239,12 +243,15 @@ class Streams(_JetStreamPart):
     def problems(self, assigned: bool = True) -> Sequence[StoreProblem]:
         """Return what is lost or unavailable, also while JetStream cannot start."""
         problems = [*self._failure]
-        if self._peers is not None and (rivals := self._peers.rivals()):
-            from pubsub.health import JETSTREAM_OFF
-
-            problems.append(JETSTREAM_OFF.problem(_RIVALS.format(names=", ".join(rivals))))
         for part in (self._shared, self.replication):
             problems += part.problems() if part is not None else ()
+        rivals = self._peers.rivals() if self._peers is not None else []
+        # a suspension lasts until the tick after its reason has ended
+        if rivals or (self._is_suspended and not self._refusal):
+            from pubsub.health import JETSTREAM_OFF
+
+            text = _RIVALS.format(names=", ".join(rivals)) if rivals else "JetStream is resuming"
+            problems.insert(len(self._failure), JETSTREAM_OFF.problem(text))
         problems += self.service.problems(assigned) if self.service is not None else ()
         return problems
 

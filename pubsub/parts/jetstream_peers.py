@@ -287,6 +287,9 @@ class JetStreamPeers:
 
         :param requester: the handler of the link that has delivered the request.
         """
+        # a new gateway knows the other domain before the statistics of its servers arrive
+        if getattr(requester, "separates_domains", False):
+            return False
         sender = getattr(requester, "remote_id", "")
         for server_id, peer in self._linked():
             is_awaited = self._replicates and self._is_unheard(server_id, peer)

@@ -136,15 +136,14 @@ def test_a_second_server_with_its_own_files_joins_the_first(site: Site, how: str
 def test_servers_of_different_domains_answer_only_their_own_clients(site: Site, how: str) -> None:
     link(site, how, "a", "native", site.jetstream("a", "domain: one") + ACCOUNTS)
     link(site, how, "b", "native", site.jetstream("b", "domain: two") + ACCOUNTS, "a")
-    for name in "ab":
-        admin = site.client("sys", name)
-        admin.send("SUB $SYS.SERVER.*.STATSZ 1")
-        while len({subject for subject, _ in admin.messages}) < 2:
-            admin.read()
+    first, second, early = site.client("a"), site.client("a", "b"), site.client("a", "b")
+    early.send("SUB info 1")
     # a new server first waits for the announcements from behind its gateway
-    wait_for(lambda: not site.health() and not site.health("b"), "health")
-    first, second = site.client("a"), site.client("a", "b")
-    assert (first.create("S"), second.create("T")) == (0, 0)
+    wait_for(lambda: early.send("PUB $JS.API.INFO info 0\r\n") or not site.health("b"), "health")
+    assert second.create("T") == 0
+    assert not [answer for _, answer in early.messages if b'"domain":"one"' in answer]
+    wait_for(lambda: not site.health(), "health")
+    assert first.create("S") == 0
     # the requests have reached the other server when this message has
     second.send("SUB done 1")
     wait_for(lambda: first.send("PUB done 0\r\n") or second.send() or second.messages, "a message")
