@@ -167,7 +167,7 @@ def test_mutated_commands_give_well_formed_events(
                 )
             kinds |= {kind for kind, _, _ in split(engine.call(commands))}
         engine.close()
-    assert {Event.COMMITTED, Event.FAULT, Event.REFUSED} <= kinds <= set(range(1, 17))
+    assert {Event.COMMITTED, Event.FAULT, Event.REFUSED} <= kinds <= {*range(1, Event.FORKED + 1)}
 
 
 def test_a_panic_stops_one_replica_which_can_be_opened_again() -> None:

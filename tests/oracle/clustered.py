@@ -7,7 +7,7 @@ from itertools import dropwhile
 
 from tests.interop.json_differences import MISSING, Difference
 from tests.oracle.rows import Row, code_of
-from tests.oracle.situation import Rules, Situation
+from tests.oracle.situation import Rules, Situation, matches
 from tests.oracle.view import Info
 
 RULES = Rules()
@@ -32,6 +32,26 @@ def backup_with_a_single_consumer(s: Situation) -> object:
     """The backup of nats-server has it only if it is on the leader of the stream."""
     return (
         s.request == "STREAM.SNAPSHOT" and _singles(s.stream) and not s.fields.get("no_consumers")
+    )
+
+
+@RULES.add
+def backup_before_the_first_acknowledgement(s: Situation) -> object:
+    """If the stream does not begin at 1, nats-server restores the consumer without progress."""
+    return s.request == "STREAM.SNAPSHOT" and any(
+        each["delivered"]["consumer_seq"] and not each["ack_floor"]["consumer_seq"]
+        for each in s.stream["consumers"].values()
+        if s.stream["state"]["first_seq"] > 1
+    )
+
+
+@RULES.add
+def subject_filter_with_a_copy(s: Situation) -> object:
+    """A cluster of nats-server takes the name of a stream without subjects for its subject."""
+    configs = (each["config"] for each in s.view.streams(s.step.account).values())
+    return s.request in ("STREAM.NAMES", "STREAM.LIST") and any(
+        not each.get("subjects") and matches(s.fields.get("subject") or "", each["name"])
+        for each in configs
     )
 
 
@@ -114,7 +134,8 @@ def _has_left_a_fast_batch(s: Situation) -> bool:
 def _is_single(d: Difference, s: Situation) -> bool:
     """Whether the advisory is about a consumer without a group in nats-server."""
     account, *_, stream, name = d.path.replace("<name ", "<name_").split()
-    singles = _singles(s.view.streams(account)[stream])
+    # nats-server lists no stream that is electing a leader
+    singles = _singles(s.view.streams(account).get(stream, {"consumers": {}}))
     return name.replace("<name_", "<name ") in (each["name"] for each in singles)
 
 
@@ -170,6 +191,12 @@ CLUSTERED = [
     Row(r"body\.error", "without a tier for its own replicas, a consumer is in that of its stream",
         lambda d, s: d.ours is MISSING and code_of(d.theirs) == 10120
         and s.request.startswith("CONSUMER"), diverges=True),
+    Row(r"body\.error", "a full stream takes a message that replaces another, as on one server",
+        lambda d, s: d.ours is MISSING and code_of(d.theirs) == 10077
+        and s.config.get("discard") == "new" and s.config["max_msgs_per_subject"] > 0,
+        diverges=True),
+    Row(r"delivered\.last_active", "a cluster of nats-server forgets it in a restart",
+        lambda d, s: d.theirs is MISSING and s.has_restarted),
     Row(r"body\.total", "nats-server does not count if a page of a list is empty",
         lambda d, s: s.request.endswith("LIST") and s.fields.get("offset") and not d.theirs),
     Row(r"config\.metadata(\._nats\.req\.level)?",

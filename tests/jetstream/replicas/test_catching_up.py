@@ -102,9 +102,10 @@ def test_follower_that_was_away_can_lead_with_messages_consumers_and_ids(
 
 
 @pytest.mark.slow
-def test_power_cut_at_any_point_never_leaves_a_store_that_passes_for_complete() -> None:
+@pytest.mark.parametrize("first", range(1, 1 + rounds(1, 20)))
+def test_power_cut_at_any_point_never_leaves_a_store_that_passes_for_complete(first: int) -> None:
     incomplete = 0
-    for calls in range(1, 140, rounds(60, 1)):
+    for calls in range(first, 140, rounds(60, 20)):
         with Cluster(seed=calls) as cluster:
             leader, other, behind = leave_behind(cluster)
             before = replica_of(leader).group.members

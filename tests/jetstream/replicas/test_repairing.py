@@ -211,29 +211,29 @@ def survives_harm(seed: int) -> None:
 
 
 @pytest.mark.slow
-def test_any_damage_of_all_replicas_but_one_loses_nothing() -> None:
-    for seed in range(rounds(2, 300)):
-        survives_harm(seed)
+@pytest.mark.parametrize("seed", range(rounds(2, 300)))
+def test_any_damage_of_all_replicas_but_one_loses_nothing(seed: int) -> None:
+    survives_harm(seed)
 
 
 @pytest.mark.slow
-def test_flipped_bits_on_all_replicas_cost_no_message() -> None:
-    for seed in range(rounds(1, 300)):
-        with Cluster(seed=seed) as cluster:
-            fill(cluster)
-            chance = Random(seed)
-            stop(cluster, *cluster)
-            for number, machine in enumerate(cluster):
-                path = segments(machine)[chance.choice((-1, -1, 0))]
-                # in different thirds of it
-                third = len(machine.disk.copy_of(path)) // 3
-                flip(machine, path, number * third + chance.randrange(third))
-            restart_all(cluster)
-            assert payloads(converge(cluster)) == published(LAST)
-            got = {each.payload for each in cluster.client().pull({"batch": LAST})}
-            (pending,) = (each[3] for n, each in converge(cluster).consumers.items() if n == "c")
-            assert pending.keys() >= {*range(1, 20, 2), *range(21, LAST + 1)}
-            assert got >= {text(seq) for seq in range(21, LAST + 1)}
+@pytest.mark.parametrize("seed", range(rounds(1, 300)))
+def test_flipped_bits_on_all_replicas_cost_no_message(seed: int) -> None:
+    with Cluster(seed=seed) as cluster:
+        fill(cluster)
+        chance = Random(seed)
+        stop(cluster, *cluster)
+        for number, machine in enumerate(cluster):
+            path = segments(machine)[chance.choice((-1, -1, 0))]
+            # in different thirds of it
+            third = len(machine.disk.copy_of(path)) // 3
+            flip(machine, path, number * third + chance.randrange(third))
+        restart_all(cluster)
+        assert payloads(converge(cluster)) == published(LAST)
+        got = {each.payload for each in cluster.client().pull({"batch": LAST})}
+        (pending,) = (each[3] for n, each in converge(cluster).consumers.items() if n == "c")
+        assert pending.keys() >= {*range(1, 20, 2), *range(21, LAST + 1)}
+        assert got >= {text(seq) for seq in range(21, LAST + 1)}
 
 
 @pytest.mark.slow
@@ -263,22 +263,22 @@ def test_damage_that_is_ignored_is_noticed(monkeypatch: pytest.MonkeyPatch) -> N
 
 
 @pytest.mark.slow
-def test_power_cut_during_a_rebuild_leaves_the_old_store_or_the_new_one() -> None:
-    for calls in range(1, 260, rounds(130, 1)):
-        with Cluster(seed=calls) as cluster:
-            fill(cluster)
-            machine = cluster.others(cluster.leader_of())[0]
-            damage(machine, 30)
-            cluster.until(lambda m=machine: replica_of(m).recovery.busy)  # type: ignore[misc]
-            machine.crash_at(calls)
-            cluster.advance(1)
-            machine.power_cut()
-            machine.start()
-            store = cluster.until(lambda m=machine: replica_of(m)).store  # type: ignore[misc]
-            assert store.applied is not None
-            assert store.messages >= store.last_seq - 1 > 30
-            cluster.advance(8)
-            assert payloads(converge(cluster)) == published(LAST)
+@pytest.mark.parametrize("calls", range(1, 260, rounds(130, 1)))
+def test_power_cut_during_a_rebuild_leaves_the_old_store_or_the_new_one(calls: int) -> None:
+    with Cluster(seed=calls) as cluster:
+        fill(cluster)
+        machine = cluster.others(cluster.leader_of())[0]
+        damage(machine, 30)
+        cluster.until(lambda: replica_of(machine).recovery.busy)
+        machine.crash_at(calls)
+        cluster.advance(1)
+        machine.power_cut()
+        machine.start()
+        store = cluster.until(lambda: replica_of(machine)).store
+        assert store.applied is not None
+        assert store.messages >= store.last_seq - 1 > 30
+        cluster.advance(8)
+        assert payloads(converge(cluster)) == published(LAST)
 
 
 @pytest.mark.slow
