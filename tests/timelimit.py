@@ -23,9 +23,11 @@ import greenlet
 import pytest
 import pytest_twisted
 
+from tests.thorough import rounds
+
 #: seconds for each of a test's three phases; even on a busy machine, the slowest takes a tenth of
 #: this
-LIMIT = float(os.environ.get("PUBSUB_TEST_LIMIT", "120"))
+LIMIT = float(os.environ.get("PUBSUB_TEST_LIMIT", rounds(120, 600)))
 #: the factor for tests that are marked slow, which share the processors with others in CI
 SLOW = 3
 #: number of late tests after which the limit of the others is a quarter, so that the run ends soon

@@ -87,7 +87,7 @@ def main(arguments: list[str]) -> int:
     REPORTS.mkdir()
     environment = {
         # the sanitizers make tests several times as slow, which must not be taken for a hang
-        "PUBSUB_TEST_LIMIT": "600",
+        "PUBSUB_TEST_LIMIT": "2400",
         **os.environ,
         "ASAN_OPTIONS": ADDRESS,
         "LD_PRELOAD": runtime(),
