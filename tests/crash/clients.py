@@ -168,7 +168,7 @@ class Clients:
             model = await self._find(slot)
             if model is None:
                 continue
-            found = await read_stream(self._client, slot.name)
+            found = await self._read_after_removals(model)
             info = await api(self._client, f"STREAM.INFO.{slot.name}")
             state, metadata = info["state"], info["config"].get("metadata", {})
             if int(metadata.get("revision", 0)) < model.confirmed_revision and not model.damaged:
@@ -178,6 +178,17 @@ class Clients:
             self._totals.add("messages checked", len(found))
             for sent in model.end_doubts(found):
                 self.start(self._publish_again, model, sent)
+
+    async def _read_after_removals(self, model: StreamModel) -> dict[int, Found]:
+        """While a stream reads its message ids, it confirms acknowledgements before it removes
+        their messages. After a crash, it removes them ten seconds after the start."""
+        confirmed = {seq for each in model.consumers.values() for seq in each.confirmed}
+        due = confirmed if model.config.get("retention") == "workqueue" else set()
+        for _ in range(20):
+            if due.isdisjoint(found := await read_stream(self._client, model.name)):
+                break
+            await asyncio.sleep(1)
+        return found
 
     async def _find(self, slot: Slot) -> StreamModel | None:
         """The model of the existing stream with a name."""

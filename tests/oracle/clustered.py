@@ -46,6 +46,12 @@ def backup_before_the_first_acknowledgement(s: Situation) -> object:
 
 
 @RULES.add
+def backup_of_a_missing_stream(s: Situation) -> object:
+    """No server in a cluster of nats-server answers."""
+    return s.request == "STREAM.SNAPSHOT" and not s.config
+
+
+@RULES.add
 def subject_filter_with_a_copy(s: Situation) -> object:
     """A cluster of nats-server takes the name of a stream without subjects for its subject."""
     configs = (each["config"] for each in s.view.streams(s.step.account).values())

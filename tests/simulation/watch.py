@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import partial
+from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
 from pubsub.consensus.group import RaftGroup
@@ -233,7 +234,11 @@ class Watch:
         most = leadership.MOST_UNCOMMITTED + _BURST
         if store.uncommitted > most and replica.name == "R":
             # Simulated work takes no time, so a successor stores its whole buffer as one burst.
-            most += max(commit.size for commit in store.commit_queue.commits)
+            commits = store.commit_queue.commits
+            most += max(commit.size for commit in commits)
+            # Only publishers wait for the limit: the queue of the API bounds its requests.
+            recorded = pairwise(commit for commit in commits if commit.size)
+            most += sum(b.size for a, b in recorded if a.totals.last_seq == b.totals.last_seq)
         require(store.uncommitted <= most, 9, f"{store.uncommitted} bytes are uncommitted")
         if store.uncommitted or store._has_own_changes or store.damage:
             return

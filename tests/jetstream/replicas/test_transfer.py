@@ -91,6 +91,7 @@ class Site:
             return succeed(None)
         state, done, results = state_of(self.store), self.store.commit(), list[Any]()
         world.commits.append((state, results))
+        world.awaited.append(done)
         return done.addBoth(lambda result: results.append(result) or result)
 
     @property
@@ -146,6 +147,7 @@ class Copying(History):
         self.clock = Turns()
         self.requests: list[PieceRequest] = []
         self.problems: list[str] = []
+        self.awaited: list[Deferred[None]] = []
         self.change_answer: Callable[[bytes], bytes] = lambda answer: answer
         self.sites = {n: Site(self, n, m.home, m) for n, m in enumerate(self.members, 1)}
         self.joiner = Site(self, JOINER, kind(), None)
@@ -168,6 +170,13 @@ class Copying(History):
         for step in self.chance.choices([*weights], [*weights.values()], k=steps):
             step()
         self.finish()
+
+    def change_leader(self, *, crashed: bool = False) -> None:
+        super().change_leader(crashed=crashed)
+        # the requests to a server that has crashed fail, but nothing ends its commits
+        awaited, self.awaited = self.awaited, []
+        for commit in awaited if crashed else ():
+            commit.cancel()
 
     def turns(self) -> None:
         for _ in range(self.chance.choice((1, 3, 8, 40))):
