@@ -14,6 +14,7 @@ from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.values.levels import LEVEL_1
 from tests.consensus.kit import needs_engine
 from tests.simulation.cluster import Cluster
+from tests.simulation.routine import OPERATIONS
 from tests.simulation.simulation import Simulation
 from tests.thorough import rounds
 
@@ -47,7 +48,9 @@ def written(monkeypatch: pytest.MonkeyPatch) -> set[str]:
 
     def watched(method: Any) -> Any:
         def call(*arguments: Any, **named: Any) -> Any:
-            found.update(*map(_of_level_2, arguments))
+            # the times of an unreplicated stream may go back: no other server reads them
+            if arguments[0] is not OwnRecord.SETBACKS or arguments[1].group:
+                found.update(*map(_of_level_2, arguments))
             return method(*arguments, **named)
 
         return call
@@ -60,7 +63,11 @@ def written(monkeypatch: pytest.MonkeyPatch) -> set[str]:
 
 @pytest.mark.parametrize("seed", range(3, rounds(5, 100)))
 def test_a_random_history_stays_within_its_level(written: set[str], seed: int) -> None:
-    Simulation(seed).live()
+    simulation = Simulation(seed)
+    if simulation.trial in OPERATIONS:
+        # these trials expect the handover of level 3
+        simulation.trial = ""
+    simulation.live()
     assert written == set()
 
 

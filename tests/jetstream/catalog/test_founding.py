@@ -374,6 +374,8 @@ def test_a_server_of_an_earlier_release_is_a_rival_until_it_stops(size: int) -> 
             assert f"cannot form one system with that of {earlier.name} " in health(machine)
         assert (cluster.serving(), bool(health(earlier))) == ([], True)
         earlier.crash()
+        cluster.until(lambda: not health(cluster["n1"]), 5)
+        assert "error" not in cluster.client("n1").request("INFO")
         cluster.leader_of()
         assert (cluster.client().publish("S.a")["seq"], health(cluster["n1"])) == (1, "")
 

@@ -226,8 +226,11 @@ class Scene:
 
         def commit_and_compare(store: FileStream, begun: Any) -> None:
             commit(store, begun)
+            # a commit without a write ends at once, and what has waited for it may deliver
+            has_delivered = begun not in store.commit_queue.commits and store._changed
             if store.failure is None:
-                self._compare("commit", store, self._follower_of(store.log))
+                follower = self._follower_of(store.log)
+                self._compare("commit", store, follower, progress=not has_delivered)
 
         def compare_and_renew(store: FileStream) -> None:
             # a new segment repeats the state, which would hide what the commit has left out
