@@ -110,10 +110,14 @@ def test_peers_that_do_not_read_get_no_more_and_are_closed(lab):
 
     def buffered(gateway):
         blocked = [each.transport for each in gateway._channels if each.is_blocked]
-        return [len(each.dataBuffer) + each._tempDataLen for each in blocked]
+        sizes.extend(len(each.dataBuffer) + each._tempDataLen for each in blocked)
+        return len(blocked)
 
-    wait_for(lambda: len(lab.gateway(buffered)) == 2, "full buffers")
-    assert max(lab.gateway(buffered)) < 1_500_000
+    # the kernel may enlarge its buffers, so a connection does not stay blocked
+    sizes = []
+    for _ in range(2):
+        wait_for(lambda: lab.gateway(buffered) == 2, "full buffers")
+    assert max(sizes) < 1_500_000
     wait_for(lambda: not let_time_pass(lab) and not lab.gateway(lambda each: each._channels))
     wait_for(lambda: not lab.server.submit(lambda server: len(server.registry.open)).result())
 

@@ -193,6 +193,9 @@ class History(Group):
         while seq <= source.last_seq:
             piece, seq = source.read_messages(seq, 300)
             stream.apply_piece(piece, until)
+            if not piece:
+                # a thread reads the messages
+                next(each for each in self.members if each.stream is source).home.clock.advance(0)
         out = bytearray()
         state = records.pack_stream(source.first_seq, source.last_time, source.config)
         records.add_record(out, records.STREAM, 0, source.last_seq, 0, payload=state)

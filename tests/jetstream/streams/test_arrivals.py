@@ -239,6 +239,8 @@ def _act(server: Full, random: Random, waiting: list[Any]) -> object:
         world.advance()
         return [answer.json for (answer,) in sent]
     if choice < 0.33:
+        # deliveries in a failed commit may be repeated, depending on when removals were passed on
+        world.advance(0.1)
         server.fill()
         answer = world.publish(_subject(random))
         server.clear()
