@@ -193,7 +193,7 @@ class History(Group):
         while seq <= source.last_seq:
             piece, seq = source.read_messages(seq, 300)
             stream.apply_piece(piece, until)
-            if not piece:
+            if not piece and self.in_files:
                 # a thread reads the messages
                 next(each for each in self.members if each.stream is source).home.clock.advance(0)
         out = bytearray()
