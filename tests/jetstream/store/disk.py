@@ -139,6 +139,8 @@ class TestDisk(Disk):
         self._durable_changes = 0
         self._created: dict[str, File] = {}
         self._open: dict[int, tuple[str, File]] = {}
+        #: The last descriptor of killed programs. Their generators close some when collected.
+        self._dead = 2
         self._locked: set[int] = set()
         self.calls = 0
         self.last_call = 2**63
@@ -180,7 +182,7 @@ class TestDisk(Disk):
     def kill(self) -> None:
         """End the program, while the machine continues to run."""
         self._changes = [] if self.tree == self._durable else self._changes
-        self._open = {}
+        self._open, self._dead = {}, max(self._open, default=self._dead)
         self._locked = set()
         self.last_call = 2**63
         self.on_call = lambda name, path: None
@@ -246,11 +248,13 @@ class TestDisk(Disk):
         file = self._find(path)
         if file is None:
             raise IsADirectoryError(errno.EISDIR, "Is a directory")
-        descriptor = max(self._open, default=2) + 1
+        descriptor = max(self._open, default=self._dead) + 1
         self._open[descriptor] = (path, file)
         return descriptor
 
     def close(self, descriptor: int) -> None:
+        if 2 < descriptor <= self._dead:
+            return
         path, file = self._open.pop(descriptor)
         if self.tree.get(path) is not file and file not in self.tree.values():
             # this frees the blocks of a deleted file
