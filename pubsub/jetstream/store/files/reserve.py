@@ -35,7 +35,8 @@ __all__ = ["Reserve"]
 BASE = 256 * 1024
 #: More bytes for each stream, but only for so many: two blocks of a file system.
 _EACH, _MOST_STREAMS = 8 * 1024, 512
-#: The bytes that only removals may use, whatever else clients have asked for before.
+#: The bytes that only removals may use, whatever else clients have asked for before. While a job
+#: has borrowed the rest, only a quarter of them is kept from other writes.
 _LAST = 64 * 1024
 #: A write can begin a block of the file system, and need one more to refer to it.
 _SLACK = 8 * 1024
