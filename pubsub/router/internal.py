@@ -438,6 +438,8 @@ class BatchClient(InternalClient, ABC):
 
     def process_all(self) -> None:
         """Process all messages at once, because the server stops."""
+        # the router keeps those of this turn until its end
+        self.link.resume_output()
         while self._rest:
             while self._rest:
                 work = self._process_more(float("inf"))

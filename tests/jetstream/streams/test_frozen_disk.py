@@ -98,6 +98,18 @@ def test_server_stops_while_publishers_wait_for_the_disk(monkeypatch):
     assert [answer.json["seq"] for (answer,) in sent] == [*range(1, 21)]
 
 
+@pytest.mark.parametrize("storage", ["file", "memory"])
+def test_message_in_the_turn_of_a_stop_is_acknowledged(storage):
+    clock = SlowClock()
+    threads = Threads(clock)
+    world = World(files=lambda _: FileStore("/store", clock, threads, 0, TestDisk()), clock=clock)
+    world.stream("A", "A", storage=storage)
+    answers = world.listen("ack")
+    world.client().publish(b"A", b"last", b"ack")
+    world.close()
+    assert [each.json["seq"] for each in answers] == [1]
+
+
 def failing(operation, number):
     def fail(name, path):
         if name == operation and path.endswith(".log"):
