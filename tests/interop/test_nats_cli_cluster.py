@@ -55,6 +55,7 @@ stream ls
 stream report
 consumer info ORDERS pull
 consumer report ORDERS
+!count ORDERS ONE
 account info
 stream cluster step-down ORDERS --preferred {leader}
 stream cluster step-down ORDERS --preferred {spare}
@@ -207,6 +208,13 @@ class _Operator:
             )
 
         wait_for(is_at_rest, f"the replicas of {stream}")
+
+    def count(self, *streams: str) -> None:
+        """Wait until the account's usage includes all replicas: servers report theirs late."""
+        client = self._site.client(name=self._entrance)
+        infos = map(self._info, streams)
+        size = sum(each["state"]["bytes"] * each["config"]["num_replicas"] for each in infos)
+        wait_for(lambda: client.insist("INFO")["storage"] == size, "the usage of the account")
 
     def lame_duck(self, name: str) -> None:
         """Stop a server gently; it has to hand its leadership over."""
