@@ -97,6 +97,9 @@ class SegmentUpkeep:
         #: the last pause of each kind whose last job has failed, and the timers of the pauses
         self._pauses: dict[Chooser, float] = {}
         self._timers: dict[Chooser, IDelayedCall] = {}
+        #: The kinds whose last job asked for a loan from a whole reserve. Its repayment looks like
+        #: new space, but a retry would find no more than before.
+        self._borrowers: set[Chooser] = set()
         self.closing = self._committed = self._halted = False
         self._finished: list[Deferred[None]] = []
 
@@ -129,13 +132,9 @@ class SegmentUpkeep:
     def _space_changed(self) -> None:
         if not self._group.reserve.is_short:
             # the jobs may have failed for lack of space
-            self._end_pauses()
+            for kind in self._timers.keys() - self._borrowers:
+                self._timers.pop(kind).cancel()
         self.wake()
-
-    def _end_pauses(self) -> None:
-        for timer in self._timers.values():
-            timer.cancel()
-        self._timers.clear()
 
     def cover(self) -> None:
         """Let the reserve of the store suffice to copy any segment that is half empty."""
@@ -157,9 +156,12 @@ class SegmentUpkeep:
         self._job, self._chosen_at = job, self.reverts
         log = self._stream.log
         log.own(job.segments)
+        self._borrowers.discard(kind)
         if job.space:
-            # an estimate may have been too low
             reserve = self._group.reserve
+            if not reserve.is_short:
+                self._borrowers.add(kind)
+            # an estimate may have been too low
             failed = kind in self._pauses and reserve.is_short
             self._loan = reserve.lend(reserve.available if failed else job.space)
         done = job.run()
@@ -288,7 +290,8 @@ class SegmentUpkeep:
     def halt(self) -> None:
         """Begin no further job, and end the present one after its step."""
         self._halted = True
-        self._end_pauses()
+        while self._timers:
+            self._timers.popitem()[1].cancel()
         for kind in [*self._pauses]:
             self._recovered(None, kind)
         self._cancel_waiting()

@@ -13,7 +13,7 @@ import pytest
 from twisted.internet.defer import succeed
 from twisted.python.failure import Failure
 
-from pubsub.jetstream.store.files import reserve, rollover
+from pubsub.jetstream.store.files import reclaim, reserve, rollover
 from pubsub.jetstream.store.files.disk import Disk
 from tests.jetstream.store.disk import SmallDisk
 from tests.jetstream.store.files.crashes import contents
@@ -208,8 +208,14 @@ def test_commit_succeeds_while_a_job_has_borrowed_the_reserve(has_message: bool)
     commit(files, stream)
 
 
-def test_compaction_fits_into_a_disk_that_is_almost_full(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("is_underestimated", [False, True])
+def test_compaction_fits_into_a_disk_that_is_almost_full(
+    monkeypatch: pytest.MonkeyPatch, is_underestimated: bool
+) -> None:
     """The reserve is whole, but smaller than the remaining messages."""
+    if is_underestimated:
+        copied = reclaim._copied
+        monkeypatch.setattr(reclaim, "_copied", lambda *arguments: copied(*arguments) // 2)
     monkeypatch.setattr(rollover, "LARGEST_SEGMENT", 300_000)
     files = small(capacity=20 * MEGABYTE)
     stream = files.create()
@@ -231,6 +237,11 @@ def test_compaction_fits_into_a_disk_that_is_almost_full(monkeypatch: pytest.Mon
     commit(files, stream)
     rest(files)
     assert len(loans) < 30
+    if is_underestimated:
+        assert "will try again" in files.store.problems()[0].text
+        files.disk.capacity += 2 * MEGABYTE
+        files.clock.advance(30)
+        rest(files)
     assert files.store.problems() == []
     assert size_of(files) < stream.size * 1.3
 
