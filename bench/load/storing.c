@@ -30,7 +30,9 @@ void stream_request(struct connection *c, const char *subject, const char *reque
 {
     char line[1024], answer[8192];
     size_t held = 0;
-    int n = snprintf(line, sizeof line, "SUB _INBOX.api 9\r\nPUB %s _INBOX.api %zu\r\n%s\r\n",
+    /* One answer only: a cluster of nats-server can answer a creation twice. */
+    int n = snprintf(line, sizeof line,
+                     "SUB _INBOX.api 9\r\nUNSUB 9 1\r\nPUB %s _INBOX.api %zu\r\n%s\r\n",
                      subject, strlen(request), request);
     connection_write_all(c, line, (size_t)n);
     for (;;) {
@@ -50,7 +52,6 @@ void stream_request(struct connection *c, const char *subject, const char *reque
         if (strstr(answer, "NATS/1.0 503"))
             fail("there is no JetStream");
     }
-    connection_write_all(c, "UNSUB 9\r\n", 9);
     connection_sync(c);
 }
 
