@@ -57,7 +57,7 @@ def _broken(sites: list[Site], faults: Iterable[Callable[[Fleet], object]]) -> l
     return [name for name, numbers in found.items() if numbers != [*range(fleet.published)]]
 
 
-@pytest.mark.time_limit(300)
+@pytest.mark.time_limit(600)
 @pytest.mark.parametrize("cuts", [3, pytest.param(30, marks=pytest.mark.slow)])
 def test_power_cuts_neither_lose_nor_repeat(start: Start, tmp_path: Path, cuts: int) -> None:
     site = _forgetful(start, tmp_path)

@@ -115,6 +115,8 @@ def running(
             (directory / name).mkdir()
             config = {"server_name": name, "http": "127.0.0.1:-1", **links}
             config |= {"accounts": _accounts(), "system_account": "SYS"}
+            # all features connect at once, also to servers that the sanitizers slow down
+            config["authorization"] = {"timeout": 60}
             config["jetstream"] = {
                 "enabled": name != "plain",
                 "store_dir": str(directory / name / "store"),
