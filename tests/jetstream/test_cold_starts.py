@@ -170,3 +170,25 @@ def test_a_stream_stops_while_publishers_wait_for_the_disk(monkeypatch: pytest.M
     assert world.messages.last_seq < 3
     world.close()
     assert [each.json["seq"] for (each,) in got] == [1, 2, 3]
+
+
+@pytest.mark.parametrize("count", [1, 3])
+@pytest.mark.parametrize("stop", [Cold.close, disable])
+@pytest.mark.parametrize("needed", ["total", "ids"])
+def test_a_stream_that_stops_refuses_the_messages_that_wait_for_a_read(
+    needed: str, stop: Any, count: int
+) -> None:
+    world = Cold(size=0, allow_msg_counter=True)
+    world.publish("S.a", b"", "Nats-Incr: 5", "Nats-Msg-Id: first")
+    world.advance(1)
+    if needed == "ids":
+        disable(world)
+        enable(world)
+    else:
+        world.chill()
+    got = [world.send("S.a", headers=["Nats-Incr: 1"]) for _ in range(count)]
+    assert not any(got)
+    stop(world)
+    world.thaw()
+    codes = [each.json["error"]["err_code"] for (each,) in got]
+    assert (codes, world.messages.last_seq) == ([10008] * count, 1)

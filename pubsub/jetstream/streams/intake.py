@@ -32,7 +32,7 @@ from pubsub.jetstream.streams.scheduler import Scheduler
 from pubsub.jetstream.streams.space import Space
 from pubsub.jetstream.streams.traces import StreamTraces
 from pubsub.router.transforms import SubjectTransform
-from pubsub.steps import awaited
+from pubsub.steps import awaited, complete
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -86,9 +86,10 @@ class Intake:
         self.predecessors = Predecessors(stream.store)
         #: the message for which all later ones have to wait, if there is one
         self.held: _Held | None = None
-        #: fires when the stream has started; and whether it has stopped before that
+        #: fires when the stream has started
         self.starting: Deferred[None] | None = None
-        self.has_not_started = False
+        #: whether the stream stops; and whether it then lacks something that messages wait for
+        self._is_stopping = self._gave_up = False
         #: by published subject: the counters that were prepared for the next message or batch
         self._chosen: dict[bytes, list[bytes]] = {}
         #: the start of the answer for a stored message; the sequence and a brace follow
@@ -121,6 +122,13 @@ class Intake:
         self._groups.configure()
         self.scheduler.configure()
         self._compiled = compiled_intake(self, self._stream, self.ack)
+
+    def end_waits(self) -> None:
+        """The stream stops: refuse a message that has to wait for a read, and all later ones."""
+        self._is_stopping = True
+        self._gave_up |= self.starting is not None
+        if self.held is not None:
+            complete(self._store_held(self.held))
 
     def stop(self) -> None:
         """Drop the open batches, and stop the timers."""
@@ -193,8 +201,8 @@ class Intake:
             return None
         if self.starting is not None:
             return awaited(self.starting)
-        if self.has_not_started:
-            self._drop(batch, ApiError(errors.CLUSTER_NOT_AVAIL), "it stops before it has started")
+        if self._gave_up:
+            self._drop_unprepared(batch)
             return None
         if self.held is not None:
             return self._store_held(self.held)
@@ -208,7 +216,7 @@ class Intake:
             ids.are_due or _contains(batch, b"Msg-Id") or stream.account.hook() is not None
         )
         if needs_ids and (reading := ids.prepare_soon()) is not None:
-            return reading
+            return self._until_stop(reading)
         store, commits = stream.store, stream.commits
         waiting: list[Waiting] | None = None
         before = store.last_seq
@@ -245,6 +253,19 @@ class Intake:
             if refused := self.collect(stream.account.server_limits.max_buffered_size):
                 self._drop(refused, error, reason, status(429, "Too Many Requests"))
 
+    def _until_stop(self, work: Steps[None]) -> Steps[None]:
+        """Do the work that messages wait for, or give up if it needs a read as the stream stops."""
+        for waiting in work:
+            if waiting is not None and self._is_stopping:
+                self._gave_up = True
+                work.close()
+                return
+            yield waiting
+
+    def _drop_unprepared(self, refused: Batch) -> None:
+        reason = "it stops before it has read what they depend on"
+        self._drop(refused, ApiError(errors.CLUSTER_NOT_AVAIL), reason)
+
     def _drop(self, refused: Batch, error: ApiError, reason: str, code: bytes = b"") -> None:
         """Empty a batch, and answer each of its messages with an error."""
         stream, answer = self._stream, self._refusal(error)
@@ -270,21 +291,25 @@ class Intake:
 
     def _store_held(self, held: _Held) -> Steps[None]:
         stream = self._stream
-        yield from held.work
+        yield from self._until_stop(held.work)
         if self.held is not held:
-            # the server stops, and has completed the work at once
+            # ``end_waits`` has answered it
             return
         self.held = None
-        if not stream.closed:
-            answers, before = Answers(stream.outlet), stream.store.last_seq
-            answer = self._answer(*held[1:], stream.stamp())
-            if held.reply and answer:
-                answers.add(held.reply, answer)
-            if stream.store.last_seq != before:
-                stream.appended()
-                self.scheduler.mark()
-            self._confirm(answers)
-            stream.count()
+        if stream.closed:
+            return
+        if self._gave_up:
+            self._drop_unprepared(deque([(b"", *held[1:])]))
+            return
+        answers, before = Answers(stream.outlet), stream.store.last_seq
+        answer = self._answer(*held[1:], stream.stamp())
+        if held.reply and answer:
+            answers.add(held.reply, answer)
+        if stream.store.last_seq != before:
+            stream.appended()
+            self.scheduler.mark()
+        self._confirm(answers)
+        stream.count()
 
     def _prepare(self, subject: bytes, headers: bytes) -> Steps[None]:
         """Do in steps what would take long when a message is stored, or the batch that it ends."""

@@ -136,9 +136,9 @@ class Stream:
 
     def end_waits(self) -> None:
         """The stream stops: store the waiting messages even above the budget of pending bytes, or
-        refuse them if it has not started."""
+        refuse them if they need a read."""
         self.context.backlog = None
-        self._intake.has_not_started |= self.is_starting
+        self._intake.end_waits()
         self.release_publishers()
 
     @property
