@@ -90,6 +90,8 @@ class Intake:
         self.starting: Deferred[None] | None = None
         #: whether the stream stops; and whether it then lacks something that messages wait for
         self._is_stopping = self._gave_up = False
+        #: a batch that is not stored completely yet, and the result of :meth:`_may_have_ids`
+        self._searched: tuple[Batch, bool] | None = None
         #: by published subject: the counters that were prepared for the next message or batch
         self._chosen: dict[bytes, list[bytes]] = {}
         #: the start of the answer for a stored message; the sequence and a brace follow
@@ -213,7 +215,7 @@ class Intake:
         ids = self._ids
         # a hook may add an id
         needs_ids = ids.is_unprepared and (
-            ids.are_due or _contains(batch, b"Msg-Id") or stream.account.hook() is not None
+            ids.are_due or self._may_have_ids(batch) or stream.account.hook() is not None
         )
         if needs_ids and (reading := ids.prepare_soon()) is not None:
             return self._until_stop(reading)
@@ -234,12 +236,20 @@ class Intake:
                 if answers and not stream.config.no_ack:
                     waiting.append((answers.send, partial(self._refuse, answers)))
         finally:
+            if self._searched and not batch:
+                self._searched = None
             commits.flush(waiting)
             if not stream.closed:
                 stream.count()
         if self.held is not None and stream.config.allow_msg_counter:
             self.predecessors.prefetch({self.transformed(each[1]) for each in islice(batch, _NEXT)})
         return self.held and self._store_held(self.held)
+
+    def _may_have_ids(self, batch: Batch) -> bool:
+        """Search a batch only once. For a long backlog, that takes all the time of a turn."""
+        if self._searched is None or self._searched[0] is not batch:
+            self._searched = batch, _contains(batch, b"Msg-Id")
+        return self._searched[1]
 
     def _wait(self, drained: Steps[None], bottleneck: str) -> Steps[None]:
         """Wait out a congestion, and refuse the messages for which there is no room meanwhile."""

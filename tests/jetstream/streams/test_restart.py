@@ -14,7 +14,7 @@ from twisted.internet.task import Clock
 from pubsub.jetstream.store import memory
 from pubsub.jetstream.store.server_records import all_records
 from pubsub.jetstream.store.sqlite.store import SqliteStore
-from pubsub.jetstream.streams import id_records, ids
+from pubsub.jetstream.streams import id_records, ids, intake
 from pubsub.jetstream.streams.duplicates import IdColumns
 from pubsub.store_interfaces import IStore
 from tests.jetstream.store.disk import TestDisk
@@ -402,3 +402,21 @@ def test_a_batch_with_ids_and_a_long_rollup_is_stored_whole(server: Server) -> N
     state = world.request("STREAM.INFO.S", {"subjects_filter": ">"})["state"]
     assert state["subjects"] == {"S.*": 1, "S.a": 1}
     assert all(is_known(world, each) for each in (0, 3, "invoice-1"))
+
+
+@pytest.mark.parametrize("headers", [(), (_ID,)])
+def test_a_backlog_is_searched_for_ids_once_and_not_in_each_turn(
+    monkeypatch: pytest.MonkeyPatch, headers: tuple[str, ...]
+) -> None:
+    server, searched, search = Server(), [], intake._contains
+    server.world.stream("S", "a", storage="file")
+    server.world.publish("a")
+    world = server.restart()
+    monkeypatch.setattr(intake, "_contains", lambda *each: searched.append(1) or search(*each))
+    for number in range(2):
+        got = [world.begin("a", headers=headers if number else ()) for _ in range(20)]
+        world.clock.passes = 0.001
+        world.advance()
+        world.clock.passes = 0.0
+        assert len(searched) == number + 1
+    assert [each.json["seq"] for (each,) in got] == ([22] * 20 if headers else [*range(22, 42)])
