@@ -194,9 +194,11 @@ class Clients:
         """The model of the existing stream with a name."""
         try:
             info = await api(self._client, f"STREAM.INFO.{slot.name}")
-            description = info["config"]["description"]
         except Refused:
             description = ""
+        else:
+            if not (description := info["config"].get("description")):
+                raise Broken(f"the configuration of {slot.name} has changed: {info['config']}")
         models = {model.config["description"]: model for model in slot.models}
         for name, model in models.items():
             if name != description and model.created and not model.may_be_gone:
