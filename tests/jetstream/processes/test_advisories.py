@@ -106,6 +106,8 @@ def play(site: Site, name: str) -> list[str]:
         assert "error" not in client.request(target, chunk)
     wait_for_event(client, "RESTORE_COMPLETE")
     client.api("STREAM.PURGE.S")
+    # nats-server can publish this audit after that of the next request
+    events(client, "STREAM.PURGE.S")
     client.api("STREAM.DELETE.S")
     if name == "a":
         wait_for_event(client, "STREAM.DELETED.S")
