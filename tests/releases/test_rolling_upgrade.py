@@ -152,6 +152,21 @@ def upgrade(tmp_path: Path, previous: Sequence[str]) -> Iterator[Upgrade]:
         yield Upgrade(cluster, stack)
 
 
+def _is_kept_out(upgrade: Upgrade, previous: Sequence[str]) -> None:
+    """A release of a lower level cannot replace the third server, with its store or without."""
+    one, _, three = upgrade.cluster.servers
+    with pytest.raises(ServerFailed, match=r"later (release|version)"):
+        upgrade.replace(three, previous)
+    store = three.directory / "jetstream"
+    kept = store.rename(three.directory / "kept")
+    three.start()
+    wait_for(lambda: "server n3 cannot take part" in one.log and "is suspended" in three.log)
+    upgrade.load.advance(30)
+    three.stop()
+    shutil.rmtree(store)
+    kept.rename(store)
+
+
 @pytest.mark.parametrize("release", RELEASES)
 def test_nothing_is_lost_or_repeated(
     upgrade: Upgrade, previous: Sequence[str], release: str
@@ -177,17 +192,13 @@ def test_nothing_is_lost_or_repeated(
     wait_for(lambda: {*map(level_of, (one, two, three))} == {LEVEL}, "the next level")
     upgrade.work()
 
-    # the previous release is kept out now, with its store or without
-    with pytest.raises(ServerFailed, match=r"later (release|version)"):
+    if RELEASES[release] < LEVEL:
+        _is_kept_out(upgrade, previous)
+    else:
+        # a release of the same level can return at any time
         upgrade.replace(three, previous)
-    store = three.directory / "jetstream"
-    kept = store.rename(three.directory / "kept")
-    three.start()
-    wait_for(lambda: "server n3 cannot take part" in one.log and "is suspended" in three.log)
-    upgrade.load.advance(30)
-    three.stop()
-    shutil.rmtree(store)
-    kept.rename(store)
+        upgrade.lead(three)
+        upgrade.work()
     upgrade.replace(three, OWN_COMMAND)
     upgrade.check()
 
