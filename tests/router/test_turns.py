@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -72,6 +73,20 @@ def test_links_with_remaining_input_take_turns(world: World, turns: Turns) -> No
         turns.next()
         turns.next()
         assert world.peers["a"].output == world.peers["b"].output == b"PONG\r\n" * count
+
+
+def test_an_exception_in_a_later_turn_closes_only_its_link(
+    world: World, turns: Turns, logged_failures: Any
+) -> None:
+    a, b = world.attach("a"), world.attach("b")
+    world.router.set_hook(SimpleNamespace(publishing=lambda *_: 1 / 0))
+    world.feed("a", b"PING\r\nPUB x 0\r\n\r\nPING\r\n")
+    world.feed("b", b"PING\r\n" * 5)
+    turns.finish()
+    assert world.peers["a"].output == b"PONG\r\n-ERR 'Unknown Protocol Operation'\r\n"
+    assert world.peers["b"].output == b"PONG\r\n" * 5
+    assert (a.closed, b.closed) == (True, False)
+    assert "ZeroDivisionError" in str(logged_failures.flush())
 
 
 def test_publishers_to_a_paused_sink_publish_one_message_a_turn(world: World) -> None:

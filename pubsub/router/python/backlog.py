@@ -248,6 +248,10 @@ class Backlog:
         finally:
             self._settle()
 
+    def serving_failed(self) -> None:
+        """Log the exception. The remaining messages are delivered in later turns."""
+        _log.failure("Delivering a message failed")
+
     def _run(self, delivery: LongDelivery) -> int | None:
         """Continue a delivery that is not in the list; an interrupted one becomes the first."""
         self._running = True

@@ -18,6 +18,9 @@ class Waiting(Protocol):
     def serve(self) -> None:
         """Continue its work for one slice."""
 
+    def serving_failed(self) -> None:
+        """Handle the exception that :meth:`serve` has just raised."""
+
 
 class Undelivered(Waiting, Protocol):
     """Messages that later turns deliver: a :class:`~pubsub.router.python.backlog.Backlog`."""

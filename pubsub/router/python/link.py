@@ -12,6 +12,7 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub.deprecation import deprecated
+from pubsub.errors import UnknownProtocolOperation
 from pubsub.interfaces import (
     ILink,
     ILinkExtras,
@@ -302,6 +303,11 @@ class PythonLink(Link):
         if self.throttled != self.waiting and not self.closed:
             self.throttled = self.waiting
             self.handler.throttle(self.waiting)
+
+    def serving_failed(self) -> None:
+        """Log the exception, and have the link closed: a part of its input is lost."""
+        self._log.failure("Serving {cid} failed", cid=self.cid)
+        self.handler.fault(UnknownProtocolOperation("the server failed on it"))
 
     def pause_input(self) -> None:
         """Store further input without parsing it."""

@@ -139,6 +139,10 @@ class Link(ABC):
         """Continue its work for one slice."""
 
     @abstractmethod
+    def serving_failed(self) -> None:
+        """Handle the exception that :meth:`serve` has just raised."""
+
+    @abstractmethod
     def write(self, data: bytes) -> None:
         """Add to the output."""
 

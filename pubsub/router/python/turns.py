@@ -132,7 +132,10 @@ class Turns:
         for _ in range(len(self.waiting)):
             link = self.waiting.popleft()
             link.waiting = False
-            link.serve()
+            try:
+                link.serve()
+            except Exception:  # noqa: BLE001 (the other links still need their turns)
+                link.serving_failed()
             if self._monotonic() >= end:
                 break
         if self.waiting:
