@@ -15,7 +15,8 @@ from tests.hostile.servers import Server, Starter, eventually
 
 EXPIRED = b"-ERR 'Authentication Timeout'\r\n"
 STALE = b"-ERR 'Stale Connection'\r\n"
-GUARDED = "debug: true\nauthorization { token: s3cret, timeout: 0.3 }"
+#: A fast machine trickles more than the default length of a line before the timeout.
+GUARDED = "debug: true\nmax_control_line: 65536\nauthorization { token: s3cret, timeout: 0.3 }"
 
 
 @pytest.fixture(scope="module")
