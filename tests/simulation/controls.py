@@ -85,7 +85,9 @@ def skip_the_read_barrier(simulation: Simulation) -> None:
 @cache
 def _eager_engine() -> tuple[Path, Any]:
     """Build an engine that holds no proposal back; return it, and what keeps its directory."""
-    kept, source = tempfile.TemporaryDirectory(), library._PATH.with_name("group.go")
+    # from the checkout: a wheel has no Go source
+    source = Path(__file__).resolve().parents[2] / "pubsub/consensus/engine/group.go"
+    kept = tempfile.TemporaryDirectory()
     changed, overlay, built = (Path(kept.name) / each for each in ("go", "overlay", "libraft.so"))
     text, waiting = source.read_text(), "\tcase changing || g.isFailing():\n"
     proposing = text[text.index("\tcase g.successor == 0 && len(g.proposals) > 0:\n") :]
