@@ -71,8 +71,9 @@ def test_silent_link_is_replaced(
     assert after == {"x.far": 50, "x.late": 100, "work": 50}
     assert far.payloads("x.far") == numbers
     assert cluster.meshed()
-    # neither the old interest nor the connection exists twice
-    for name in "ab":
-        routes = cluster.page(name, "routez")["routes"]
-        assert len(routes) == cluster.page(name, "varz")["routes"]
-        wait_for(lambda name=name: len(cluster.page(name, "routez")["routes"]) == 4)
+
+    def connections(name: str) -> tuple[int, int]:
+        return len(cluster.page(name, "routez")["routes"]), cluster.page(name, "varz")["routes"]
+
+    # The messages needed only one connection of the pool; the others may still be connecting.
+    wait_for(lambda: connections("a") == connections("b") == (4, 4), "each connection exists once")
