@@ -11,6 +11,8 @@ from collections.abc import Iterator
 import pytest
 from twisted.internet.task import Clock
 
+from pubsub.jetstream.extensions import COMPILED
+from pubsub.jetstream.store.progress import KeptProgress
 from pubsub.process.collector import YOUNG, YoungObjects
 
 pytestmark = pytest.mark.skipif(
@@ -50,6 +52,15 @@ def test_objects_that_replace_others_are_collected() -> None:
     assert len(gc.get_objects(0)) >= len(kept)
     clock.advance(1)
     assert len(gc.get_objects(0)) < YOUNG
+
+
+def test_compiled_redelivery_leaves_nothing_to_collect():
+    store = KeptProgress()
+    store.delivered(1, 7, 1000, 1)
+    store.delivered(1, 7, 2000, 2)
+    pending = store.progress().pending[7]
+    assert (pending.consumer_seq, pending.time) == (1, 2000)
+    assert gc.is_tracked(pending) is not COMPILED
 
 
 @pytest.mark.parametrize(("share", "interval"), [(0.0, 0.5), (1.0, 0.1)])

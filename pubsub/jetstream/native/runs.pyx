@@ -4,6 +4,9 @@
 from cpython.ref cimport PyObject
 from libc.stdint cimport uint64_t
 
+from pubsub.store_interfaces import PendingAck
+
+from pubsub.jetstream.native.named_pairs cimport named_pair
 from pubsub.router.native.large_dicts cimport Parts
 
 cdef extern from "Python.h":
@@ -15,6 +18,11 @@ cdef enum:
     MORE_DELIVERED = 32
     MORE_ACKNOWLEDGED = 48
     LONGEST = 0xFFFF
+
+
+def pending_ack(consumer_seq, time):
+    """A ``PendingAck`` that the garbage collector does not track."""
+    return named_pair(PendingAck, consumer_seq, time)
 
 
 def add_delivered(

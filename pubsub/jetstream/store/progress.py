@@ -5,10 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from pubsub.jetstream.extensions import COMPILED
 from pubsub.router.large_dicts import SequenceDict
 from pubsub.store_interfaces import ConsumerProgress, PendingAck
 
 __all__ = ["KeptProgress", "from_ack_floor"]
+
+if COMPILED:
+    from pubsub.jetstream.native.runs import pending_ack
 
 
 def from_ack_floor(progress: ConsumerProgress) -> ConsumerProgress:
@@ -41,8 +45,12 @@ class KeptProgress:
         """Record a delivery that needs an acknowledgement."""
         last = self._delivered[1]
         self._delivered = (consumer_seq, stream_seq if stream_seq > last else last)
-        # the constructor of a named tuple is Python code
-        self._pending[stream_seq] = tuple.__new__(PendingAck, (consumer_seq, time))
+        if COMPILED:
+            # Redeliveries replace these faster than short garbage collections can keep up with.
+            self._pending[stream_seq] = pending_ack(consumer_seq, time)
+        else:
+            # the constructor of a named tuple is Python code
+            self._pending[stream_seq] = tuple.__new__(PendingAck, (consumer_seq, time))
         if count > 1:
             self._redelivered[stream_seq] = count
 
