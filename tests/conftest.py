@@ -134,6 +134,10 @@ def logged_failures() -> Iterator[LoggedFailures]:
         globalLogPublisher.removeObserver(observed)
         if disks := sys.modules.get("tests.jetstream.store.disk"):
             disks.free_discarded()
+        # The collection above resets the count that starts automatic ones, so Python itself may
+        # never collect the oldest generation. A simulated cluster leaves 7 MB there.
+        if platform.python_implementation() == "CPython" and gc.get_count()[2] > 200:
+            gc.collect()
     left = observed.flush()
     if left:
         pytest.fail("logged during this test:\n" + "\n".join(map(_describe, left)), pytrace=False)
