@@ -46,6 +46,13 @@ def backup_before_the_first_acknowledgement(s: Situation) -> object:
 
 
 @RULES.add
+def backup_with_pending_acknowledgements(s: Situation) -> object:
+    """A cluster of nats-server rolls such a consumer back to its ack floor; one server does not."""
+    has_pending = any(each["num_ack_pending"] for each in s.stream["consumers"].values())
+    return s.request == "STREAM.SNAPSHOT" and has_pending and not s.fields.get("no_consumers")
+
+
+@RULES.add
 def backup_of_a_missing_stream(s: Situation) -> object:
     """No server in a cluster of nats-server answers."""
     return s.request == "STREAM.SNAPSHOT" and not s.config
