@@ -199,7 +199,9 @@ INTENDED = [
     Row(r"num_pending", "last_per_subject selects once, and counts only what it has selected",
         lambda d, s: d.only_in_value
         and consumer_of(d, s)["config"]["deliver_policy"] == "last_per_subject"
-        and is_higher(d) and (s.restarts or s.view.has_removed(*stream_of(d, s))), diverges=True),
+        and is_higher(d)
+        and (s.restarts or s.request == "step_down" or s.view.has_removed(*stream_of(d, s))),
+        diverges=True),
     Row(r"body\.num_pending", "the policy last starts at the last message that still exists",
         lambda d, s: (d.ours, d.theirs) == (1, 0) and '"last"' in s.message.body
         and s.stream["state"]["last_seq"] in s.stream["state"].get("deleted", ()), diverges=True),
