@@ -105,17 +105,16 @@ async def test_service_import_is_answered(shop: ChildServer) -> None:
         connected(shop, **_as("clerk")) as clerk,
         connected(shop, **_as("customer")) as customer,
     ):
-        with pytest.raises(NoRespondersError):
-            await customer.request("price.tea", b"", timeout=PATIENCE)
         measured = await clerk.subscribe("latency.price")
         await settle(clerk)
+        with pytest.raises(NoRespondersError):
+            await customer.request("price.tea", b"", timeout=PATIENCE)
+        assert json.loads((await measured.next_msg(timeout=PATIENCE)).data)["status"] == 503
         await _prices(seller)
         answers = await asyncio.gather(
             *(customer.request(f"price.{n}", b"", timeout=PATIENCE) for n in range(20))
         )
         assert [a.data for a in answers] == [b"5 price.%d" % n for n in range(20)]
-        # the first request, which had no responder, is not among them, since the subscription began
-        # later
         metrics = [json.loads((await measured.next_msg(timeout=PATIENCE)).data) for _ in range(20)]
         assert {m["type"] for m in metrics} == {"io.nats.server.metric.v1.service_latency"}
         assert {m["status"] for m in metrics} == {200}
