@@ -43,7 +43,8 @@ def test_router_of_the_first_release_serves_a_cluster_and_streams(
         "from tests.releases.first_router import FirstBackend\nbackend = FirstBackend()\n"
     )
     monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.syspath_prepend(Path(__file__).parents[2])
+    # last, so that the checkout does not hide an installed wheel
+    monkeypatch.setattr(sys, "path", [*sys.path, str(Path(__file__).parents[2])])
     cluster = "router: first\ncluster { name: c, listen: '127.0.0.1:%d', routes: [%s] }\n"
     port = free_port()
     one = pubsub_server_factory(cluster % (port, "") + f"jetstream {{ store_dir: '{tmp_path}' }}")
