@@ -366,6 +366,20 @@ def test_compiled_modules_are_those_of_the_tox_environment() -> None:
         assert _compiled_here() == []
 
 
+@pytest.mark.parametrize("customized", [True, False])
+def test_children_under_tox_prefer_the_installed_package(customized, tmp_path) -> None:
+    (tmp_path / "pubsub").mkdir()
+    (tmp_path / "pubsub/__init__.py").touch()
+    path = [str(tmp_path), *[str(ROOT / "tests/tox_site")] * customized]
+    found = subprocess.check_output(
+        [sys.executable, "-c", "import pubsub; print(pubsub.__path__[0], end='')"],
+        cwd=ROOT,
+        env={**os.environ, "PYTHONPATH": os.pathsep.join(path), "PYTHONSAFEPATH": ""},
+        text=True,
+    )
+    assert Path(found).parent == (tmp_path if customized else ROOT)
+
+
 def test_compiled_classes_are_typed() -> None:
     """An instance with a __dict__ comes from a class compiled without its declarations."""
     for name in _compiled_here():

@@ -214,8 +214,7 @@ def test_example_configuration_is_valid(config: Path, examples: dict[str, tuple[
 def _run(*command: str, **env: str) -> str:
     result = subprocess.run(
         [sys.executable, *command],
-        # under tox, -c and -m would import the checkout instead of the wheel
-        env={**os.environ, "PYTHONSAFEPATH": "1", **env},
+        env={**os.environ, **env},
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,

@@ -31,9 +31,7 @@ from tests.patience import PATIENCE, wait_for
 
 
 def run_program(text: str, *arguments: object) -> str:
-    # The checkout has the tests' modules, but must not hide an installed wheel.
-    program = "import sys; sys.path.append(sys.path.pop(0))\n" + dedent(text)
-    command = [sys.executable, "-c", program, *map(str, arguments)]
+    command = [sys.executable, "-c", dedent(text), *map(str, arguments)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE)
     assert (done.returncode, done.stderr) == (0, ""), done.stderr
     return done.stdout

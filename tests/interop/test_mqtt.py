@@ -122,10 +122,7 @@ _FAULTS = (
     "topics._TOKENS[b''] = b'_'",
     "headers._STARTS[0] = headers._STARTS[0].replace(b':', b': ')",
 )
-_FAULTY = (
-    "import sys; del sys.path[0];"
-    "from pubsub.wire.mqtt import headers, topics; {}; import pubsub.__main__ as m; m.main()"
-)
+_FAULTY = "from pubsub.wire.mqtt import headers, topics; {}; import pubsub.__main__ as m; m.main()"
 
 
 def _observe(site: Site) -> list[object]:
