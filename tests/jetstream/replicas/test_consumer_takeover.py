@@ -74,6 +74,42 @@ def test_the_messages_of_a_deleted_consumer_are_removed_by_the_next_leader(
     assert (world.state()["messages"], world.state()["first_seq"]) == (1, 2)
 
 
+@pytest.mark.parametrize("change", [Failover.step_down, Failover.crash])
+def test_last_per_subject_still_counts_each_later_message(world: Failover, change) -> None:
+    client = world.client
+    _fill(world, 2)
+    client.consumer(deliver_policy="last_per_subject", filter_subject="S.*")
+    for _ in range(2):
+        client.publish("S.a")
+    change(world)
+    assert world.consumer_info()["num_pending"] == 3
+    got = client.pull({"batch": 3})
+    world.cluster.until(lambda: len(got) == 3)
+    assert [*map(seq_of, got)] == [2, 3, 4]
+
+
+def test_a_backup_by_the_next_leader_keeps_pending_acknowledgements(world: Failover) -> None:
+    client = world.client
+    _fill(world, 4)
+    client.consumer(ack_wait=20 * SECOND)
+    world.confirm(client.pull({"batch": 3})[1])
+    world.crash().start()
+    world.cluster.settle()
+    chunks = client.listen("backup")
+    saved = client.request("STREAM.SNAPSHOT.S", {"deliver_subject": "backup"})
+    world.cluster.until(lambda: chunks and not chunks[-1].payload)
+    assert client.request("STREAM.DELETE.S")["success"]
+    target = client.request("STREAM.RESTORE.S", {"config": saved["config"]})["deliver_subject"]
+    for chunk in chunks:
+        assert client.send(target, chunk.payload)
+    world.cluster.settle()
+    info = world.consumer_info()
+    assert (info["delivered"]["stream_seq"], info["num_ack_pending"]) == (3, 2)
+    got = client.pull({"batch": 3})
+    world.cluster.until(lambda: len(got) == 3)
+    assert sorted(map(seq_of, got)) == [1, 3, 4]
+
+
 def test_a_delay_of_a_nak_is_kept(world: Failover) -> None:
     client = world.client
     _fill(world, 1)
