@@ -32,7 +32,7 @@ _SINGLE = Line("Publish to a stream, one message at a time", "latest", "store-1"
 _JOBS = Line("Work queue, 32 clients, 3 replicas, TLS", "everyday", "three-tls jobs")
 _CLOUD = Line("Publish to a stream, 32 clients, emulated cloud disk", "cloud", "one publish")
 _OBJECTS = Line(
-    "Object store, 1 MiB, 3 replicas, emulated cloud disk", "cloud", "three-tls objects"
+    "Object store, 1 MiB, 3 replicas, TLS, emulated cloud disk", "cloud", "three-tls objects"
 )
 _FAILOVER = Line(
     "Failover after the leader hangs (lower is better)",
