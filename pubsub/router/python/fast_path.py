@@ -43,6 +43,9 @@ MAX_PLANS = 128
 #: includes it, so both limits together restrict a publisher to about 5 MB. For more readers a plan
 #: would save little, since nearly all the time is spent on delivering.
 MAX_READERS = 128
+#: The work between two looks at the clock, about a millisecond: a delivery to a plain reader counts
+#: as 1, and parsing a message or choosing a member of a group as ``_HEAVY``.
+_WORK, _HEAVY = 4096, 8
 
 
 class Reader(NamedTuple):
@@ -60,6 +63,7 @@ class Route:
 
     :ivar stores_replies: a reader stores every reply subject.
     :ivar frames: the maximum number of frames that one link receives for one message.
+    :ivar work: the share of ``_WORK`` that one message takes.
     :ivar longest: the length of the longest prefix.
     :ivar odd_with: bytes that make a message odd when they are in its body: ``b""`` makes every
         message odd, ``None`` none.
@@ -71,7 +75,7 @@ class Route:
 
     __slots__ = (
         "count", "frames", "groups", "longest", "missed", "odd_with", "readers", "rests",
-        "sizes", "stores_replies",
+        "sizes", "stores_replies", "work",
     )  # fmt: skip
 
     def __init__(
@@ -84,6 +88,7 @@ class Route:
         self.odd_with = odd_with
         self.readers = readers
         self.groups = groups
+        self.work = len(readers) + _HEAVY * (1 + len(groups))
         if len(readers) == 1 and not groups:
             self.frames = 1
             self.longest = len(readers[0].prefix)
@@ -118,7 +123,8 @@ _ODD: Plan = (_ODD_ROUTE, 0, b"", [])
 def publish_ordinary(link: PythonLink, data: bytes, pos: int) -> int:
     """Publish the ordinary PUB and HPUB operations that start at ``pos``.
 
-    :return: the position of the first operation that is odd or incomplete.
+    :return: the position of the first operation that is odd or incomplete, or that has to wait
+        because the slice is over.
     """
     version = (link.home.version, link.router.gateways.version)
     if link.plans_version != version:
@@ -128,7 +134,7 @@ def publish_ordinary(link: PythonLink, data: bytes, pos: int) -> int:
     plans = link.plans
     find = data.find
     end = len(data)
-    room = sys.maxsize
+    room, work = sys.maxsize, _WORK
     used: list[Route] = []
     try:
         begin = find(b"\n", pos) + 1
@@ -160,6 +166,11 @@ def publish_ordinary(link: PythonLink, data: bytes, pos: int) -> int:
             if route.groups:
                 _deliver_to_groups(link, route, size, tail, body)
             pos = stop
+            work -= route.work
+            if work < 0:
+                if link.router.turns.slice_over():
+                    break
+                work = _WORK
             begin = find(b"\n", pos) + 1
     finally:
         if used:

@@ -262,7 +262,8 @@ def _payload(link: PythonLink, data: bytes, pos: int) -> int:
         link.state = START
         link.message = None
         link.body = bytearray()
-        publish_parsed(link, message, bytes(body[:size]))
+        del body[size:]
+        publish_parsed(link, message, bytes(body))
     return pos
 
 

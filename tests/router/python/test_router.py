@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+from itertools import count
+from types import SimpleNamespace
 from typing import Any
+
+import pytest
 
 from pubsub.interfaces import PeerKind, RouterSettings
 from pubsub.router.python.backend import PythonBackend, PythonRouter
@@ -65,3 +69,21 @@ def test_pong_does_not_wait_for_the_output_of_earlier_turns() -> None:
     world.router.flush()
     assert world.feed("other", b"PING\r\n") == b"PONG\r\n"
     assert world.peers["e"].output == b""
+
+
+@pytest.mark.parametrize(("readers", "queue"), [(0, b""), (100, b""), (100, b"q%d")])
+def test_one_read_of_tiny_messages_is_divided_among_turns(readers, queue) -> None:
+    looks = count()
+    backend = SimpleNamespace(create=lambda given: PythonRouter(given, monotonic=looks.__next__))
+    world, turns = World(backend), Turns()
+    publisher, reader = world.attach("publisher"), world.attach("reader")
+    for sid in range(readers):
+        world.feed("reader", b"SUB a %b %d\r\n" % (queue and queue % sid, sid))
+    world.feed("publisher", b"PUB a 0\r\n\r\n")
+    # a slice ends at the first look at the clock
+    world.router.share_turns(turns, 1.0, 1)
+    world.feed("publisher", b"PUB a 0\r\n\r\n" * 2000)
+    assert publisher.in_msgs < 1000
+    assert reader.out_msgs < 5000
+    turns.finish()
+    assert (publisher.in_msgs, reader.out_msgs) == (2001, 2001 * readers)
