@@ -417,25 +417,27 @@ class Reclaimer:
         former places, and perhaps the former dictionary of live bytes: then this begins again."""
         upkeep, index, reverts = self._upkeep, self._index(), -1
         while reverts != upkeep.reverts:
-            reverts, left = upkeep.reverts, moved[:]
+            reverts, left = upkeep.reverts, len(moved)
             while True:
                 while index.can_revert:
                     yield upkeep.next_write()
                 index.live.setdefault(segment, 0)
                 if not left:
                     break
-                self._move_some(left, segment)
+                left = self._move_some(moved, left, segment)
                 yield upkeep.turn()
             yield upkeep.decided()
 
-    def _move_some(self, moved: array[int], segment: int) -> None:
-        """Update the places of the last messages in the list for one turn, and remove them."""
+    def _move_some(self, moved: array[int], left: int, segment: int) -> int:
+        """Update the places of the last messages in ``moved[:left]`` for one turn; return how much
+        of the array is left."""
         seconds = self._group.clock.seconds
         end = seconds() + TURN
         for _ in range(0, _SLICE, _TOGETHER):
-            part = moved[-2 * _TOGETHER :]
+            start = max(left - 2 * _TOGETHER, 0)
+            part, left = moved[start:left], start
             removed = self._index().move(zip(part[::2], part[1::2], strict=True), segment)
-            del moved[-2 * _TOGETHER :]
             self._eraser.copied(Erased(seq, place_at(segment, at)) for seq, at in removed)
-            if not moved or seconds() >= end:
-                return
+            if not left or seconds() >= end:
+                break
+        return left
