@@ -22,7 +22,7 @@ YOUNG = 5_000
 #: a hundred million allocations, since that takes a tenth of a second for each million objects.
 MIDDLE, OLD = 2, 6_500
 #: Seconds between two checks of the youngest objects, in a busy process and in an idle one. Python
-#: code replaces up to 100,000 objects per second.
+#: code replaces up to 200,000 objects per second.
 _BUSY, _IDLE = 0.1, 0.5
 #: A process is busy if it uses more than this share of a processor.
 _BUSY_SHARE = 0.05

@@ -289,6 +289,8 @@ def _detailed_info(
         del answer["state"]["subjects"]
     encoded = yield from request.encode(answer)
     yield from discard(missing)
+    if not subjects:
+        return encoded
     # no text contains this, since its quotation marks would be escaped
     return EncodedAnswer(encoded.text.replace(b'{"":0}', b"{%b}" % subjects, 1))
 

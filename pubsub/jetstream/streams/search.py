@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, cast
 
@@ -230,7 +230,9 @@ def count_subjects(
 
     :param counted: called at the moment for which the numbers hold, before they are sorted.
     """
-    found: Collected[tuple[bytes, int]] = Collected()
+    found: list[tuple[bytes, int]] = []
+    # The pairs of an index are created while they are sorted: they take as long as the counting.
+    parts: list[Iterable[tuple[bytes, int]]] = [found]
     changed: dict[bytes, int] = {}
 
     def count_again(seq: int) -> None:
@@ -242,7 +244,7 @@ def count_subjects(
     if isinstance(store, IndexedStream):
         index = store.message_index
         for part, numbers in enumerate(queries.subject_parts(index, selected)):
-            found += index.table.counts(numbers).items()
+            parts.append(index.table.counts(numbers).items())
             if part:
                 yield
     else:
@@ -251,7 +253,8 @@ def count_subjects(
         )
     yield from each_new_message(store, selected, start, count_again)
     counted()
-    unchanged = (each for each in found if each[0] not in changed) if changed else found
+    pairs = chain.from_iterable(parts.pop() for _ in range(len(parts)))
+    unchanged = (each for each in pairs if each[0] not in changed) if changed else pairs
     ordered = yield from _sorted(chain(unchanged, changed.items()))
     yield from release(found)
     return ordered

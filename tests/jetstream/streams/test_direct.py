@@ -94,7 +94,7 @@ def test_a_request_that_finds_nothing_gets_a_status(
 
 def test_a_long_request_is_read(filled: World) -> None:
     subjects = [f"S.{number}" for number in range(5000)]
-    for wanted in (["S.a"], ["S.*"]):
+    for wanted in (["S.a"], ["S.*"], ["", ">"]):
         message, end = _get(filled, {"multi_last": [*subjects, *wanted], "up_to_seq": 1})
         assert (message.payload, end.headers[0]) == (b"1", "NATS/1.0 204 EOB")
     (answer,) = _get(filled, {"multi_last": [*subjects, 1]})
