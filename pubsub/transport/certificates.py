@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 from dataclasses import dataclass
+from hashlib import sha256
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -29,6 +30,10 @@ __all__ = [
     "server_names",
     "validity_warning",
 ]
+
+#: Digests of the key files that have passed validation. Each outgoing link loads its key again, and
+#: validating an RSA key blocks the reactor for 50 ms or more.
+_validated: set[bytes] = set()
 
 
 @dataclass(frozen=True)
@@ -88,12 +93,14 @@ def load_pair(cert_file: str, key_file: str) -> LoadedCertificate:
     """
     certificate = _certificates("cert_file", cert_file)[0]
     data = _read("key_file", key_file)
+    digest = sha256(data).digest()
     try:
-        key = load_pem_private_key(data, None)
+        key = load_pem_private_key(data, None, unsafe_skip_rsa_key_validation=digest in _validated)
     except TypeError:
         raise InvalidOption(f"tls: key_file {key_file!r} is encrypted: decrypt it") from None
     except (ValueError, UnsupportedAlgorithm):
         raise InvalidOption(f"tls: key_file {key_file!r} contains no PEM private key") from None
+    _validated.add(digest)
     public = key.public_key()
     if _encoded(public) != _encoded(certificate.public_key()):
         raise InvalidOption(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from pubsub.config.options import CertificatePair, TlsOptions
 from pubsub.errors import InvalidOption
@@ -154,3 +155,23 @@ def test_certificate_may_require_a_staple(tmp_path: Path) -> None:
     ca = Authority(tmp_path)
     assert must_staple(ca.issue("a", must_staple=True).certificate)
     assert not must_staple(ca.issue("b").certificate)
+
+
+def test_rsa_key_is_validated_once_and_again_after_a_rotation(ca, monkeypatch) -> None:
+    skipped = []
+
+    def load(data, password, **options):
+        skipped.append(options["unsafe_skip_rsa_key_validation"])
+        return load_pem_private_key(data, password, **options)
+
+    monkeypatch.setattr("pubsub.transport.certificates.load_pem_private_key", load)
+    for _ in range(2):
+        issued = ca.issue("rotated", kind="rsa")
+        for _ in range(2):
+            load_pair(issued.cert_file, issued.key_file)
+    # a key that has failed is not trusted the next time
+    Path(issued.key_file).write_text("corrupt")
+    for _ in range(2):
+        with pytest.raises(InvalidOption, match="no PEM private key"):
+            load_pair(issued.cert_file, issued.key_file)
+    assert skipped == [False, True, False, True, False, False]
