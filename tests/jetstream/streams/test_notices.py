@@ -4,6 +4,7 @@ as if it did that at once."""
 from __future__ import annotations
 
 import json
+import sys
 from random import Random
 from typing import Any
 
@@ -113,6 +114,18 @@ def crowded(world: World, monkeypatch: pytest.MonkeyPatch) -> World:
     for module in (steps, arrivals):
         monkeypatch.setattr(module, "TURN", 0.0)
     return world
+
+
+def test_notified_consumers_are_not_kept_until_the_last_one(crowded, monkeypatch) -> None:
+    never_in_steps(monkeypatch)
+    crowded.publish("S.1")
+    waiting = crowded.jetstream.accounts["A"].streams["S"].stream.context.notices
+    cursors = [each for each in waiting._observers if isinstance(each, Cursor)]
+    before = [*map(sys.getrefcount, cursors)]
+    work = waiting._pass_all()
+    for _ in range(len(waiting._observers)):
+        next(work)
+    assert (len(cursors), [*map(sys.getrefcount, cursors)]) == (MANY, before)
 
 
 @pytest.mark.parametrize(
