@@ -15,7 +15,7 @@ from pubsub.store_interfaces import ISubjectFilter
 if TYPE_CHECKING:
     from pubsub.steps import Steps
 
-__all__ = ["SubjectFilter", "make_filter"]
+__all__ = ["SubjectFilter", "make_filter", "make_filter_in_steps"]
 
 #: The number of results that a filter caches. Most streams have fewer subjects.
 _REMEMBERED = 65_536
@@ -107,3 +107,24 @@ def make_filter(patterns: Sequence[str]) -> SubjectFilter | None:
     """Create a filter for these patterns; ``None`` if every subject matches."""
     wanted = [*filter(None, patterns)] if "" in patterns else patterns
     return SubjectFilter(wanted) if wanted and ">" not in wanted else None
+
+
+def make_filter_in_steps(patterns: Sequence[str]) -> Steps[tuple[list[str], SubjectFilter | None]]:
+    """Return the patterns that are not empty, and their prepared filter.
+
+    A direct get can have 250,000, for which :func:`make_filter` would take too long at once.
+    """
+    kept: list[str] = []
+    selects_all = False
+    for start in range(0, len(patterns), _LISTED):
+        if start:
+            yield
+        part = patterns[start : start + _LISTED]
+        # an empty pattern matches nothing here, unlike an empty filter
+        kept += filter(None, part)
+        selects_all |= ">" in part
+    if selects_all or not kept:
+        return kept, None
+    selected = SubjectFilter(kept)
+    yield from selected.prepare()
+    return kept, selected

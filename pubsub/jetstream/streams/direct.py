@@ -21,7 +21,7 @@ from pubsub.gojson import InvalidJson, decode_plain
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.compiled import compiled_pages
 from pubsub.jetstream.fields import InvalidField, JsonFields
-from pubsub.jetstream.filters import SubjectFilter, make_filter
+from pubsub.jetstream.filters import SubjectFilter, make_filter, make_filter_in_steps
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.status import status
 from pubsub.jetstream.streams import headers as h
@@ -475,7 +475,7 @@ class DirectGet:
 
     def _lasts(self, patterns: Sequence[str], limit: int) -> Steps[list[int]]:
         """The last message up to a sequence of each matching subject, as it is in the last step."""
-        patterns, selected = yield from _selection(patterns)
+        patterns, selected = yield from make_filter_in_steps(patterns)
         if not patterns:
             return []
         store = self._stream.store
@@ -542,27 +542,6 @@ class DirectGet:
         page = self._page(request, wanted, len(found), plain=False)
         yield from self._load(page, found)
         yield page.end((b"Nats-UpTo-Sequence", b"%d" % limit))
-
-
-def _selection(patterns: Sequence[str]) -> Steps[tuple[list[str], SubjectFilter | None]]:
-    """The patterns of ``multi_last`` that can match, and their prepared filter.
-
-    A request can have 250,000, for which the checks of ``make_filter`` would take too long at once.
-    """
-    kept: list[str] = []
-    selects_all = False
-    for start in range(0, len(patterns), _MANY):
-        if start:
-            yield
-        part = patterns[start : start + _MANY]
-        # an empty pattern matches nothing here, unlike an empty filter
-        kept += filter(None, part)
-        selects_all |= ">" in part
-    if selects_all or not kept:
-        return kept, None
-    selected = SubjectFilter(kept)
-    yield from selected.prepare()
-    return kept, selected
 
 
 def _read_simple(body: bytes) -> tuple[bytes, int]:
