@@ -189,6 +189,7 @@ class Consumer:
         now = self._seconds()
         times = sender.due_times(now, soon)
         times.append(self._progress.next_deadline())
+        self._progress.prune(stream.account.slices)
         if self.config.inactive_threshold:
             end = self._inactivity.deadline()
             times.append(None if sender.unanswered and end is not None and end <= now else end)
@@ -448,6 +449,7 @@ class Consumer:
         self._removed.update(self.sender.cursor)
         # this drops the deadlines that have ended: the timer would find too many for one turn
         self._progress.next_deadline()
+        self._progress.prune(self._stream.account.slices)
         if self._stream.replication is not None:
             self._activity.update(self.sender.last_delivered, self._last_acked)
 

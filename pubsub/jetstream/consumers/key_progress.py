@@ -15,11 +15,12 @@ The ack floor stays below all marks. A consumer that falls back to its floor mis
 from __future__ import annotations
 
 from bisect import bisect_left
-from heapq import heapify, heappop, heappush
+from heapq import heappop, heappush
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream.consumers.key_rule import keys_of, rule_of, tokens_of
 from pubsub.jetstream.extensions import COMPILED
+from pubsub.jetstream.lazy_heap import LazyHeap
 from pubsub.router.large_dicts import PlainSequenceDict
 from pubsub.steps import current_items, sort
 
@@ -37,8 +38,6 @@ __all__ = ["KeyProgress", "check_marks"]
 
 #: The number of messages whose keys are read in one step: half a millisecond.
 _TOGETHER = 512
-#: The number of outdated entries that a heap may have besides one for each valid entry.
-_SLACK = 64
 #: The number of marks that may wait to be stored: that takes two milliseconds.
 _MOST_UNSTORED = 1024
 #: Seconds until acknowledgements are committed again that the store has refused.
@@ -109,7 +108,7 @@ class KeyProgress:
         self._keys: PlainSequenceDict[bytes] = PlainSequenceDict()
         #: A heap with the marks and the pending messages that were not delivered in the order of
         #: the stream. It also has sequences that are neither any more.
-        self._early: list[int] = []
+        self._early: LazyHeap[int] = LazyHeap()
         #: a heap with the marks from ``next_seq`` on, and with former ones
         self._unstored: list[int] = []
         #: the keys of finished messages, by the number of the commit that they wait for
@@ -139,7 +138,8 @@ class KeyProgress:
         """The pending messages and the marks are other ones. :meth:`step` reads their keys."""
         progress = self._progress
         release(self.held, [*self._keys.values()])
-        self._keys, self._early = PlainSequenceDict(), sorted(progress.marks)
+        self._early.free(self._stream.account.slices)
+        self._keys, self._early = PlainSequenceDict(), LazyHeap(sorted(progress.marks))
         self._unstored = self._early[bisect_left(self._early, progress.next_seq) :]
         self._reading = self._read() if progress.pending else None
 
@@ -167,10 +167,9 @@ class KeyProgress:
         after this call."""
         progress = self._progress
         progress.marks[seq] = mark
-        if len(self._early) > 2 * (len(progress.marks) + len(progress.pending)) + _SLACK:
-            self._early = [*filter(self._is_open, self._early)]
-            heapify(self._early)
         heappush(self._early, seq)
+        most = len(progress.marks) + len(progress.pending)
+        self._early.prune(most, self._is_open, self._stream.account.slices)
         if seq < progress.next_seq:
             progress.store_mark(seq)
         else:
@@ -290,4 +289,5 @@ class KeyProgress:
         self._finished, self._reading, self._closed = {}, None, True
         for items in (self.held, self._keys):
             self._stream.account.slices.empty(items)
-        self.held, self._keys = {}, PlainSequenceDict()
+        self._early.free(self._stream.account.slices)
+        self.held, self._keys, self._early = {}, PlainSequenceDict(), LazyHeap()

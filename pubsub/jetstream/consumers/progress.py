@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.consumers.key_rule import is_mark
 from pubsub.jetstream.extensions import COMPILED
+from pubsub.jetstream.lazy_heap import LazyHeap
 from pubsub.router.large_dicts import SequenceDict
 from pubsub.steps import current_items, for_each, sort_sequences
 from pubsub.store_interfaces import ConsumerProgress, PendingAck
@@ -166,7 +167,7 @@ class Progress:
         self._again = _Redeliveries()
         #: A heap of deadlines, each with a stream sequence and the messages that have the deadline,
         #: the first message last. Entries that no longer agree with ``pending`` are ignored.
-        self._deadlines: list[tuple[float, int, list[int]]] = []
+        self._deadlines: LazyHeap[tuple[float, int, list[int]]] = LazyHeap()
         #: the seconds to add to each of these deadlines, and to those in ``pending``
         self._shift = 0.0
         if first_seq:
@@ -201,7 +202,7 @@ class Progress:
 
     def _clear(self) -> None:
         self.pending, self.counts, self._again = SequenceDict(), SequenceDict(), _Redeliveries()
-        self._deadlines, self.marks, self.withheld, self._shift = [], {}, {}, 0.0
+        self._deadlines, self.marks, self.withheld, self._shift = LazyHeap(), {}, {}, 0.0
 
     def free(self, slices: Slices) -> None:
         """Free the state in steps, before the consumer starts again or is deleted."""
@@ -210,7 +211,7 @@ class Progress:
             return
         for items in (self.pending, self.counts, self._again.numbers, self._again.seqs):
             slices.empty(items)
-        slices.empty(self._deadlines)
+        self._deadlines.free(slices)
         slices.empty(self.marks)
         slices.empty(self.withheld)
         self._clear()
@@ -449,8 +450,15 @@ class Progress:
 
     def forget_deadlines(self, slices: Slices) -> None:
         """Let no message become overdue until it has a new deadline."""
-        slices.empty(self._deadlines)
-        self._deadlines = []
+        self._deadlines.free(slices)
+        self._deadlines = LazyHeap()
+
+    def prune(self, slices: Slices) -> None:
+        """Free the deadlines that have ended behind an earlier one that has not."""
+        self._deadlines.prune(len(self.pending), self._is_awaited, slices)
+
+    def _is_awaited(self, entry: tuple[float, int, list[int]]) -> bool:
+        return skip_done(entry[2], self.pending, self._again.numbers, entry[0])
 
     def last_deadline(self) -> Steps[float]:
         """Find the latest deadline of a pending message, in steps."""

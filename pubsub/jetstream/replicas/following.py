@@ -55,7 +55,7 @@ class Following:
             if self.config is not None:
                 reserved = max(self.config.max_bytes, 0)
                 self.notes = self.notes or MessageNotes(self.config, store, self._site.now())
-                self.notes.applied(store)
+                self.notes.applied(store, self._site.slices)
         usage = self._site.usage
         usage.stored[self._storage] += stored - self._stored
         usage.reserved[self._storage] += reserved - self._reserved

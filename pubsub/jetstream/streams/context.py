@@ -86,6 +86,8 @@ class StreamContext(StreamView):
         self.timeline = Timeline(store)
         #: called when the timeline has a new setback; it must not change the stream
         self.on_setback: Callable[[], object] = lambda: None
+        #: called when the stream has become smaller; it must not change the stream
+        self.on_shrink: Callable[[], object] = lambda: None
         #: the number of backups that are being sent
         self.backups = 0
         self.ids = MessageIds(self)
@@ -186,6 +188,8 @@ class StreamContext(StreamView):
         """Report the change of the stored bytes to the account."""
         size = self.store.size
         if size != self.counted:
+            if size < self.counted:
+                self.on_shrink()
             self.account.stored(self.config.storage, size - self.counted, self.config.num_replicas)
             self.counted = size
 

@@ -73,6 +73,7 @@ class Expiry:
         self._is_catching_up = self._closed = False
         #: the end of the stream's backlog of removals after the last ones that expired
         self._noticed = 0
+        stream.on_shrink = self.prune
 
     def recall(self) -> Steps[None]:
         """Find the messages with a TTL in the store, in steps."""
@@ -208,6 +209,11 @@ class Expiry:
         self.ttls.add(seq, stored, ttl)
         if ttl != h.NO_EXPIRY and self.ttls.ends[0][1] == seq:
             self._hasten()
+        self.prune()
+
+    def prune(self) -> None:
+        """Free the TTLs of messages that were removed before their end."""
+        self.ttls.prune(self._stream.store, self._stream.account.slices)
 
     def _hasten(self) -> None:
         """Move the timer if it is too late for the first message with a TTL."""

@@ -10,10 +10,12 @@ import heapq
 from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from itertools import compress, pairwise, repeat
 from operator import itemgetter
 from typing import TYPE_CHECKING, TypeVar
 
+from pubsub.jetstream.lazy_heap import LazyHeap
 from pubsub.jetstream.store.server_records import all_records
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.duplicates import Duplicates, IdColumns
@@ -41,7 +43,7 @@ _Result = TypeVar("_Result")
 
 
 class MessageTtls:
-    """The messages that have a TTL.
+    """The messages that have a TTL, and removed ones until :meth:`prune` finds them.
 
     :ivar ends: a heap of (expiry time, sequence).
     :ivar kept: the messages with ``Nats-TTL: never``, which ``max_age`` does not remove.
@@ -49,8 +51,9 @@ class MessageTtls:
     """
 
     def __init__(self, unread: range = range(0)) -> None:
-        self.ends: list[tuple[int, int]] = []
+        self.ends: LazyHeap[tuple[int, int]] = LazyHeap()
         self.kept: SequenceDict[None] = SequenceDict()
+        self._kept_seqs: LazyHeap[int] = LazyHeap()
         self.unread = unread
         self.reader = HeaderReader(h.TTL, strict=False)
 
@@ -61,10 +64,24 @@ class MessageTtls:
 
     def add(self, seq: int, stored: int, ttl: int) -> None:
         """Add a message; ``stored`` and ``ttl`` are nanoseconds."""
-        if ttl == h.NO_EXPIRY:
-            self.kept[seq] = None
-        else:
+        if ttl != h.NO_EXPIRY:
             heapq.heappush(self.ends, (stored + ttl, seq))
+        elif seq not in self.kept:
+            self.kept[seq] = None
+            heapq.heappush(self._kept_seqs, seq)
+
+    def prune(self, store: IStreamStore, slices: Slices) -> None:
+        """Forget the messages that the store has removed, if these may be the majority."""
+        if self.ends:
+            self.ends.prune(store.messages, lambda end: store.subject_of(end[1]), slices)
+        if self._kept_seqs:
+            self._kept_seqs.prune(store.messages, partial(self._check_kept, store), slices)
+
+    def _check_kept(self, store: IStreamStore, seq: int) -> bool:
+        """Return whether a kept message exists; forget it otherwise."""
+        if not store.subject_of(seq):
+            del self.kept[seq]
+        return seq in self.kept
 
     def read_some(self, store: IStreamStore) -> None:
         """Read the first messages of ``unread``. One that cannot be read expires like others.
@@ -83,7 +100,8 @@ class MessageTtls:
 
     def free(self, slices: Slices) -> None:
         """Free the memory in steps."""
-        slices.empty(self.ends)
+        self.ends.free(slices)
+        self._kept_seqs.free(slices)
         slices.empty(self.kept)
 
 
@@ -129,7 +147,7 @@ class MessageNotes:
         if self.config.allow_msg_ttl:
             self.ttls.add_headers(values_in(h.TTL, seqs, times, headers))
 
-    def applied(self, store: IStreamStore) -> None:
+    def applied(self, store: IStreamStore, slices: Slices) -> None:
         """An entry was applied, and its messages are noted."""
         ends, added, self.last_seq = self.ttls.ends, store.last_seq - self.last_seq, store.last_seq
         if store.last_time < self._last_time - SKEW:
@@ -141,6 +159,7 @@ class MessageNotes:
             if not ends or store.subject_of(ends[0][1]):
                 break
             heapq.heappop(ends)
+        self.ttls.prune(store, slices)
 
     def read(self, store: IStreamStore, now: Callable[[], int]) -> Steps[None]:
         """Read what is only in the store of a follower, in steps. A stream that has had no ids may

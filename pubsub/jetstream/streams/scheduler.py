@@ -26,6 +26,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField, parse_moment
 from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.interfaces import IStreamObserver
+from pubsub.jetstream.lazy_heap import LazyHeap
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.fetching import NotCached, load_now, prefetch, retrying
@@ -40,7 +41,7 @@ from pubsub.jetstream.streams.schedules import (
 from pubsub.jetstream.streams.stored_headers import HeaderReader, each_part
 from pubsub.jetstream.streams.timeline import SKEW
 from pubsub.router.large_dicts import BytesDict, SequenceDict
-from pubsub.steps import current_items, empty, sort_sequences
+from pubsub.steps import current_items, sort_sequences
 from pubsub.store_interfaces import StoreFailed
 from pubsub.values.links import TURN
 
@@ -102,7 +103,7 @@ class Scheduler:
         #: the schedule of each subject
         self._seqs: BytesDict[bytes, int] = BytesDict()
         #: a heap of (time, sequence); some schedules have changed since
-        self._times: list[tuple[int, int]] = []
+        self._times: LazyHeap[tuple[int, int]] = LazyHeap()
         self._record: IConsumerStore | None = None
         self._number = self._marked = 0
         #: the last message that :meth:`recall` has read; 0 if it is not reading
@@ -169,29 +170,21 @@ class Scheduler:
         self._schedules[seq] = _Schedule(subject, time, planned)
         self._seqs[subject] = seq
         heapq.heappush(self._times, (time, seq))
-        if len(self._times) > 2 * len(self._schedules) + _MANY:
-            before, self._times = self._times, []
-            self._stream.account.slices.run(self._keep_valid(before, self._schedules))
+        self._prune()
 
-    def _keep_valid(
-        self, times: list[tuple[int, int]], schedules: Mapping[int, _Schedule]
-    ) -> Steps[None]:
-        """Move the times that are still valid to the new heap in steps, the earliest first."""
-        while times and schedules is self._schedules:
-            for _ in range(min(_READ, len(times))):
-                time, seq = entry = heapq.heappop(times)
-                known = schedules.get(seq)
-                if known is not None and known.time == time:
-                    heapq.heappush(self._times, entry)
-            self.plan()
-            yield
-        yield from empty(times)
+    def _prune(self) -> None:
+        self._times.prune(len(self._schedules), self._is_planned, self._stream.account.slices)
+
+    def _is_planned(self, entry: tuple[int, int]) -> bool:
+        known = self._schedules.get(entry[1])
+        return known is not None and known.time == entry[0]
 
     def _forget(self, seq: int) -> None:
         """End a schedule. Its message may exist."""
         subject = self._schedules.pop(seq).subject
         if self._seqs.get(subject) == seq:
             del self._seqs[subject]
+        self._prune()
         self._kept.acknowledged([seq], (0, 0))
         self._mark()
 
@@ -417,9 +410,10 @@ class Scheduler:
             self._timer.cancel()
         self._timer = None
         self._stream.account.clock_watch.discard(self._clock_set)
-        for items in (self._schedules, self._seqs, self._times):
+        for items in (self._schedules, self._seqs):
             self._stream.account.slices.empty(items)
-        self._schedules, self._seqs, self._times = SequenceDict(), BytesDict(), []
+        self._times.free(self._stream.account.slices)
+        self._schedules, self._seqs, self._times = SequenceDict(), BytesDict(), LazyHeap()
 
     # removed messages (IStreamObserver)
 

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from pubsub.jetstream import lazy_heap
 from pubsub.jetstream.streams import scheduler
 from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.store.disk import Crash, TestDisk
@@ -279,8 +280,8 @@ def test_a_schedule_fires_once_wherever_the_server_crashes() -> None:
 def test_schedules_keep_their_times_when_those_of_replaced_ones_are_dropped(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(scheduler, "_MANY", 5)
-    monkeypatch.setattr(scheduler, "_READ", 2)
+    monkeypatch.setattr(lazy_heap, "_SLACK", 5)
+    monkeypatch.setattr(lazy_heap, "_STEP", 2)
     world.stream(allow_msg_schedules=True)
     for number in range(3):
         schedule(world, moment(10 + number), subject=f"S.once.{number}")
