@@ -301,7 +301,7 @@ class ClientProtocol(RegisteredClient):
             connection_type=self.connection_type,
             nonce=self.nonce,
             tls_certificate=self.certificate(),
-            tls_chain=tuple(certificate.der for certificate in tls.peer_certificates),
+            tls_chain=tls.verified_chain,
             tls_version=tls.version,
             tls_cipher=tls.cipher_suite,
             host=self.host,

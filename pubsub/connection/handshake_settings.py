@@ -67,6 +67,9 @@ class TlsDetails:
     cipher_suite: str = ""
     #: the client's own certificate first, then the rest of its chain; empty without a certificate
     peer_certificates: tuple[PeerCertificate, ...] = ()
+    #: The certificates from the peer's own to the trusted authority, in DER format; empty if none
+    #: was verified. Only these prove anything, since a peer can send whichever others it likes.
+    verified_chain: tuple[bytes, ...] = ()
 
     def is_pinned(self, pinned: frozenset[str]) -> bool:
         """Whether the peer's certificate is in ``pinned``; an empty set accepts every peer."""

@@ -47,7 +47,7 @@ class HttpsPeers:
         if not self._certified:
             options = replace(options, pinned_certs=frozenset())
         elif outdated:
-            # Otherwise OpenSSL has verified the chain, of which a resumed session has only a part.
+            # Otherwise OpenSSL has verified the chain with the current authorities.
             chain_refusal = self._tls.chain_refusal
         refusal = tls_refusal(self._tls.details(transport), options, chain_refusal)
         if refusal:

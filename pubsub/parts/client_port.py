@@ -249,7 +249,7 @@ class _Guest(ClientProtocol):
 
     def __init__(self, context: ListenerContext, client: IProtocol) -> None:
         super().__init__(cast("ClientContext", context))
-        #: OpenSSL has checked the chain, of which a resumed session has only a part
+        #: OpenSSL has checked the chain with the current authorities
         self.is_verified = True
         self._client = client
 

@@ -176,8 +176,9 @@ class _Contexts:
                 context.set_default_verify_paths()
         if len(self._pairs) > 1:
             context.set_tlsext_servername_callback(self._choose)
-        if options.ocsp_peer is not None:
-            # OpenSSL has no chain to check when a client resumes a session
+        if options.verify or options.verify_optional or options.ocsp_peer is not None:
+            # When a client resumes a session, OpenSSL has no chain for authenticators, OCSP and
+            # reloads, and does not notice that the certificate has expired.
             context.set_options(SSL.OP_NO_TICKET)
             context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
         return context

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable
+from functools import lru_cache
 from typing import Any
 
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-from OpenSSL import SSL
+from OpenSSL import SSL, crypto
 
 from pubsub.connection.handshake import PeerCertificate, TlsDetails
 from pubsub.transport.ciphers import go_cipher_name
@@ -42,11 +43,27 @@ def tls_details(transport: Any) -> TlsDetails:
     handle = layer.getHandle() if hasattr(layer, "getHandle") else None
     if not isinstance(handle, SSL.Connection):
         return TlsDetails()
+    shown = tuple(map(describe_certificate, _peer_certificates(handle)))
     return TlsDetails(
         version=(handle.get_protocol_version_name() or "").removeprefix("TLSv"),
         cipher_suite=go_cipher_name(handle.get_cipher_name() or ""),
-        peer_certificates=tuple(map(describe_certificate, _peer_certificates(handle))),
+        peer_certificates=shown,
+        verified_chain=_verified_chain(handle, shown[0].der) if shown else (),
     )
+
+
+def _verified_chain(connection: SSL.Connection, own: bytes) -> tuple[bytes, ...]:
+    # Without verification, OpenSSL returns the chain that it has built in vain.
+    if not connection.get_verify_mode() & SSL.VERIFY_PEER:
+        return ()
+    authorities = (connection.get_verified_chain() or [])[1:]
+    return (own, *(_shared(crypto.dump_certificate(crypto.FILETYPE_ASN1, a)) for a in authorities))
+
+
+@lru_cache(maxsize=64)
+def _shared(authority: bytes) -> bytes:
+    """Return the copy of a certificate that other connections already hold."""
+    return authority
 
 
 def _peer_certificates(connection: SSL.Connection) -> Iterable[x509.Certificate]:

@@ -74,7 +74,7 @@ class ConnectionAttempt:
     nonce: bytes = b""
     #: the client's certificate in DER format, or ``b""``
     tls_certificate: bytes = b""
-    #: all certificates that the client sent, its own first, in DER format
+    #: the verified chain, from the client's certificate to the trusted authority, in DER format
     tls_chain: tuple[bytes, ...] = ()
     #: ``"1.3"`` and Go's name of the cipher suite, ``""`` without TLS
     tls_version: str = ""

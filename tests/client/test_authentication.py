@@ -34,8 +34,9 @@ def test_authenticator_receives_all_details_of_the_connection(make_server):
     server = make_server().start(Options(), Knowing(Identity()))
     server.context.nonce = lambda: "abc"
     peer = server.accept()
-    certificates = tuple(PeerCertificate(der, "", "", "") for der in (b"own", b"issuer"))
-    peer.protocol.tls = TlsDetails("1.3", "TLS_AES_128_GCM_SHA256", certificates)
+    certificates = tuple(PeerCertificate(der, "", "", "") for der in (b"own", b"stray"))
+    verified = b"own", b"issuer"
+    peer.protocol.tls = TlsDetails("1.3", "TLS_AES_128_GCM_SHA256", certificates, verified)
     server.clock.advance(1)
     peer.send(b'CONNECT {"user":"u"}\r\n')
     (attempt,) = server.context.authenticator.attempts

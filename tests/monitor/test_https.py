@@ -162,7 +162,7 @@ async def test_certificate_of_a_user_has_to_be_pinned(
 
 
 @pytest_twisted.ensureDeferred
-async def test_browser_may_resume_its_session(
+async def test_browser_that_offers_a_session_shows_its_chain_again(
     serve: Serve, browser: Browser, setting: Setting
 ) -> None:
     """A session does not contain the intermediate authorities that the browser has sent."""
@@ -172,7 +172,7 @@ async def test_browser_may_resume_its_session(
     assert await status(first) == 200
     second = browser.connect(one, first.session)
     assert await status(second) == 200
-    assert second.session_reused
+    assert not second.session_reused
 
 
 @pytest.mark.parametrize(

@@ -121,6 +121,27 @@ def test_client_without_a_certificate_is_accepted_where_it_is_optional(ca: Autho
     assert conversation.handshake().server.handshakes == 1
 
 
+@pytest.mark.parametrize("version", ["1.2", "1.3"])
+def test_verified_chain_has_the_authority_and_nothing_else_that_was_sent(
+    ca: Authority, tmp_path: Path, version: str
+) -> None:
+    """Also for a client that offers to resume its session."""
+    between, other = Authority(tmp_path, "between", issuer=ca), Authority(tmp_path, "other")
+    trusted = tmp_path / "trusted.pem"
+    trusted.write_text(Path(ca.cert_file).read_text() + Path(other.cert_file).read_text())
+    own = between.issue("device", client=True, chain=[between.certificate, other.certificate])
+    files = own.cert_file, own.key_file
+    context = client_context(ca.cert_file, certificate=files, version=version)
+    clock, session = Clock(), None
+    tls = ServerTls(ca.issue("server").options(verify=True, ca_file=str(trusted)), clock)
+    for _ in range(2):
+        conversation = Conversation(tls, clock, context, session=session).handshake()
+        conversation.receive()
+        chain = map(x509.load_der_x509_certificate, conversation.server.details.verified_chain)
+        assert [*chain] == [own.certificate, between.certificate, ca.certificate]
+        session = conversation.client.session
+
+
 def test_chain_refusal_checks_connected_clients(
     ca: Authority, refused: dict[str, Issued], tmp_path: Path
 ) -> None:

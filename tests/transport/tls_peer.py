@@ -72,10 +72,12 @@ class Conversation:
     error: ssl.SSLError | None = None
     #: maximum bytes transferred at a time, 0 for no limit
     step: int = 0
+    #: that of an earlier conversation, which the client offers to resume
+    session: ssl.SSLSession | None = None
 
     def __post_init__(self) -> None:
         self._in, self._out = ssl.MemoryBIO(), ssl.MemoryBIO()
-        self.client = self.context.wrap_bio(self._in, self._out, server_hostname=self.host)
+        self.client = self.context.wrap_bio(self._in, self._out, False, self.host, self.session)
         self.server.makeConnection(self.transport)
         self.transport.protocol = self.server
         self._started = False

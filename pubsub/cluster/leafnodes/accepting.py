@@ -263,7 +263,6 @@ class AcceptedLeaf(LeafProtocol):
 
     def call_authenticator(self) -> Any:
         """Call the authenticator."""
-        certificates = self.tls.peer_certificates
         attempt = ConnectionAttempt(
             connect=self.connect.fields(),
             peer=self.address(),
@@ -271,7 +270,7 @@ class AcceptedLeaf(LeafProtocol):
             connection_type=self.connection_type,
             nonce=self.nonce.encode("ascii", "replace"),
             tls_certificate=self.certificate(),
-            tls_chain=tuple(certificate.der for certificate in certificates),
+            tls_chain=self.tls.verified_chain,
             tls_version=self.tls.version,
             tls_cipher=self.tls.cipher_suite,
             host=self.host,
