@@ -3,7 +3,8 @@
 A handshake applies ``pinned_certs``, ``min_version``, ``verify`` and ``ca_file`` once. The
 connection stores the result, and :func:`tls_refusal` checks it against the current options, for
 clients, routes, gateways, leaf nodes and ``https_port`` alike. Cipher suites and curves are not
-checked: the peer may support others than the ones it used.
+checked: the peer may support others than the ones it used. Nor are the dates of certificates,
+which count at the handshake.
 """
 
 from __future__ import annotations

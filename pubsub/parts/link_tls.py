@@ -127,13 +127,15 @@ class LinkTls:
         valid.
 
         :param remote: the options for connecting to that server; ``None`` if it connected to this
-            one. If the files in these options can no longer be read, the certificate is refused.
+            one. If their ``ca_file`` can no longer be read, the certificate is refused.
         """
-        if remote is not None:
-            from pubsub.transport.tls import ClientTls
+        if remote is None:
+            return self.listener.chain_refusal(details) if self.listener is not None else ""
+        if remote.insecure:
+            return ""
+        from pubsub.transport.verification import Authorities
 
-            try:
-                return ClientTls(remote, "").chain_refusal(details)
-            except InvalidOption as error:
-                return str(error)
-        return self.listener.chain_refusal(details) if self.listener is not None else ""
+        try:
+            return Authorities(remote.ca_file).refusal(details.peer_certificates)
+        except InvalidOption as error:
+            return str(error)

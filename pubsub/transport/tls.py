@@ -47,8 +47,9 @@ from pubsub.transport.handshake_pace import HandshakePace
 from pubsub.transport.tls_details import tls_details
 from pubsub.transport.tls_protocol import TlsFactory
 from pubsub.transport.verification import (
+    Authorities,
     CertificateRefused,
-    chain_refusal,
+    trust,
     verify_clients,
     verify_server,
 )
@@ -143,6 +144,8 @@ class _Contexts:
         self._pairs = pairs
         self.default = self._make(pairs)
         self._named = [self._make(self._alike(pair)) for pair in pairs] if len(pairs) > 1 else []
+        verifies = options.verify or options.verify_optional
+        self.authorities = Authorities(options.ca_file) if verifies else None
 
     def _alike(self, pair: LoadedCertificate) -> list[LoadedCertificate]:
         """Return ``pair`` and the other pairs for the same names, which may have keys of other
@@ -168,12 +171,10 @@ class _Contexts:
                 pair.use_in(context)
         if options.verify or options.verify_optional:
             verify_clients(context, required=options.verify)
+            trust(context, options.ca_file)
             if options.ca_file:
-                context.load_verify_locations(options.ca_file)
                 # tells clients with several certificates which one to send
                 context.load_client_ca(options.ca_file.encode())
-            else:
-                context.set_default_verify_paths()
         if len(self._pairs) > 1:
             context.set_tlsext_servername_callback(self._choose)
         if options.verify or options.verify_optional or options.ocsp_peer is not None:
@@ -336,9 +337,9 @@ class ServerTls:
         :param details: the result of its handshake.
         :param remote: unused; required by :data:`pubsub.connection.tls_refusal.ChainRefusal`.
         """
-        options, shown = self.options, details.peer_certificates
-        if options.verify or (options.verify_optional and shown):
-            return chain_refusal(shown, self._contexts.default)
+        authorities, shown = self._contexts.authorities, details.peer_certificates
+        if authorities is not None and (shown or self.options.verify):
+            return authorities.refusal(shown)
         return ""
 
     @staticmethod
@@ -387,11 +388,7 @@ class ClientTls:
                 pair.use_in(context)
         if self._verify:
             verify_server(context)
-            if options.ca_file:
-                load_authorities(options.ca_file)
-                context.load_verify_locations(options.ca_file)
-            else:
-                context.set_default_verify_paths()
+            trust(context, options.ca_file)
             context.set_info_callback(self._handshake_progressed)
         self._context = context
 
@@ -435,11 +432,6 @@ class ClientTls:
 
         self._context.set_ocsp_client_callback(received)
         self._staple_wanted = True
-
-    def chain_refusal(self, details: TlsDetails) -> str:
-        """Return why the certificate of a connected server would be refused now, ``""`` if it is
-        valid."""
-        return chain_refusal(details.peer_certificates, self._context) if self._verify else ""
 
     def _handshake_progressed(self, connection: SSL.Connection, where: int, ret: int) -> None:
         """Check at the end of the handshake whether the certificate is for the expected server."""

@@ -9,7 +9,7 @@ from typing import Any
 
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-from OpenSSL import SSL, crypto
+from OpenSSL import SSL
 
 from pubsub.connection.handshake import PeerCertificate, TlsDetails
 from pubsub.transport.ciphers import go_cipher_name
@@ -56,8 +56,8 @@ def _verified_chain(connection: SSL.Connection, own: bytes) -> tuple[bytes, ...]
     # Without verification, OpenSSL returns the chain that it has built in vain.
     if not connection.get_verify_mode() & SSL.VERIFY_PEER:
         return ()
-    authorities = (connection.get_verified_chain() or [])[1:]
-    return (own, *(_shared(crypto.dump_certificate(crypto.FILETYPE_ASN1, a)) for a in authorities))
+    authorities = (connection.get_verified_chain(as_cryptography=True) or [])[1:]
+    return (own, *(_shared(each.public_bytes(Encoding.DER)) for each in authorities))
 
 
 @lru_cache(maxsize=64)

@@ -16,13 +16,17 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from OpenSSL import SSL, crypto
 
 from pubsub.connection.handshake_settings import PeerCertificate
+from pubsub.transport.certificates import load_authorities
 from pubsub.transport.tls_details import distinguished_name
 
 #: pyOpenSSL's binding of OpenSSL
 _lib: Any = SSL._lib  # type: ignore[attr-defined]
 _ffi: Any = SSL._ffi  # type: ignore[attr-defined]
 
-__all__ = ["CertificateRefused", "chain_refusal", "verify_clients", "verify_server"]
+__all__ = ["Authorities", "CertificateRefused", "trust", "verify_clients", "verify_server"]
+
+#: OpenSSL's X509_V_FLAG_NO_CHECK_TIME, for which pyOpenSSL has no name
+_NO_CHECK_TIME = 0x200000
 
 #: numbers of X509_verify_cert whose alerts are unknown_ca, certificate_expired, bad_certificate
 _UNKNOWN_CA, _EXPIRED, _BAD = 20, 10, 28
@@ -66,26 +70,52 @@ def verify_server(context: SSL.Context) -> None:
     _set_verify(context, SSL.VERIFY_PEER, {})
 
 
-def chain_refusal(shown: tuple[PeerCertificate, ...], context: SSL.Context) -> str:
-    """Return why the authorities of ``context`` do not verify a certificate now, ``""`` if they do.
+def trust(context: SSL.Context, ca_file: str) -> None:
+    """Let a context trust the authorities in a file, or those of the system for ``""``.
 
-    This is for peers that are connected when a reload changes the authorities. It costs about
-    0.2 ms.
-
-    :param shown: the peer's own certificate and the rest of its chain.
+    :raises pubsub.errors.InvalidOption: the file is invalid.
     """
-    if not shown:
-        return "tls: client didn't provide a certificate"
-    certificate, *others = (x509.load_der_x509_certificate(each.der) for each in shown)
-    store = context.get_cert_store()
-    assert store is not None  # OpenSSL creates one with each context
-    chain = [crypto.X509.from_cryptography(other) for other in others]
-    own = crypto.X509.from_cryptography(certificate)
-    try:
-        crypto.X509StoreContext(store, own, chain).verify_certificate()
-    except crypto.X509StoreContextError as refused:
-        return _refusal(refused.certificate.to_cryptography(), refused.errors[0])
-    return ""
+    if ca_file:
+        # loaded only for a better error message than OpenSSL's
+        load_authorities(ca_file)
+        context.load_verify_locations(ca_file)
+    else:
+        context.set_default_verify_paths()
+
+
+class Authorities:
+    """Verifies the certificates of peers that are connected when a reload changes ``ca_file``.
+
+    The dates of a certificate count only at its handshake: a connection outlives the short-lived
+    certificate with which it began, and its peer may have renewed that long ago.
+
+    :raises pubsub.errors.InvalidOption: as :func:`trust`.
+    """
+
+    def __init__(self, ca_file: str) -> None:
+        # The context owns the store. It makes no handshakes, which must check the dates.
+        self._context = SSL.Context(SSL.TLS_METHOD)
+        trust(self._context, ca_file)
+        store = self._context.get_cert_store()
+        assert store is not None  # OpenSSL creates one with each context
+        store.set_flags(_NO_CHECK_TIME)
+        self._store = store
+
+    def refusal(self, shown: tuple[PeerCertificate, ...]) -> str:
+        """Return why no authority vouches for a certificate, ``""`` if one does. It costs about
+        0.2 ms.
+
+        :param shown: the peer's own certificate and the rest of its chain.
+        """
+        if not shown:
+            return "tls: client didn't provide a certificate"
+        loaded = (x509.load_der_x509_certificate(each.der) for each in shown)
+        own, *chain = map(crypto.X509.from_cryptography, loaded)
+        try:
+            crypto.X509StoreContext(self._store, own, chain).verify_certificate()
+        except crypto.X509StoreContextError as refused:
+            return _refusal(refused.certificate.to_cryptography(), refused.errors[0])
+        return ""
 
 
 def _refuse(connection: SSL.Connection, certificate: Any, error: int, depth: int, ok: int) -> bool:

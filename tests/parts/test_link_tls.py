@@ -15,15 +15,16 @@ from tests.certs import Authority
 
 
 def test_each_direction_is_verified_with_its_own_options(tmp_path: Path) -> None:
-    """The listener and the remote use different authorities."""
+    """The listener and the remote use different authorities. The dates do not count."""
     ours, theirs = Authority(tmp_path, "ours"), Authority(tmp_path, "theirs")
     options = ours.issue("server").options(verify=True, ca_file=ours.cert_file)
     tls, remote = LinkTls(ServerTls(options)), TlsOptions(ca_file=theirs.cert_file)
     for authority, accepted, dialled in ((ours, True, False), (theirs, False, True)):
-        certificate = describe_certificate(authority.issue("peer", both=True).certificate)
+        certificate = describe_certificate(authority.expired("peer").certificate)
         details = TlsDetails("1.3", "", (certificate,))
         assert (tls.chain_refusal(details, None) == "") is accepted
         assert (tls.chain_refusal(details, remote) == "") is dialled
+        assert tls.chain_refusal(details, TlsOptions(insecure=True)) == ""
     assert LinkTls(None).chain_refusal(TlsDetails(), None) == ""
 
 

@@ -151,7 +151,6 @@ def test_chain_refusal_checks_connected_clients(
     certificates = {
         "": (ca.issue("known", client=True).certificate,),
         UNKNOWN: (refused["another authority"].certificate,),
-        LATE: (refused["expired"].certificate,),
     }
     tls = ServerTls(ca.issue("server").options(verify=True, ca_file=ca.cert_file))
     for reason, shown in certificates.items():
@@ -163,6 +162,15 @@ def test_chain_refusal_checks_connected_clients(
     assert tls.chain_refusal(details()) == "tls: client didn't provide a certificate"
 
 
+def test_dates_count_only_at_the_handshake(ca: Authority, tmp_path: Path) -> None:
+    tls = ServerTls(ca.issue("server").options(verify=True, ca_file=ca.cert_file), clock := Clock())
+    late, stranger = ca.expired(client=True), Authority(tmp_path, "other").expired(client=True)
+    assert tls.chain_refusal(details(late.certificate)) == ""
+    assert UNKNOWN in tls.chain_refusal(details(stranger.certificate))
+    context = client_context(ca.cert_file, certificate=(late.cert_file, late.key_file))
+    assert LATE in str(Conversation(tls, clock, context).handshake().server.lost)
+
+
 def test_chain_refusal_ignores_certificates_without_verify(
     ca: Authority, refused: dict[str, Issued]
 ) -> None:
@@ -172,16 +180,6 @@ def test_chain_refusal_ignores_certificates_without_verify(
     optional = ServerTls(replace(issued.options(ca_file=ca.cert_file), verify_optional=True))
     assert optional.chain_refusal(details()) == ""
     assert UNKNOWN in optional.chain_refusal(details(other_certificate))
-
-
-def test_chain_refusal_checks_connected_servers(ca: Authority, tmp_path: Path) -> None:
-    """Unless ``insecure`` is set."""
-    server = details(ca.issue("server").certificate)
-    other_certificate = details(Authority(tmp_path, "other").issue("stranger").certificate)
-    secure = ClientTls(TlsOptions(ca_file=ca.cert_file), "localhost")
-    assert secure.chain_refusal(server) == ""
-    assert UNKNOWN in secure.chain_refusal(other_certificate)
-    assert ClientTls(TlsOptions(insecure=True), "x").chain_refusal(other_certificate) == ""
 
 
 def details(*certificates: x509.Certificate) -> TlsDetails:
