@@ -253,6 +253,28 @@ def test_a_store_commits_pubrec_before_pubrel(fleet: Fleet) -> None:
     assert [call[2:] for call in fleet.calls()] == [(5, 9, 77), (7, 9, 77), (0xE0, b"")]
 
 
+@pytest.mark.parametrize("version", [4, 5])
+@pytest.mark.parametrize(
+    ("flags", "packets", "releases"),
+    [
+        (QOS1, [PUBREC, PUBCOMP], 1),
+        (QOS1, [PUBREC, PUBACK, PUBREC, PUBCOMP], 2),
+        (QOS1, [PUBCOMP, PUBACK], 0),
+        (QOS2, [PUBACK, PUBCOMP, PUBREC], 0),
+    ],
+)
+def test_an_acknowledgement_of_another_qos_ends_neither_the_connection_nor_the_delivery(
+    fleet: Fleet, version: int, flags: int, packets: list[int], releases: int
+) -> None:
+    device = fleet.device(version)
+    device.mqtt.send(b"a", b"", b"x", flags, (), 77, 9)
+    device.say()
+    assert device.say(b"".join(ack(each, 9) for each in packets[:-1])) == ack(PUBREL, 9) * releases
+    assert fleet.calls() == []
+    assert device.say(ack(packets[-1], 9) + PING) == PONG
+    assert calls(fleet, "acknowledged") == [(packets[-1] >> 4, 9, 77)]
+
+
 def test_a_packet_above_the_clients_maximum_is_left_out(fleet: Fleet) -> None:
     device = fleet.device(5, max_packet_out=7)
     device.subscribe(b"a")

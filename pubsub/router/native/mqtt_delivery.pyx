@@ -14,7 +14,7 @@ from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport UINT32_MAX, int64_t
 from libc.string cimport memchr, memcmp, memcpy
 
-from pubsub.router.mqtt_faults import too_large, wrong_packet
+from pubsub.router.mqtt_faults import too_large
 from pubsub.router.mqtt_filters import PARENT
 from pubsub.wire.mqtt.packets import name_of
 
@@ -611,9 +611,9 @@ cdef int acknowledged(MqttOutput client, int kind, int packet_id, bint refused) 
     cdef int state = token & 7
     token >>= 3
     if state != kind:
-        if state != 0 and state != PUBLISH and (kind != PUBREC or state == PUBACK):
-            raise wrong_packet(kind, packet_id)
-        if kind == PUBREC and (state == 0 or state == PUBCOMP) and not refused:
+        if kind == PUBREC and state == PUBACK and not refused:
+            send_release(client, packet_id, token)
+        elif kind == PUBREC and (state == 0 or state == PUBCOMP) and not refused:
             acknowledge(client, PUBREL, packet_id, 0)
         return 0
     if client.copies is not None:

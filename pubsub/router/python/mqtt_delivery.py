@@ -12,6 +12,10 @@ PUBREC    the client                          PUBREL with a token, otherwise PUB
 PUBREL    ``release``, after a commit         PUBCOMP
 PUBCOMP   the client                          the id is free
 ========  ==================================  =========================================
+
+Any other acknowledgement is ignored: some clients repeat those of an earlier connection, whose ids
+may be in use again. A PUBREC always gets its PUBREL. For a message with QoS 1, only the PUBCOMP
+after that shows that the client has read the message.
 """
 
 from __future__ import annotations
@@ -20,7 +24,7 @@ from collections import Counter, deque
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.errors import SlowConsumer
-from pubsub.router.mqtt_faults import too_large, wrong_packet
+from pubsub.router.mqtt_faults import too_large
 from pubsub.router.mqtt_filters import NOT_OWN, PARENT, MqttFilters, grant_of
 from pubsub.router.mqtt_interfaces import Grant, IMqttHandler, MqttSettings
 from pubsub.router.python.delivery import stall_limit, stall_publisher, traced_payload
@@ -297,9 +301,9 @@ class MqttOutput:
         """Process PUBACK, PUBREC or PUBCOMP."""
         state, token = self._window.get(packet_id, (0, 0))
         if state != kind:
-            if state not in (0, PUBLISH) and (kind != PUBREC or state == PUBACK):
-                raise wrong_packet(kind, packet_id)
-            if kind == PUBREC and state in (0, PUBCOMP) and not refused:
+            if kind == PUBREC and state == PUBACK and not refused:
+                self.release(packet_id, token)
+            elif kind == PUBREC and state in (0, PUBCOMP) and not refused:
                 self._acknowledge(PUBREL, packet_id)
             return
         if self.copies:
