@@ -34,12 +34,22 @@ __all__ = ["Deliveries"]
 
 #: QoS in the flags of a PUBLISH
 _QOS, _QOS_2 = 6, 4
+#: Seconds after which nats-server repeats a message by default, which a client may be waiting for.
+_STUCK = 30.0
 
 
 class Deliveries:
     """The messages of the store for one connection."""
 
-    __slots__ = ("_ack_wait", "_deadline", "_session", "_spare", "_unanswered", "_waiting")
+    __slots__ = (
+        "_ack_wait",
+        "_deadline",
+        "_is_silent",
+        "_session",
+        "_spare",
+        "_unanswered",
+        "_waiting",
+    )
 
     def __init__(self, session: ClientSession) -> None:
         client = session.client
@@ -51,6 +61,8 @@ class Deliveries:
         #: only with ``ack_wait``: by packet id, when a message is due again, and the message
         self._unanswered: dict[int, tuple[float, Any]] = {}
         self._deadline: Deadline | None = None
+        #: without ``ack_wait``: whether nothing was acknowledged since the window was found full
+        self._is_silent = False
         #: the messages and bytes that may still be withheld; ``None`` before the first
         self._spare: tuple[int, int] | None = None
 
@@ -86,6 +98,27 @@ class Deliveries:
             mqtt.wants_room = True
         if done:
             session.send("acknowledged", pack_ids(done))
+        may_expect_repeats = is_persistent and session.client.version < 5
+        if may_expect_repeats and not self._ack_wait and self._deadline is None:
+            self._watch_window()
+
+    def _watch_window(self) -> None:
+        session = self._session
+        if not (session.mqtt.room or self._is_silent or session.is_closed):
+            self._is_silent = True
+            deadlines = session.client.context.deadlines
+            self._deadline = deadlines.add(_STUCK, Deliveries._warn_if_stuck, self)
+
+    def _warn_if_stuck(self) -> None:
+        self._deadline = None
+        if self._is_silent:
+            text = (
+                f"The client has acknowledged none of its messages for {_STUCK:.0f} s, and gets no"
+                " more; they are repeated only when it reconnects, unless mqtt.ack_wait is set"
+            )
+            self._session.client.log(LogLevel.warn, text)
+        else:
+            self._watch_window()
 
     def _withhold(self, *message: bytes) -> bool:
         """Return whether the window has room to keep a forbidden message for later."""
@@ -113,7 +146,7 @@ class Deliveries:
 
     def acknowledged(self, events: list[tuple[int, int, int]]) -> None:
         """Process the acknowledgements of one read."""
-        session = self._session
+        session, self._is_silent = self._session, False
         for _, packet_id, _ in events if self._unanswered else ():
             self._unanswered.pop(packet_id, None)
         done = [token for kind, _, token in events if kind != PUBREC]
