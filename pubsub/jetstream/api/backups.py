@@ -6,6 +6,8 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar
 
+from twisted.logger import Logger
+
 from pubsub.jetstream import errors
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.api.requests import ApiRequest, Body, Row, check_file_name
@@ -22,6 +24,8 @@ if TYPE_CHECKING:
     from pubsub.steps import Steps
 
 __all__ = ["ROWS"]
+
+_log = Logger()
 
 
 @dataclass(eq=False, repr=False)
@@ -52,6 +56,8 @@ def _snapshot(request: ApiRequest) -> Steps[dict[str, Any]]:
     def finished(error: str) -> None:
         fields = {"stream": name, "start": start, "end": render_moment(account.now())}
         outcome = {"error": error} if error else {}
+        if error:
+            _log_failure(request, "backup", name, error)
         _advise(request, "snapshot_complete", name, {**fields, "client": client, **outcome})
 
     send = partial(
@@ -79,6 +85,19 @@ def _snapshot(request: ApiRequest) -> Steps[dict[str, Any]]:
 
 def _advise(request: ApiRequest, kind: str, stream: str, fields: dict[str, Any]) -> None:
     request.account.advisories.publish(kind, f"STREAM.{kind.upper()}.{stream}", fields)
+
+
+def _log_failure(request: ApiRequest, kind: str, stream: str, error: str) -> None:
+    """A client that has gone learns of no error, and cannot report it."""
+    account = request.account
+    if account.faults.admits((account.name, stream)):
+        _log.warn(
+            "Stream {account} > {stream}: a {kind} has failed: {error}",
+            account=account.name,
+            stream=stream,
+            kind=kind,
+            error=error,
+        )
 
 
 @dataclass(eq=False, repr=False)
@@ -113,6 +132,12 @@ def _restore(request: ApiRequest) -> Steps[dict[str, Any]]:
         )
         kind = {"type": "io.nats.jetstream.api.v1.stream_create_response"}
         if isinstance(result, ApiError):
+            _log_failure(
+                request,
+                "restore",
+                name,
+                result.to_json()["description"].removeprefix("restore failed: "),
+            )
             return {**kind, "error": result.to_json()}
         info = describe_stream(account.find(name))
         # as in nats-server

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from twisted.logger import capturedLogs, formatEvent
 
 from pubsub.jetstream.backups.archive import END, MAGIC, ArchiveEntry, pack_entry
 from pubsub.jetstream.backups.packing import PACKERS
@@ -221,6 +222,10 @@ def test_other_data_is_refused(world: World) -> None:
 def test_a_client_that_stops_sending_leaves_no_stream(world: World) -> None:
     subject = world.request("STREAM.RESTORE.S", {"config": _CONFIG})["deliver_subject"]
     world.send(subject, _archive(_STATE))
-    world.advance(6)
+    with capturedLogs() as events:
+        world.advance(6)
+    assert [*map(formatEvent, events)] == [
+        "Stream A > S: a restore has failed: restore for stream 'A > S' is stalled"
+    ]
     assert world.send(subject, b"x") == []
     world.stream()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from twisted.logger import capturedLogs, formatEvent
+
 from pubsub.jetstream.backups.archive import ArchiveEntry, ArchiveReader
 from pubsub.wire.s2 import S2Reader
 from tests.jetstream.backups.copies import back_up
@@ -47,8 +49,10 @@ def test_large_streams_are_sent_in_chunks_as_fast_as_the_client_reads(world: Wor
     )
     world.advance(0.1)
     assert [len(chunk.payload) for chunk in got] == [1024, 1024]
-    world.advance(5)
+    with capturedLogs() as events:
+        world.advance(5)
     assert got[-1].headers[0] == "NATS/1.0 408 No Flow Response"
+    assert [*map(formatEvent, events)] == ["Stream A > S: a backup has failed: No Flow Response"]
 
 
 def test_a_client_that_does_not_subscribe_gets_nothing(world: World) -> None:
