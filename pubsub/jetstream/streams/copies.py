@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from twisted.logger import Logger
+
 from pubsub.jetstream.compiled import compiled_copies
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.counters import add_copied
@@ -32,10 +34,13 @@ _CARRIED_OUT = (b"Nats-Expected-", b"Nats-Batch-")
 class Copies:
     """Stores the copied messages of one stream."""
 
+    _log = Logger()
+
     def __init__(self, stream: StreamContext, intake: Intake, expiry: Expiry) -> None:
         self.expiry = expiry
         self._stream = stream
         self._intake = intake
+        self._has_warned = False
 
     def store(self, subject: bytes, headers: bytes, payload: bytes, time: int) -> int:
         """Store a message; return its sequence.
@@ -112,4 +117,17 @@ class Copies:
         # an origin without TTLs does not check the header
         if config.allow_msg_ttl and h.is_ttl(given.get(h.TTL, b"")):
             allowed[h.TTL] = given[h.TTL]
+        elif config.max_age and h.TTL in given and not self._has_warned:
+            self._check_expiry(given[h.TTL])
         return allowed
+
+    def _check_expiry(self, ttl: bytes) -> None:
+        """nats-server keeps such a copy, so that a publisher can override ``max_age``."""
+        if h.is_ttl(ttl) and h.read_ttl(ttl) == h.NO_EXPIRY and self._stream.may_log():
+            self._has_warned = True
+            self._log.warn(
+                "Stream {account} > {stream}: max_age also removes copies with 'Nats-TTL: never';"
+                " set allow_msg_ttl to keep them",
+                account=self._stream.account.name,
+                stream=self._stream.config.name,
+            )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from twisted.logger import capturedLogs, formatEvent
 
 from tests.jetstream.origins.worlds import Files, add, fill, messages, state
 from tests.jetstream.world import World
@@ -95,6 +96,22 @@ def test_roll_ups_replace_messages_if_the_mirror_allows_them(world: World) -> No
     fill(world, 3)
     world.publish("O.a", b"last", "Nats-Rollup: sub")
     assert [each.payload for each in messages(world)] == [b"last"]
+
+
+@pytest.mark.parametrize("origin", [{"mirror": {"name": "O"}}, {"sources": [{"name": "O"}]}])
+@pytest.mark.parametrize("allowed", [False, True])
+def test_a_copy_that_never_expires_is_kept_or_the_log_says_how_to_keep_it(
+    world: World, origin: dict[str, object], allowed: bool
+) -> None:
+    world.stream("O", allow_msg_ttl=True)
+    add(world, **origin, max_age=200 * 10**9, allow_msg_ttl=allowed)
+    world.advance(1)
+    with capturedLogs() as events:
+        for _ in range(2):
+            world.publish("O.a", b"", "Nats-TTL: never")
+    assert sum("set allow_msg_ttl" in formatEvent(each) for each in events) == (not allowed)
+    world.advance(201)
+    assert len(messages(world)) == 2 * allowed
 
 
 def test_a_full_mirror_continues_when_it_has_room(world: World) -> None:
