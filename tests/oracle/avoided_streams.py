@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.oracle.situation import Rules, Situation, matches
+from tests.oracle.situation import Rules, Situation
 from tests.oracle.view import Info, filters, origins
 
 RULES = Rules()
@@ -150,21 +150,9 @@ def external_origin_of_a_full_stream(s: Situation) -> object:
 
 
 @RULES.add
-def interest_with_unselected_messages(s: Situation) -> object:
-    """At a change to ``interest``, nats-server examines only messages that a consumer selects. It
-    removes the others by chance: at a restart, or when a consumer is deleted."""
-    if s.request != "STREAM.UPDATE" or s.config.get("retention") == "interest":
-        return False
-    wanted = [one for each in s.stream["consumers"].values() for one in filters(each["config"])]
-    subjects = s.stream["state"].get("subjects", ())
-    unselected = any(not any(matches(each, subject) for each in wanted) for subject in subjects)
-    return s.fields.get("retention") == "interest" and wanted and unselected
-
-
-@RULES.add
 def start_behind_messages_of_former_consumers(s: Situation) -> object:
-    """A backup without consumers has messages in which none is interested. If a new consumer starts
-    behind them, the two servers remove them on different occasions: a restart, a reset, a timer."""
+    """A backup without consumers, or a change to ``interest``, leaves messages that none needs. If
+    a new consumer starts behind them, the two servers remove them on different occasions."""
     starts_later = s.fields.get("config", {}).get("deliver_policy", "all") != "all"
     if not starts_later or s.config.get("retention") != "interest":
         return False
@@ -173,7 +161,9 @@ def start_behind_messages_of_former_consumers(s: Situation) -> object:
         m.subject.endswith(f".{s.name}") and m.fields.get("no_consumers") for m in backups
     )
     is_restored = any((step.action, step.argument) == ("restore", s.name) for step in s.view.steps)
-    return is_bare and is_restored and s.stream["state"]["messages"]
+    return ((is_bare and is_restored) or s.has_new_retention(s.name)) and s.stream["state"][
+        "messages"
+    ]
 
 
 @RULES.add

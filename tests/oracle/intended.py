@@ -132,6 +132,16 @@ def _keeps_skipped_messages(d: Difference, s: Situation) -> object:
     )
 
 
+def _keeps_unselected_messages(d: Difference, s: Situation) -> object:
+    """A change to ``interest`` leaves them. nats-server removes them when any consumer ends or
+    changes; in a cluster, also those at the beginning of the stream when it checks its state."""
+    stream = s.view.owner_of(d.path, 2)
+    if not (s.request.startswith("CONSUMER.") or s.view.setup.servers > 1) or not is_higher(d):
+        return False
+    config = stream["config"]
+    return config["retention"] == "interest" and s.has_new_retention(config["name"])
+
+
 def _begins_at_one(d: Difference, s: Situation) -> bool:
     """With ``first_seq`` 1, a mirror of nats-server asks for that sequence instead of all."""
     if d.path.endswith("first_seq"):
@@ -188,6 +198,8 @@ INTENDED = [
         _restores_all_or_nothing, diverges=True),
     Row(r"state\.messages", "a work queue keeps the messages that a consumer has skipped",
         _keeps_skipped_messages, diverges=True),
+    Row(r"state\.messages", "messages from before a change to interest wait for their consumer",
+        _keeps_unselected_messages, diverges=True),
     Row(r"body\.error", "the SQLite store does not compress",
         lambda d, s: s.view.setup.backend == "sqlite" and "support compression" in str(d.ours),
         diverges=True),

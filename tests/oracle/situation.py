@@ -105,6 +105,14 @@ class Situation:
         }
         return len(filters) > 1
 
+    def has_new_retention(self, stream: str) -> bool:
+        """Whether the history has several retention policies for a stream."""
+        bodies = (step.messages[0] for step in self.view.steps if step.messages)
+        subjects = (f"{API}STREAM.CREATE.{stream}", f"{API}STREAM.UPDATE.{stream}")
+        return (
+            len({m.fields.get("retention", "limits") for m in bodies if m.subject in subjects}) > 1
+        )
+
     @property
     def has_readers(self) -> bool:
         """Whether a new message of the stream may be delivered at once."""

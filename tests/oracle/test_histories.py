@@ -98,6 +98,31 @@ def test_a_request_with_no_wait_ends_as_in_nats_server(
     assert (history.steps, history.mismatch, history.ended) == (numbered, None, "")
 
 
+@pytest.mark.parametrize("last", [api("CONSUMER.DELETE.S.b"), Step("restart")], ids=str)
+def test_a_change_to_interest_removes_no_more_than_in_nats_server(
+    followed_server: str, last: Step
+) -> None:
+    def consumer(name: str) -> Step:
+        config = {"durable_name": name, "ack_policy": "explicit", "filter_subject": f"S.{name}"}
+        return api(f"CONSUMER.CREATE.S.{name}", {"stream_name": "S", "config": config})
+
+    stream = {"name": "S", "subjects": ["S.*"]}
+    steps = [
+        api("STREAM.CREATE.S", stream),
+        send(*(Message(f"S.{name}") for name in "cabac")),
+        consumer("a"),
+        api("CONSUMER.MSG.NEXT.S.a"),
+        send(Message("<ack S.a.2>", "+ACK")),
+        api("STREAM.UPDATE.S", stream | {"retention": "interest"}),
+        consumer("b"),
+        last,
+    ]
+    numbered = [replace(step, number=number) for number, step in enumerate(steps)]
+    history = repeat(Programs([followed_server]), Setup(), numbered)
+    assert (history.steps, history.mismatch) == (numbered, None)
+    assert ("wait for their consumer" in history.ended) == (last.action != "restart")
+
+
 def _with_fault(followed_server: str, fault: str) -> Programs:
     """Our server runs this statement before it starts."""
     main = "from pubsub.__main__ import main; sys.exit(main())"

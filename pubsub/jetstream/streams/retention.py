@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, TypeGuard, cast
 
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.filters import SubjectFilter
+from pubsub.jetstream.filters import SubjectFilter, make_filter_in_steps
 from pubsub.jetstream.service_rules import rules_of
 from pubsub.jetstream.store.capabilities import capabilities
 from pubsub.jetstream.store.changes import existing
@@ -402,12 +402,21 @@ class Retention:
         """Go on with a removal of unneeded messages that an earlier leader has begun."""
         if known := OwnRecord.RELEASING.get(self._stream.store):
             self._record = known[1]
-            self._stream.work.run(self.remove_unneeded)
+            self._released = {None: 0}
+            self._stream.work.run(self._remove_released)
 
-    def remove_unneeded(self) -> Steps[None]:
-        """Remove the messages that no consumer needs, in steps."""
-        self._released = {None: 0}
-        return self._remove_released()
+    def apply_policy(self) -> Steps[None]:
+        """Remove the messages that their consumers are done with, in steps, after the retention has
+        changed. As in nats-server, those that no consumer selects stay, since their consumers may
+        still be added; but a stream without any consumer keeps nothing."""
+        patterns: list[str] = []
+        for count, reader in enumerate([*self._stream.readers.values()], 1):
+            patterns += reader.config.filters or (">",)
+            if not count % _SINGLE:
+                yield
+        _, selected = yield from make_filter_in_steps(patterns)
+        self._released[selected] = 0
+        yield from self._remove_released()
 
     def _remove_released(self) -> Steps[None]:
         stream, released, self._released = self._stream, self._released, {}

@@ -273,7 +273,7 @@ class Stream:
                 yield from self.context.ids.prepare_removals()
         yield from self.retention.apply_limits()
         if before.retention != config.retention:
-            yield from self.retention.remove_unneeded()
+            yield from self.retention.apply_policy()
         self.expiry.stop()
         if config.allow_msg_ttl and not before.allow_msg_ttl:
             yield from self.expiry.recall()

@@ -93,6 +93,27 @@ def test_messages_are_removed_with_the_last_consumer_that_selects_them(world: Wo
     assert _sequences(world) == [2]
 
 
+@pytest.mark.parametrize(
+    ("filters", "left"),
+    [([], []), (["S.a"], [2, 3, 4]), (["S.a", "S.b"], [3, 4]), (["S.a", ""], [2, 3, 4])],
+)
+def test_a_change_to_interest_keeps_the_messages_of_consumers_that_are_still_to_come(
+    world: World, filters: list[str], left: list[int]
+) -> None:
+    world.stream()
+    for subject in ("S.a", "S.b", "S.c", "S.a"):
+        world.publish(subject)
+    for number, subject in enumerate(filters):
+        world.consumer(f"c{number}", filter_subject=subject)
+        world.send(world.pull({"batch": 1}, f"c{number}")[0].reply)
+    world.request("STREAM.UPDATE.S", {"name": "S", "subjects": ["S.>"], "retention": "interest"})
+    assert _sequences(world) == left
+    world.consumer("late", filter_subject="S.c")
+    for message in world.pull({"batch": 1}, "late"):
+        world.send(message.reply)
+    assert _sequences(world) == [seq for seq in left if seq != 3 or "" in filters]
+
+
 def test_lower_limits_are_kept_at_once(world: World) -> None:
     world.stream()
     for _ in range(5):
