@@ -34,6 +34,7 @@ from pubsub.auth.callout_answer import Callout
 from pubsub.auth.callout_keys import CalloutKeys
 from pubsub.auth.callout_request import raw_user, request_claims
 from pubsub.auth.jwt.users import verified
+from pubsub.auth.permissions import predicates
 from pubsub.auth.proxies import require_proxy
 from pubsub.auth.users import UserList, has_credentials
 from pubsub.config.options import Options
@@ -46,6 +47,7 @@ from pubsub.errors import (
     AuthenticationFailed,
     AuthorizationViolation,
     CredentialsError,
+    MaximumAccountConnectionsExceeded,
     NotConfigured,
     ProxyRequired,
     RequestTimeout,
@@ -77,8 +79,10 @@ XKEY_HEADER = b"Nats-Server-Xkey"
 #: The prefix of reply subjects, which sets them apart for deny lists. The permissions of services
 #: may allow no more than ``_INBOX.>``.
 _INBOX = "_INBOX._AUTH"
+#: nats-server's prefix, which may be all that the permissions of a service allow
+_SYSTEM_INBOX = "$SYS._INBOX"
 #: the requests and the answers, also those for a nats-server in the cluster
-_CONFIDENTIAL = (AUTH_SUBJECT, f"{_INBOX}.>", "$SYS._INBOX.>")
+_CONFIDENTIAL = (AUTH_SUBJECT, f"{_INBOX}.>", f"{_SYSTEM_INBOX}.>")
 #: the start of every JWT, which distinguishes it from an encrypted answer
 _JWT = b"eyJ"
 #: Seconds between two log lines about refusals, since many clients can be refused at once.
@@ -89,11 +93,11 @@ _Rest = Callable[[ConnectionAttempt], "_Answer | Deferred[_Answer]"]
 
 
 class _CalloutClient(InternalClient):
-    """Sends requests whose reply subjects begin with :data:`_INBOX`."""
+    """Sends requests whose reply subjects begin with ``prefix``."""
 
-    def __init__(self, server: IServerAccess, account: str) -> None:
+    def __init__(self, server: IServerAccess, account: str, prefix: str) -> None:
         super().__init__(server.router, account, server.clock)
-        self._inbox = f"{_INBOX}.{secrets.token_hex(8)}".encode("ascii")
+        self._inbox = f"{prefix}.{secrets.token_hex(8)}".encode("ascii")
 
 
 @implementer(IServerAuthenticator)
@@ -111,6 +115,7 @@ class CalloutAuthenticator:
 
     def __init__(self, options: Options, wall: Callable[[], float] = time.time) -> None:
         self._configured = _configured(options)
+        self._prefix = _reply_prefix(options)
         self._allowed = AllowedAlgorithms(options.allowed_algorithms)
         self._timeout: float = options.authorization.timeout
         self._no_auth_user = options.no_auth_user
@@ -190,12 +195,27 @@ class CalloutAuthenticator:
             raise result
         callout = self._callout(result, attempt)
         if callout is not None and _user_id(result, attempt, callout) not in callout.auth_users:
+            if isinstance(result, Identity) and self._has_no_room(result, callout, attempt):
+                raise AuthenticationFailed(
+                    f"the account {result.account!r} is full", MaximumAccountConnectionsExceeded()
+                )
             return self._delegate(callout, attempt, result)
         if isinstance(result, AuthenticationFailed):
             raise result
         if result is None:
             raise AuthenticationFailed("the credentials are unknown")
         return self._protected(result, callout.account if callout is not None else "")
+
+    def _has_no_room(self, user: Identity, callout: Callout, attempt: ConnectionAttempt) -> bool:
+        """Whether this server's connections fill the account of a known client, so that the
+        service need not be asked. The registration also counts those of other servers."""
+        is_sentinel = callout.claims is not None and callout.allowed_accounts
+        if attempt.connected or attempt.kind is PeerKind.LEAF or is_sentinel:
+            return False
+        accounts, name = self._server.accounts, user.account
+        account = accounts.find(name)
+        limit = account.limits.max_connections if account is not None else -1
+        return limit != -1 and accounts.connections(name) + accounts.leafnodes(name) >= limit
 
     def _callout(
         self, result: Identity | AuthenticationFailed | None, attempt: ConnectionAttempt
@@ -296,7 +316,7 @@ class CalloutAuthenticator:
 
     def _client(self, account: str) -> IInternalClient:
         if account not in self._clients:
-            self._clients[account] = _CalloutClient(self._server, account)
+            self._clients[account] = _CalloutClient(self._server, account, self._prefix)
         return self._clients[account]
 
     def _decide(
@@ -380,6 +400,23 @@ def _configured(options: Options) -> Callout | None:
     return Callout(
         callout.account, callout.issuer, callout.auth_users, callout.allowed_accounts, callout.xkey
     )
+
+
+def _reply_prefix(options: Options) -> str:
+    """Return the prefix on which the configured users of the service may answer."""
+    callout = options.authorization.auth_callout
+    if callout is None:
+        return _INBOX
+    rules = [
+        predicates(user.permissions).publish
+        for user in options.users
+        if user.account == callout.account and (user.nkey or user.user) in callout.auth_users
+    ]
+
+    def allowed(prefix: str) -> int:
+        return sum(rule(f"{prefix}.0.0".encode("ascii")) for rule in rules if rule is not None)
+
+    return max(_INBOX, _SYSTEM_INBOX, key=allowed)
 
 
 def _known_user(result: Identity | AuthenticationFailed | None) -> str:

@@ -167,7 +167,9 @@ def issuing_account(user: UserClaims, callout: Callout) -> str:
             raise CredentialsError("wrong issuer for auth callout response")
         allowed = callout.allowed_accounts
         if allowed and user.audience not in allowed:
-            raise CredentialsError(f"account {user.audience[:_MAX_WORDS]!r} is not allowed")
+            raise CredentialsError(
+                f"account {user.audience[:_MAX_WORDS]!r} is not allowed: add it to allowed_accounts"
+            )
         return user.audience
     account = user.account
     if account != callout.account and not (

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
 from twisted.internet.defer import CancelledError
 from zope.interface.verify import verifyObject
 
-from pubsub.auth.callout import CalloutPlugin
+from pubsub.auth.callout import CalloutAuthenticator, CalloutPlugin
 from pubsub.config.options import Options
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.errors import (
     AuthenticationFailed,
+    MaximumAccountConnectionsExceeded,
     NotConfigured,
     ProxyRequired,
 )
@@ -23,6 +25,7 @@ from pubsub.interfaces import (
     PeerKind,
     Permissions,
 )
+from pubsub.values.accounts import AccountLimits, AccountOptions, UserOptions
 from pubsub.wire.headers import get_header
 from tests.auth.callout_service import EXCLUDED, Case, attempt_of
 from tests.conftest import LoggedFailures
@@ -155,7 +158,42 @@ def test_users_of_the_global_account_and_leaf_nodes_are_always_delegated() -> No
 def test_service_may_only_assign_allowed_accounts() -> None:
     case = Case(allowed_accounts=("A",))
     case.service.decide = case.service.allowing(aud="B")
-    assert case.refusal() == "auth callout: account 'B' is not allowed"
+    assert case.refusal() == "auth callout: account 'B' is not allowed: add it to allowed_accounts"
+
+
+def test_service_is_not_asked_about_a_user_whose_account_is_full() -> None:
+    """nats-server: TestAuthCalloutNotInvokedOnAccountMaxConnections."""
+    case, ann = Case(), attempt_of(user="ann", **{"pass": "right"})
+    accounts = case.server.accounts
+    accounts.update(AccountOptions("B", limits=AccountLimits(max_connections=2)))
+    accounts.clients["B"] = 1
+    assert isinstance(case.authenticate(ann), Identity)
+    accounts.leafs["B"] = 1
+    assert isinstance(case.authenticate(ann).fault, MaximumAccountConnectionsExceeded)
+    assert len(case.service.requests) == 1
+    # a connected client is one of those that fill the account
+    assert isinstance(case.authenticate(replace(ann, connected=True)), Identity)
+
+
+@pytest.mark.parametrize(
+    ("allowed", "prefix"),
+    [
+        (None, b"_INBOX._AUTH."),
+        (("_INBOX.>",), b"_INBOX._AUTH."),
+        (("_INBOX.>", "$SYS.>"), b"_INBOX._AUTH."),
+        (("$SYS._INBOX.>",), b"$SYS._INBOX."),
+    ],
+)
+def test_reply_subject_is_one_that_the_service_may_use(
+    allowed: tuple[str, ...] | None, prefix: bytes
+) -> None:
+    case = Case()
+    user = UserOptions("auth", account="AUTH", permissions=Permissions(publish_allow=allowed))
+    callout = CalloutAuthenticator(replace(case.options, users=(user,)), lambda: NOW)
+    callout.use_server(case.server)
+    callout.use_rest(lambda attempt: None)
+    callout.authenticate(attempt_of())
+    assert case.service.requests[0].message.reply.startswith(prefix)
 
 
 def test_user_in_the_account_of_the_service_may_not_publish_requests(case: Case) -> None:

@@ -23,6 +23,7 @@ from pubsub.errors import (
 )
 from pubsub.interfaces import Identity, Permissions
 from pubsub.process.identity import ServerIdentity
+from pubsub.values.accounts import AccountLimits
 from tests.auth.callout_service import EXCLUDED, Case, Others, Request, Service
 from tests.credentials.tokens import encode
 from tests.system.fakes import NOW
@@ -299,3 +300,13 @@ def test_account_may_change_while_the_service_decides(change: dict[str, Any], re
 
     mode.service.decide = decide
     assert reason in mode.refusal()
+
+
+@pytest.mark.parametrize("allowed", [[], ["*"]])
+def test_full_account_refuses_a_sentinel_only_if_it_leads_nowhere_else(allowed: list[str]) -> None:
+    mode = Operator(allowed_accounts=allowed)
+    accounts = mode.server.accounts
+    full = AccountLimits(max_connections=0)
+    accounts.update(replace(accounts.options[mode.name], limits=full))
+    mode.case.authenticate(user="sentinel", **{"pass": "right"})
+    assert len(mode.service.requests) == len(allowed)
