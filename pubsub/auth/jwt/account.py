@@ -26,6 +26,7 @@ from pubsub.credentials.allowed import ALL_ALGORITHMS, AllowedAlgorithms
 from pubsub.credentials.claims import PermissionClaims, time_problem
 from pubsub.credentials.jwt import KeyOf, decode_activation, no_key
 from pubsub.errors import BadSubjectTransform, ConfigError, CredentialsError
+from pubsub.router.mappings import AccountMapper
 from pubsub.router.subjects import is_publishable
 from pubsub.values.account_hashes import expand_export, expand_import, expand_mapping
 from pubsub.values.accounts import (
@@ -45,7 +46,7 @@ from pubsub.values.accounts import (
 from pubsub.values.identity import Permissions, ResponsePermission
 from pubsub.values.jetstream import TIER, JetStreamLimits
 
-__all__ = ["account_options", "check_activation", "permissions_of"]
+__all__ = ["account_options", "check_activation", "mapping_problems", "permissions_of"]
 
 _log = Logger()
 _T = TypeVar("_T")
@@ -85,8 +86,8 @@ def permissions_of(claims: PermissionClaims) -> Permissions | None:
 def account_options(claims: AccountClaims) -> AccountOptions:
     """Return the account that these claims describe.
 
-    As in nats-server, invalid exports are logged and ignored. The validity of imports depends on
-    other accounts, so :mod:`pubsub.accounts` checks them.
+    As in nats-server, invalid exports and mappings are logged and ignored. The validity of imports
+    depends on other accounts, so :mod:`pubsub.accounts` checks them.
     """
     limits = claims.limits
     # Tools write them, and nats-server accepts them, so they cannot be refused.
@@ -105,7 +106,7 @@ def account_options(claims: AccountClaims) -> AccountOptions:
         ),
         jetstream=_jetstream(limits),
         default_permissions=permissions_of(claims.default_permissions),
-        mappings=_expanded(expand_mapping, _mappings(claims), claims.subject),
+        mappings=_expanded(_valid_mapping, _mappings(claims), claims.subject),
         trace=_trace(claims.trace),
         expires=float(claims.expires),
         name_tag=claims.name,
@@ -147,6 +148,31 @@ def _mappings(claims: AccountClaims) -> Iterator[MappingEntry]:
             source,
             tuple(WeightedDestination(d.subject, d.weight, d.cluster) for d in destinations),
         )
+
+
+def _valid_mapping(entry: MappingEntry, account: str) -> MappingEntry:
+    """Return the mapping with its functions of the account expanded.
+
+    :raises pubsub.errors.BadSubjectTransform: the router could not apply it.
+    """
+    try:
+        expanded = expand_mapping(entry, account)
+        AccountMapper((expanded,))
+    except BadSubjectTransform as error:
+        raise BadSubjectTransform(f"mapping {entry.source!r} of {account}: {error}") from error
+    return expanded
+
+
+def mapping_problems(claims: AccountClaims) -> Iterator[str]:
+    """Yield why :func:`account_options` would leave mappings out.
+
+    As in nats-server, these only refuse a push: a JWT that is stored already keeps working.
+    """
+    for entry in _mappings(claims):
+        try:
+            _valid_mapping(entry, claims.subject)
+        except BadSubjectTransform as error:
+            yield str(error)
 
 
 def _expanded(

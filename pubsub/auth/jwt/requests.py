@@ -17,6 +17,7 @@ from twisted.internet.defer import Deferred, DeferredLock
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from pubsub.auth.jwt.account import mapping_problems
 from pubsub.auth.jwt.deletions import accounts_to_delete
 from pubsub.auth.jwt.resolvers.directory import AccountDirectory, Deletion
 from pubsub.auth.jwt.validation import account_problems
@@ -297,7 +298,7 @@ class DirectoryRequests:
 
     @staticmethod
     def _wrong(claims: AccountClaims) -> str:
-        problems = account_problems(claims)
+        problems = account_problems(claims) or [*mapping_problems(claims)]
         return f"validation errors: [{' '.join(problems)}]" if problems else ""
 
     # list and delete

@@ -321,3 +321,10 @@ def test_claims_without_an_effect_are_logged() -> None:
         "the limit 'data' has no effect",
         "cluster_traffic has no effect",
     ]
+
+
+def test_invalid_mapping_of_a_stored_jwt_is_logged_and_leaves_the_others() -> None:
+    with capturedLogs() as events:
+        found = options(mappings={"a.*": [{"subject": "b.$2"}], "c": [{"subject": "d"}]})
+    assert [entry.source for entry in found.mappings] == ["c"]
+    assert ["mapping 'a.*'" in formatEvent(event) for event in events] == [True]

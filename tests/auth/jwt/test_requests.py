@@ -114,6 +114,22 @@ def test_invalid_claims_are_refused(s, subject):
     assert s.directory.load(s.name) == ""
 
 
+@pytest.mark.parametrize(
+    "destinations",
+    [
+        [{"subject": "b.$2"}],
+        [{"subject": "b.{{unknown(1)}}"}],
+        [{"subject": "b.{{account-hash-import()}}"}],
+        [{"subject": "b", "weight": 50}] * 2,
+    ],
+)
+def test_mapping_that_cannot_be_applied_is_refused(s, destinations):
+    """nats-server: TestClaimValidateRejectsBadMappings."""
+    error = s.request(ANY, s.world.account_jwt(mappings={"a.*": destinations}))["error"]
+    assert error["description"].startswith("jwt validation failed - validation errors: [mapping")
+    assert s.directory.load(s.name) == ""
+
+
 def test_jwt_of_another_account_is_refused(s):
     error = s.request(ONE, s.world.account_jwt(KeyPair.generate("A")))
     assert error == failed(
