@@ -124,19 +124,29 @@ def parse_command_line(
             settings=settings,
             places=loaded.places,
         )
-    if not all(warning.endswith(ONLY_TUNES) for warning in loaded.warnings):
-        raise ConfigError("\n".join(loaded.warnings))
-    digest = loaded.options.config_digest
-    text = "".join(f"{warning}\n" for warning in loaded.warnings)
-    text += f"{PROGRAM}: configuration file {path} is valid ({digest})\n"
     return CommandLine(
         Action.TEST,
         loaded.options,
-        text=text,
+        text=_verdict(loaded, path),
         config_file=path,
         settings=settings,
         places=loaded.places,
     )
+
+
+def _verdict(loaded: Loaded, path: str) -> str:
+    """Return the output of ``-t``.
+
+    :raises ConfigError: a warning is about a mistake, which nats-server's ``-t`` rejects, too.
+    """
+    # imported here, because a server without a file does not need them
+    from pubsub.config.differences import differences
+    from pubsub.config.lexer import INVISIBLE
+
+    if not all(warning.endswith((ONLY_TUNES, INVISIBLE)) for warning in loaded.warnings):
+        raise ConfigError("\n".join(loaded.warnings))
+    valid = f"{PROGRAM}: configuration file {path} is valid ({loaded.options.config_digest})"
+    return "".join(f"{line}\n" for line in (*loaded.warnings, *differences(loaded.options), valid))
 
 
 # reading flags

@@ -20,23 +20,30 @@ Differences from nats-server's lexer: ``]`` ends a number (``[1,2]``), CRLF may 
 order mark is skipped, and a map key may begin with ``/``. These are errors, since such a file is
 certainly damaged: a key without a value before ``}``, an outer brace that is never closed, NUL
 characters, a quotation mark as the last character of the file, containers deeper than MAX_DEPTH.
+
+An invisible character in an unquoted word, such as a no-break space from a web page, is a part of
+it, as in nats-server. Skipping it would change a ``store_dir`` or a password that is in use, so it
+causes a warning.
 """
 
 from __future__ import annotations
 
 import enum
 import re
+import unicodedata
 from bisect import bisect_right
 from collections.abc import Iterator
 from typing import NamedTuple, NoReturn
 
 from pubsub.errors import ConfigSyntaxError
 
-__all__ = ["Item", "Kind", "Lexer"]
+__all__ = ["INVISIBLE", "Item", "Kind", "Lexer"]
 
 #: Maximum nesting of containers. nats-server's options need 6 levels. The limit prevents a
 #: RecursionError in functions that process the result recursively.
 MAX_DEPTH = 100
+#: The end of the warning about an invisible character.
+INVISIBLE = "remove it, or use quotes if it is intended"
 
 
 class Kind(enum.Enum):
@@ -109,9 +116,11 @@ class Lexer:
 
     :param text: the whole file; with undecodable bytes as surrogate escapes.
     :param file: its name in error messages.
+    :param warnings: receives a line for each word with an invisible character.
     """
 
-    def __init__(self, text: str, file: str = "") -> None:
+    def __init__(self, text: str, file: str = "", warnings: list[str] | None = None) -> None:
+        self._warnings = [] if warnings is None else warnings
         self._text = text.removeprefix("\ufeff")
         self._file = file
         self._at = 0
@@ -144,6 +153,21 @@ class Lexer:
             self._text.encode("utf-8", "surrogateescape")
         except UnicodeEncodeError as error:
             self._fail("invalid Unicode character; save the file as UTF-8", error.start)
+
+    def _check_word(self, start: int, what: str) -> None:
+        """Warn of an invisible character in the unquoted word that ends here."""
+        word = self._text[start : self._at]
+        if word.isprintable():
+            return
+        for index, char in enumerate(word):
+            # some scripts and emoji need the joiners between their characters
+            is_joiner = char in "\u200c\u200d" and 0 < index < len(word) - 1
+            if unicodedata.category(char) in ("Zs", "Zl", "Zp", "Cc", "Cf") and not is_joiner:
+                name = f"U+{ord(char):04X} {unicodedata.name(char, '')}".rstrip()
+                message = f"the invisible character {name} is a part of this {what}; {INVISIBLE}"
+                place = self._position(start + index)
+                self._warnings.append(str(ConfigSyntaxError(message, self._file, *place)))
+                return
 
     def _position(self, offset: int) -> tuple[int, int]:
         line = bisect_right(self._lines, offset)
@@ -198,6 +222,7 @@ class Lexer:
             key = self._quoted_key(char)
         else:
             key = self._match(_KEY)
+            self._check_word(start, "key")
             if key.lower() == "include" and _KEYWORD_ENDS.match(self._text, self._at):
                 yield self._include()
                 return
@@ -398,6 +423,7 @@ class Lexer:
             if self._peek() != "\\":
                 break
             parts.append(self._escape())
+        self._check_word(start, "value")
         text = _joined(parts)
         if self._peek() == "'":
             self._at += 1

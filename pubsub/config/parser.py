@@ -55,22 +55,27 @@ def parse(
     *,
     read_file: ReadFile | None = None,
     environ: Mapping[str, str] | None = None,
+    warnings: list[str] | None = None,
 ) -> dict[str, Token]:
     """Parse the text of a configuration into its entries.
 
     :param file: its path, for messages and as the base of its includes.
     :param read_file: reads included files; without it an include is an error.
     :param environ: environment variables.
+    :param warnings: receives a line for each probable mistake.
     :raises ConfigError: with the position; ConfigSyntaxError for invalid syntax.
     """
     including = (os.path.normpath(file),) if file else ()
     text = text.removeprefix("\ufeff")
-    parser = _Parser(text, file, read_file, environ or {}, including, frozenset(), _Expansion())
-    return parser.parse()
+    expansion = _Expansion([] if warnings is None else warnings)
+    return _Parser(text, file, read_file, environ or {}, including, frozenset(), expansion).parse()
 
 
 def parse_file(
-    path: str, read_file: ReadFile, environ: Mapping[str, str] | None = None
+    path: str,
+    read_file: ReadFile,
+    environ: Mapping[str, str] | None = None,
+    warnings: list[str] | None = None,
 ) -> dict[str, Token]:
     """Parse the configuration file at ``path`` into its entries.
 
@@ -80,13 +85,14 @@ def parse_file(
         raw = as_utf8(read_file(path))
     except OSError as error:
         raise ConfigError(f"open {path}: {_reason(error)}") from error
-    return parse(_decoded(raw), path, read_file=read_file, environ=environ)
+    return parse(_decoded(raw), path, read_file=read_file, environ=environ, warnings=warnings)
 
 
 class _Expansion:
     """What the variables and includes of one configuration have added. Each is parsed once."""
 
-    def __init__(self) -> None:
+    def __init__(self, warnings: list[str]) -> None:
+        self.warnings = warnings
         self.files: dict[str, dict[str, Token]] = {}
         self.variables: dict[str, Value] = {}
         #: the bytes of all included files
@@ -131,7 +137,7 @@ class _Parser:
         self._expansion = expansion
         #: the containers of other files around this text
         self._depth = depth
-        self._lexer = Lexer(text, file)
+        self._lexer = Lexer(text, file, expansion.warnings)
         self._file = file
         self._read_file = read_file
         self._environ = environ

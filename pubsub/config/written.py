@@ -6,7 +6,7 @@ blocks, so it starts sooner.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from pubsub.config.blocks.readers import finish_block, special
@@ -45,21 +45,24 @@ def read_written(
 
     :raises ConfigError: the error; ConfigErrors if there are several.
     """
+    warnings: list[str] = []
     if text is None:
         assert read_file is not None, "without a text, the file must be read"
-        written = parse_file(path, read_file, environ)
+        written = parse_file(path, read_file, environ, warnings)
     else:
-        written = parse(text, path, read_file=read_file, environ=environ)
-    return read_entries(path, written)
+        written = parse(text, path, read_file=read_file, environ=environ, warnings=warnings)
+    return read_entries(path, written, warnings)
 
 
-def read_entries(path: str, written: dict[str, Token]) -> Written:
+def read_entries(path: str, written: dict[str, Token], warnings: Sequence[str] = ()) -> Written:
     """Read entries that were parsed from the file at ``path``, or that a program has made.
 
+    :param warnings: those of the parser.
     :raises ConfigError: the error; ConfigErrors if there are several.
     """
     digest = config_digest(written)
     reading = _Reading()
+    reading.warnings += warnings
     if not written:
         reading.warnings.append(f"{path}: config has no values or is empty")
     reading.block(Token(written), "")

@@ -31,14 +31,16 @@ def load_options(path: str, keywords: Mapping[str, object]) -> Loaded:
 
     :raises pubsub.errors.ConfigError: the file or a keyword is invalid.
     """
-    entries = parse_file(path, read_file, os.environ) if path else {}
+    warnings: list[str] = []
+    entries = parse_file(path, read_file, os.environ, warnings) if path else {}
     given = _entries(keywords, ())
     block = given.get("jetstream", Token(False)).value
     if isinstance(block, dict) and (key := _keys(block, "jetstream").get("store_dir")):
         # the file may have this option at its top level, which takes precedence over the block
         given.setdefault("store_dir", block[key])
     entries = _merged(entries, given, "")
-    loaded = from_written(read_entries(path, _on_loopback(entries, "")), path, read_file, {})
+    written = read_entries(path, _on_loopback(entries, ""), warnings)
+    loaded = from_written(written, path, read_file, {})
     for entry in loaded.options.listen:
         # their output would wait for a timer of that reactor
         if {"ssl", "tls"} & {*entry.split(":")[:2]}:

@@ -1,0 +1,112 @@
+"""The warnings of ``-t`` about options that mean something else in nats-server.
+
+Configurations for earlier releases rely on this server's meaning, so it stays. Such a file is
+valid, and a server that starts with it logs nothing. ``docs/topics/differences.rst`` lists the
+differences.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from pubsub.config.options import Options
+from pubsub.values.identity import SYSTEM_ACCOUNT
+from pubsub.values.places import Path
+
+__all__ = ["differences"]
+
+#: The most accounts that a warning names.
+_NAMED = 5
+
+#: the option, and the rest of a sentence that begins with "unlike nats-server,"
+_Found = Iterator[tuple[Path | str, str]]
+
+
+def differences(options: Options) -> list[str]:
+    """Return a line for each difference that can affect a server with these options."""
+    checks = (_callout, _default_permissions, _proxies, _monitoring, _certificates)
+    return [
+        str(options.places.error(f"warning: unlike nats-server, {text}", path))
+        for check in checks
+        for path, text in check(options)
+    ]
+
+
+def _listed(names: Iterable[str]) -> str:
+    first = sorted(names)
+    return ", ".join(first[:_NAMED]) + (", ..." if len(first) > _NAMED else "")
+
+
+def _callout(options: Options) -> _Found:
+    callout = options.authorization.auth_callout
+    if callout is None or not callout.allowed_accounts:
+        return
+    # the option exists to keep these two accounts away from the service
+    usual = {callout.account, options.system_account or SYSTEM_ACCOUNT}
+    others = {each.name for each in options.accounts} - usual - {*callout.allowed_accounts}
+    if others:
+        yield (
+            "authorization.auth_callout.allowed_accounts",
+            "allowed_accounts also limits the accounts that the service can assign: clients that "
+            f"it puts into {_listed(others)} are refused. To allow an account, add it to the list, "
+            "and its configured users to auth_users",
+        )
+
+
+def _default_permissions(options: Options) -> _Found:
+    callout, leafnodes = options.authorization.auth_callout, options.leafnodes
+    of_leafs = {leafnodes.account, *(user.account for user in leafnodes.users)}
+    for account in options.accounts:
+        name, affected = account.name, []
+        if account.default_permissions is None:
+            continue
+        if callout is not None and name in (callout.allowed_accounts or (name,)):
+            affected.append("users of the auth callout without permissions")
+        if leafnodes.port and name in of_leafs:
+            affected.append("the users in leafnodes.authorization")
+        if affected:
+            yield (
+                ("accounts", name, "default_permissions"),
+                f"default_permissions of {name} also restrict {' and '.join(affected)}",
+            )
+
+
+def _proxies(options: Options) -> _Found:
+    authorization = options.authorization
+    if authorization.proxy_required and not (authorization.user or authorization.token):
+        yield (
+            "authorization.proxy_required",
+            "proxy_required refuses all clients without a trusted proxy, not only those with the "
+            "token or the single user. To exempt some users, set it for each of the others instead",
+        )
+
+
+def _monitoring(options: Options) -> _Found:
+    if (options.http_port or options.https_port) and options.places.find(("max_connections",)):
+        yield (
+            "max_connections",
+            "/healthz fails while max_connections is reached. A probe that restarts the server "
+            "should use /healthz?js-enabled-only=true",
+        )
+    if not (options.https_port and options.tls and options.tls.verify) or options.http_users:
+        return
+    blocks = [options.tls, options.websocket.tls, options.mqtt.tls, options.leafnodes.tls]
+    blocks += [remote.tls for remote in options.leafnodes.remotes]
+    if any(tls is not None and tls.ocsp_peer is not None for tls in blocks):
+        yield (
+            "https_port" if options.places.find(("https_port",)) else "https",
+            "ocsp_peer does not make the HTTPS monitoring port require a client certificate, so "
+            "everybody who reaches it can read it. To protect it, name certificates in http_users",
+        )
+
+
+def _certificates(options: Options) -> _Found:
+    resolver = options.resolver
+    if resolver is not None and resolver.tls is not None and resolver.tls.pinned_certs:
+        yield "resolver_tls", "pinned_certs in resolver_tls applies: it must list the resolver's key"
+    if options.ocsp.mode == "always" and (options.cluster.tls or options.gateway.tls):
+        yield (
+            "ocsp",
+            "this server staples no OCSP response when it connects to another one, so a "
+            "nats-server with stapling refuses its routes and gateways",
+        )
