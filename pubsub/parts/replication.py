@@ -27,6 +27,7 @@ from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.store.files.keys import encrypted_framing, load_secret, plain_framing
 from pubsub.jetstream.streams.config import FILE, MEMORY
 from pubsub.parts.interest_flush import InterestFlush
+from pubsub.parts.leader_migration import LeaderMigration
 from pubsub.parts.stores import encryption_keys
 from pubsub.steps import wait_until
 from pubsub.store_interfaces import StoreFailed, StoreProblem
@@ -90,6 +91,7 @@ class Replication:
         self.meta = self.founding.meta
         self._upkeep = CatalogUpkeep(self.meta, access.clock, time.time_ns)
         self._operations: MetaOperations | None = None
+        self._migration: LeaderMigration | None = None
 
     def start(self) -> None:
         """Go on as a member, or listen for other servers."""
@@ -104,8 +106,12 @@ class Replication:
     def tick(self) -> None:
         """Announce this server, and continue what has had to wait."""
         self.founding.tick()
-        if self._service.cluster is not None:
-            self._service.cluster.lag.tick()
+        if (cluster := self._service.cluster) is not None:
+            cluster.lag.tick()
+            if self._migration is None and self._state.options.leafnodes.remotes:
+                self._migration = LeaderMigration(self._access, self._state, cluster.homes)
+        if self._migration is not None and not self._is_leaving:
+            self._migration.tick()
         self._upkeep.consider()
 
     @property
@@ -149,11 +155,13 @@ class Replication:
         )
         report = Report(usage.stored[FILE], usage.stored[MEMORY], self._is_leaving)
         disk, cluster = self._service.disk, self._service.cluster
+        # the balance would bring back the streams that have migrated
+        migrates = self._migration is not None and self._migration.accounts
         return record, report._replace(
             is_slow=disk.is_slow,
             sync_micros=round(disk.pace * 1e6),
             leaders=len(cluster.homes.balance) if cluster is not None else 0,
-            balances=options.jetstream.balance_leaders,
+            balances=options.jetstream.balance_leaders and not migrates,
             is_full=cluster is not None and cluster.room.is_disk_full,
         )
 
@@ -246,6 +254,8 @@ class Replication:
 
     async def _retire(self) -> None:
         self._is_leaving = True
+        if self._migration is not None:
+            self._migration.close()
         self.founding.consider()
         if not self._has_joined:
             return

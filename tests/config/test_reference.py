@@ -42,7 +42,7 @@ def test_module_writes_the_page(tmp_path: Path) -> None:
         "   * - ``log_format``\n     - ``text``, ``json``\n     - ``text``\n",
         "   * - ``logtime``\n     - boolean\n     - true\n",
         "     - Timestamp log entries (``-T, --logtime``, *reload*).\n",
-        "\nJetStream\n   | ``leafnodes › remotes``: ``jetstream_cluster_migrate``",
+        "\nTLS to a proxy\n   | ``leafnodes › remotes › proxy``: ``tls``",
     ],
 )
 def test_rows_show_type_default_flag_and_reload(line: str) -> None:

@@ -111,6 +111,10 @@ class LeafRemoteOptions:
     #: do not mask the frames, if the hub allows that
     ws_no_masking: bool = False
     compression: CompressionOptions = DEFAULT_COMPRESSION
+    #: without this link, hand the account's streams over to servers that have one
+    jetstream_cluster_migrate: bool = False
+    #: seconds without the link before that
+    leader_migrate_delay: float = 0.0
 
     @property
     def key(self) -> tuple[object, ...]:

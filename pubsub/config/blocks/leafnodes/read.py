@@ -36,7 +36,6 @@ from pubsub.config.tokens import Token
 from pubsub.config.urls import split_url
 from pubsub.config.values import Warn, convert, invalid, string_list
 from pubsub.credentials.nkeys import KeyKind, is_public_key
-from pubsub.errors import UnsupportedOption
 from pubsub.values.compression import AUTO, LEVELS, OFF, CompressionOptions
 
 __all__ = ["READERS"]
@@ -140,16 +139,17 @@ def _remote(row: Option, token: Token, warn: Warn) -> LeafRemoteOptions:
         raise invalid("Remote leafnode can not have both creds and nkey defined", token)
     if not fields.get("urls"):
         raise invalid('a remote needs the URL of a hub: url: "nats-leaf://host:7422"', token)
-    remote = LeafRemoteOptions(**fields)
     compression = fields.get("compression", CompressionOptions(OFF))
-    if remote.urls[0].websocket and compression.mode in LEVELS:
-        raise UnsupportedOption(
-            "S2 over WebSocket is not supported by this server: write ws_compression: true",
-            token.file,
-            token.line,
-            token.column,
-        )
-    return remote
+    if fields["urls"][0].websocket and compression.mode in LEVELS:
+        # S2 would replace the frames, so these are compressed instead
+        fields.setdefault("ws_compression", True)
+    return LeafRemoteOptions(**fields)
+
+
+def _migrate(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
+    fields[row.name] = token.value is not False
+    if not isinstance(token.value, bool):
+        fields.update(read_fields(row, token, warn, f"Expected boolean or map for {row.name}"))
 
 
 def _seed(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
@@ -179,13 +179,14 @@ def _proxy(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
     found = read_fields(row, token, warn, "Expected proxy to be a map")
     text = found.get("url", "")
     if not text:
+        if any(found.values()):
+            warn(token, "proxy URL must be specified when other proxy options are set")
         return
     try:
         url = split_url(text)
     except ValueError as error:
         raise invalid(f"invalid proxy URL: {error}", token) from None
     if url.scheme != "http":
-        # nats-server accepts https, too, but still uses plain HTTP
         raise invalid(f"proxy URL scheme must be http, got: {url.scheme}", token)
     if not url.hostname:
         raise invalid("proxy URL must specify a host", token)
@@ -222,6 +223,7 @@ _REMOTE_FIELDS: Mapping[str, ReadField] = {
     "deny_exports": _subjects,
     "proxy": _proxy,
     "compression": _compression,
+    "jetstream_cluster_migrate": _migrate,
     "nkey": _seed,
     "credentials": _credentials,
 }

@@ -10,8 +10,6 @@ from pubsub.config.row import ValueKind as K
 
 __all__ = ["ROWS"]
 
-_JETSTREAM = "JetStream"
-
 
 def _row(name: str, kind: K, description: str, *aliases: str, **keywords: Any) -> Option:
     keywords.setdefault("reloadable", not keywords.get("unsupported"))
@@ -61,8 +59,11 @@ _REMOTES = (
             "websocket_compress", "websocket_compression"),
     _remote("ws_no_masking", K.BOOL, "Do not mask WebSocket frames if the hub allows that",
             "websocket_no_masking"),
-    _remote("jetstream_cluster_migrate", K.ANY, "Move leaders away when disconnected",
-            "js_cluster_migrate", unsupported=_JETSTREAM),
+    _remote("jetstream_cluster_migrate", K.ANY,
+            "While disconnected, hand the account's streams to connected servers: true, or a block",
+            "js_cluster_migrate"),
+    _remote("jetstream_cluster_migrate.leader_migrate_delay", K.DURATION,
+            "Time without a connection before that", unit="seconds"),
     _remote("isolate_leafnode_interest", K.BOOL,
             "Hide the subscriptions of this server's leaf nodes from the hub", "isolate"),
     _remote("request_isolation", K.BOOL,

@@ -36,6 +36,28 @@ def test_leaf_nodes_are_off_by_default() -> None:
     assert leafnodes("") == LeafNodeOptions(present=True)
 
 
+def test_s2_over_websocket_becomes_compression_of_the_frames() -> None:
+    assert remote('url: "ws://h", compression: s2_auto').ws_compression
+    assert not remote('url: "ws://h", compression: off').ws_compression
+    assert not remote('url: "ws://h"').ws_compression
+
+
+@pytest.mark.parametrize(
+    ("value", "expected"),
+    [("false", (False, 0)), ("true", (True, 0)), ('{ leader_migrate_delay: "5s" }', (True, 5))],
+)
+def test_migration_of_leaders_is_a_boolean_or_a_block(
+    value: str, expected: tuple[bool, float]
+) -> None:
+    made = remote(f"url: h, js_cluster_migrate: {value}")
+    assert (made.jetstream_cluster_migrate, made.leader_migrate_delay) == expected
+
+
+def test_proxy_without_a_url_causes_a_warning() -> None:
+    loaded = configure(text="leafnodes { remotes: [{ url: h, proxy { username: u } }] }")
+    assert ["proxy URL must be specified" in each for each in loaded.warnings] == [True]
+
+
 def test_listener_options_are_read() -> None:
     options = leafnodes(
         'listen: "127.0.0.1:7422", reconnect: 3s, dial_timeout: 500ms, advertise: "a:1",'
@@ -153,10 +175,6 @@ def test_leaf_urls_are_parsed(text: str, url: LeafUrl) -> None:
         ("leafnodes { prot: 1 }", 'f:1:13: unknown field "prot"; did you mean port?'),
         ("leafnodes { min_version: 2.7.9 }", "the minimum version should be at least 2.8.0"),
         ("leafnodes { min_version: two }", "invalid leafnode's minimum version"),
-        (
-            'leafnodes { remotes: [ { url: "ws://h", compression: s2_auto } ] }',
-            "write ws_compression: true",
-        ),
         ("leafnodes { compression: zip }", "unsupported compression mode"),
         (
             'leafnodes { remotes: [ { url: h, proxy { url: "http://p", tls { } } } ] }',
@@ -209,7 +227,7 @@ def test_leaf_urls_are_parsed(text: str, url: LeafUrl) -> None:
             'leafnodes { remotes: [ { url: h, proxy { url: "http://p", username: u } } ] }',
             "proxy username and password must both be specified or both be empty",
         ),
-        ("leafnodes { remotes: [ { url: h, js_cluster_migrate: true } ] }", "is not supported yet"),
+        ("leafnodes { remotes: [ { url: h, js_cluster_migrate: 1 } ] }", "boolean or map"),
         ("leafnodes { remotes: [ { url: h, nkey: SUA } ] }", "nkey is not a valid seed"),
         (
             f"leafnodes {{ remotes: [ {{ url: h, creds: c, nkey: {SEED} }} ] }}",
