@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from pubsub.config.options import Options
+from pubsub.values.compression import LEVELS
 from pubsub.values.identity import SYSTEM_ACCOUNT
 from pubsub.values.places import Path
 
@@ -24,10 +25,9 @@ _Found = Iterator[tuple[Path | str, str]]
 
 def differences(options: Options) -> list[str]:
     """Return a line for each difference that can affect a server with these options."""
-    checks = (_callout, _default_permissions, _proxies, _monitoring, _certificates)
     return [
         str(options.places.error(f"warning: unlike nats-server, {text}", path))
-        for check in checks
+        for check in _CHECKS
         for path, text in check(options)
     ]
 
@@ -45,12 +45,12 @@ def _callout(options: Options) -> _Found:
     usual = {callout.account, options.system_account or SYSTEM_ACCOUNT}
     others = {each.name for each in options.accounts} - usual - {*callout.allowed_accounts}
     if others:
-        yield (
-            "authorization.auth_callout.allowed_accounts",
+        text = (
             "allowed_accounts also limits the accounts that the service can assign: clients that "
             f"it puts into {_listed(others)} are refused. To allow an account, add it to the list, "
-            "and its configured users to auth_users",
+            "and its configured users to auth_users"
         )
+        yield "authorization.auth_callout.allowed_accounts", text
 
 
 def _default_permissions(options: Options) -> _Found:
@@ -74,39 +74,77 @@ def _default_permissions(options: Options) -> _Found:
 def _proxies(options: Options) -> _Found:
     authorization = options.authorization
     if authorization.proxy_required and not (authorization.user or authorization.token):
-        yield (
-            "authorization.proxy_required",
+        text = (
             "proxy_required refuses all clients without a trusted proxy, not only those with the "
-            "token or the single user. To exempt some users, set it for each of the others instead",
+            "token or the single user. To exempt some users, set it for each of the others instead"
         )
+        yield "authorization.proxy_required", text
 
 
 def _monitoring(options: Options) -> _Found:
     if (options.http_port or options.https_port) and options.places.find(("max_connections",)):
-        yield (
-            "max_connections",
+        text = (
             "/healthz fails while max_connections is reached. A probe that restarts the server "
-            "should use /healthz?js-enabled-only=true",
+            "should use /healthz?js-enabled-only=true"
         )
+        yield "max_connections", text
     if not (options.https_port and options.tls and options.tls.verify) or options.http_users:
         return
     blocks = [options.tls, options.websocket.tls, options.mqtt.tls, options.leafnodes.tls]
     blocks += [remote.tls for remote in options.leafnodes.remotes]
     if any(tls is not None and tls.ocsp_peer is not None for tls in blocks):
-        yield (
-            "https_port" if options.places.find(("https_port",)) else "https",
+        text = (
             "ocsp_peer does not make the HTTPS monitoring port require a client certificate, so "
-            "everybody who reaches it can read it. To protect it, name certificates in http_users",
+            "everybody who reaches it can read it. To protect it, name certificates in http_users"
         )
+        yield "https_port" if options.places.find(("https_port",)) else "https", text
 
 
 def _certificates(options: Options) -> _Found:
     resolver = options.resolver
     if resolver is not None and resolver.tls is not None and resolver.tls.pinned_certs:
-        yield "resolver_tls", "pinned_certs in resolver_tls applies: it must list the resolver's key"
-    if options.ocsp.mode == "always" and (options.cluster.tls or options.gateway.tls):
         yield (
-            "ocsp",
-            "this server staples no OCSP response when it connects to another one, so a "
-            "nats-server with stapling refuses its routes and gateways",
+            "resolver_tls",
+            "pinned_certs in resolver_tls applies: it must list the resolver's key",
         )
+    if options.ocsp.mode == "always" and (options.cluster.tls or options.gateway.tls):
+        text = (
+            "this server staples no OCSP response when it connects to another one, so a "
+            "nats-server with stapling refuses its routes and gateways"
+        )
+        yield "ocsp", text
+
+
+def _remotes(options: Options) -> _Found:
+    for index, remote in enumerate(options.leafnodes.remotes):
+        path = ("leafnodes", "remotes", index, "compression")
+        is_compressed = remote.compression.mode in LEVELS and options.places.find(path)
+        if is_compressed and remote.urls[0].websocket:
+            text = (
+                "this server uses no S2 over WebSocket. It applies ws_compression instead, which "
+                "needs compression: true in the hub's websocket block"
+            )
+            yield path, text
+
+
+def _write_timeouts(options: Options) -> _Found:
+    blocks = {
+        "write_timeout": options.write_timeout,
+        "cluster.write_timeout": options.cluster.write_timeout,
+        "gateway.write_timeout": options.gateway.write_timeout,
+        "leafnodes.write_timeout": options.leafnodes.write_timeout,
+    }
+    for path, policy in blocks.items():
+        if policy == "close":
+            yield path, "write_timeout: close spares a slow peer as long as it accepts any data"
+
+
+_CHECKS = (
+    _callout,
+    _default_permissions,
+    _proxies,
+    _monitoring,
+    _certificates,
+    _remotes,
+    _write_timeouts,
+)

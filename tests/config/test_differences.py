@@ -9,12 +9,13 @@ from pubsub.config.build import configure
 from pubsub.config.flags import parse_command_line
 from pubsub.credentials.nkeys import KeyPair
 
-ISSUER = KeyPair.generate("A").public_key
+ISSUER, OPERATOR = (KeyPair.generate(kind).public_key for kind in "AO")
 ACCOUNTS = "system_account: SYS, accounts { SYS {}, AUTH {}, A {}, B {} }\n"
 RESTRICTED = "accounts { A { default_permissions { publish: x } }, B {} }\n"
 FILES = "cert_file: c, key_file: k"
 HTTPS = f"https_port: 8222, tls {{ {FILES}, verify: true, %s }}\n"
 PINS = f'pinned_certs: ["{"a" * 64}"]'
+REMOTE = 'leafnodes { remotes: [{ url: "%s", compression: s2_fast }] }'
 CLUSTER = f"cluster {{ port: 6222, tls {{ {FILES} }} }}\n"
 
 
@@ -53,14 +54,16 @@ def warnings(text: str, **environ: str) -> list[str]:
         ("http_port: 8222, max_conn: 10", "http_port: 8222", "/healthz fails"),
         (HTTPS % "ocsp_peer: true", HTTPS % "", "HTTPS monitoring port"),
         (
-            HTTPS % "" + f"websocket {{ port: 443, tls {{ {FILES}, verify: true, ocsp_peer: true }} }}",
+            HTTPS % ""
+            + f"websocket {{ port: 443, tls {{ {FILES}, verify: true, ocsp_peer: true }} }}",
             HTTPS % "ocsp_peer: true" + "http_users: [{ certificate: operator }]",
             "HTTPS monitoring port",
         ),
+        ("leafnodes { write_timeout: close }", "leafnodes { write_timeout: retry }", "slow peer"),
+        (REMOTE % "ws://h", REMOTE % "nats://h", "no S2 over WebSocket"),
         (CLUSTER + "ocsp { mode: always }", CLUSTER, "staples no OCSP response"),
         (
-            f'trusted: {KeyPair.generate("O").public_key}, resolver: "URL(https://h/)"\n'
-            f"resolver_tls {{ {PINS} }}",
+            f'trusted: {OPERATOR}, resolver: "URL(https://h/)", resolver_tls {{ {PINS} }}',
             f"tls {{ {FILES}, verify: true, {PINS} }}",
             "pinned_certs in resolver_tls",
         ),
