@@ -176,9 +176,6 @@ CLUSTERED = [
         and any(s.fields.get(name) != s.config.get(name) for name in ("placement", "retention"))),
     Row(r"body\.streams", "a page of names beyond the end is null, as on a single server",
         lambda d, s: s.request == "STREAM.NAMES" and d.ours is None and d.theirs == []),
-    Row(r"alternates(\.\d+(\.name)?)?", "nats-server takes a mirror of another account's stream "
-        "for one of the stream with that name",
-        lambda d, s: d.path.split(".")[1] == "B" or d.path.startswith("B ")),
     Row(r"ADVISORY CONSUMER CREATED [^.]*",
         "nats-server announces a changed or restored consumer again, which it does not alone",
         lambda d, s: d.ours is MISSING and (s.consumer or s.request == "restore")),

@@ -118,7 +118,8 @@ class ClusterHomes(SharedCatalog):
             self._mirrors = [record for record in records if _MIRROR in record.config]
             self._version = catalog.version
         origin = _MIRROR + go_json({"name": stream})[:-1]
-        mirrors = [record for record in self._mirrors if origin in record.config]
+        # a mirror of an external stream often has the name of its origin
+        mirrors = [each for each in self._mirrors if origin in each.config and each.name != stream]
         found = [
             {"name": record.name, **domain, "cluster": home.cluster}
             for record in (self._record(stream), *mirrors)

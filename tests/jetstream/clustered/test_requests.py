@@ -277,6 +277,9 @@ def test_mirrors_and_sources_read_streams_of_other_servers(cluster: Cluster) -> 
     alternates = client.request("STREAM.INFO.S")["alternates"]
     assert alternates == [{"name": "S", "cluster": "C"}, {"name": "M", "cluster": "C"}]
     assert "alternates" not in client.request("STREAM.INFO.M")
+    external = {"name": "E", "external": {"api": "$JS.hub.API"}}
+    client.stream("E", subjects=[], num_replicas=1, mirror=external)
+    assert "alternates" not in client.request("STREAM.INFO.E")
     cluster.leader_of("T").restart()
     cluster.settle()
     cluster.leader_of("T")
