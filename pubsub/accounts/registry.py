@@ -143,8 +143,6 @@ class Accounts:
         self._traced: set[str] = set()
         #: by exporting account: the accounts that import from it
         self._importers: dict[str, dict[str, None]] = {}
-        #: accounts that have expired, and were not renewed
-        self._ended: set[str] = set()
         #: missing accounts, and those that are being fetched
         self._unknown: set[str] = set()
         self._requested: set[str] = set()
@@ -168,7 +166,7 @@ class Accounts:
     def jetstream_limits(self, name: str) -> JetStreamLimits | None:
         """Return the limits of the account's streams; ``None`` if it may have none at present."""
         options = self._options.get(name)
-        return None if options is None or name in self._ended else self._granted(options)
+        return None if options is None else self._granted(options)
 
     def _granted(self, options: AccountOptions) -> JetStreamLimits | None:
         if options.name == self.system_account:
@@ -379,8 +377,6 @@ class Accounts:
             else:
                 self._options[name] = before
             raise
-        if not 0 < options.expires <= self._wall():
-            self._ended.discard(name)
         self._index(before, options)
         self._requested.discard(name)
         self._apply(name, plan, mapper)
@@ -523,7 +519,6 @@ class Accounts:
         publisher = self._publishers.pop(name, None)
         if publisher is not None:
             publisher.close()
-        self._ended.discard(name)
         self._notify(name)
 
     def _plan_again(self, name: str) -> None:
@@ -564,7 +559,6 @@ class Accounts:
 
     def _expire(self, name: str) -> None:
         self._expired(name)
-        self._ended.add(name)
         self._notify(name)
 
     def _expired(self, name: str) -> None:

@@ -354,6 +354,12 @@ class JetStream:
                 self._disable(known, errors.NOT_ENABLED_FOR_ACCOUNT)
         elif known is not None:
             known.change_limits(limits)
+            if options and 0 < options.expires * _SECOND <= self._now():
+                self._log.warn(
+                    "Account {account} has expired: its streams run until this server restarts,"
+                    " and then wait for a new JWT",
+                    account=name,
+                )
         else:
             self._enable(name, limits)
 

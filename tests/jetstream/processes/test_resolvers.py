@@ -12,7 +12,7 @@ import pytest
 
 from tests.jetstream.processes.clients import Client, Site, account_jwt, code
 from tests.patience import wait_for
-from tests.server.auth_nsc import Key, Operator, token
+from tests.server.auth_nsc import ACCOUNT_LIMITS, Key, Operator, token
 
 STORAGE = {"disk_storage": -1}
 
@@ -215,17 +215,34 @@ def test_a_deleted_account_keeps_its_streams_and_the_server_stays_healthy(
     served(site)
 
 
-def test_an_expired_account_keeps_its_streams_and_the_server_stays_healthy(
-    site: Site, shop: Shop
+def test_the_streams_of_an_expired_account_store_imports_and_the_server_stays_healthy(
+    site: Site, shop: Shop, kind: str
 ) -> None:
-    server = site.start("a", "native", site.jetstream() + shop.config("full"))
-    shop.push(shop.jwt)
-    shop.fill()
-    shop.push(shop.issue(int(time.time()) + 3, **STORAGE))
-    wait_for(lambda: site.page("a", "jsz")["streams"] == 0, "the expiry")
-    assert site.health() == ""
+    server = site.start("a", kind, site.jetstream() + shop.config("full"))
+    supplier, subject = Key("A"), {"subject": "S", "type": "stream"}
+
+    def push(key: Key, claims: dict[str, int], **fields: Any) -> None:
+        nats = {"type": "account", "version": 2, "limits": ACCOUNT_LIMITS | STORAGE, **fields}
+        shop.push(token({"sub": key.public, "iat": 1, "nats": nats, **claims}, shop.operator.key))
+
+    push(supplier, {}, exports=[subject])
+    push(shop.key, {})
+    publisher, client = site.client(supplier), site.client(shop.key)
+    assert client.create() == 0
+    expiry = {"iat": 2, "exp": int(time.time()) + 3}
+    push(shop.key, expiry, imports=[subject | {"account": supplier.public}])
+    with pytest.raises(AssertionError, match="Account Authentication Expired"):
+        wait_for(client.send, "the expiry")
+    publisher.send("PUB S 0", "")
+    served(site)
+    assert ("run until this server restarts" in server.log) == (kind == "native")
+    wait_for(lambda: time.time() > expiry["exp"] + 1, "the end of the JWT's last second")
     server.restart()
+    assert site.page("a", "jsz")["streams"] == 0
     shop.push(shop.issue(**STORAGE))
+    if kind != "native":
+        # nats-server loads an account for its first client
+        site.client(shop.key)
     served(site)
 
 
