@@ -17,6 +17,7 @@ from pubsub.config.reading import Problems, entries
 from pubsub.config.row import Option, ValueKind
 from pubsub.config.tokens import ReadFile, Token
 from pubsub.config.values import convert, invalid
+from pubsub.errors import ConfigError
 
 __all__ = ["Written", "read_entries", "read_written"]
 
@@ -46,12 +47,17 @@ def read_written(
     :raises ConfigError: the error; ConfigErrors if there are several.
     """
     warnings: list[str] = []
-    if text is None:
-        assert read_file is not None, "without a text, the file must be read"
-        written = parse_file(path, read_file, environ, warnings)
-    else:
-        written = parse(text, path, read_file=read_file, environ=environ, warnings=warnings)
-    return read_entries(path, written, warnings)
+    try:
+        if text is None:
+            assert read_file is not None, "without a text, the file must be read"
+            written = parse_file(path, read_file, environ, warnings)
+        else:
+            written = parse(text, path, read_file=read_file, environ=environ, warnings=warnings)
+        return read_entries(path, written, warnings)
+    except ConfigError as error:
+        # an invisible character may be the cause, and the error would not show it
+        error.message = "\n".join([error.message, *warnings])
+        raise
 
 
 def read_entries(path: str, written: dict[str, Token], warnings: Sequence[str] = ()) -> Written:

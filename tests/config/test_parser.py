@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pubsub.config.build import configure
 from pubsub.config.parser import MAX_INCLUDES, parse, parse_file
 from pubsub.config.tokens import Token, plain
 from pubsub.errors import ConfigError, ConfigSyntaxError
@@ -315,3 +316,11 @@ def test_any_text_gives_entries_or_a_config_error(text: str) -> None:
         assert error.line  # noqa: PT017 - one of two good outcomes
     else:
         assert all(isinstance(token, Token) for token in entries.values())
+
+
+@pytest.mark.parametrize(
+    "text", ["port:\u00a04222", "port:\u00a01, debug: 2", "jetstream:\u00a0{ store_dir: a }"]
+)
+def test_error_names_an_invisible_character_that_may_have_caused_it(text: str) -> None:
+    with pytest.raises(ConfigError, match=r"U\+00A0 NO-BREAK SPACE"):
+        configure(text=text)
