@@ -8,7 +8,7 @@ This is one file because a router has to fulfil all of these contracts together.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
 from zope.interface import Attribute, Interface
@@ -128,6 +128,17 @@ class IRouterExtras(Interface):
 
         :param queue: count only the members of this queue group.
         :param services: whether the import of a service counts, with or without a responder.
+        """
+
+    def wildcard_interest(
+        account: str, subject: bytes, queue: bytes = b""
+    ) -> Collection[tuple[bytes, bytes]] | None:
+        """The subscriptions that :meth:`has_interest` counts, if all of them have wildcards;
+        ``None`` if anything else counts, or if finding out would take long.
+
+        Each is a pair: its subject, and the one that was subscribed to. The latter is another one
+        for a subscriber in an importing account, and ``b""`` for a route or gateway, which does not
+        tell.
         """
 
 

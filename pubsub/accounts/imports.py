@@ -314,6 +314,14 @@ class StreamImports:
                 )
         return found
 
+    def imported_as(self, account: str, subject: bytes) -> list[bytes]:
+        """Return the subjects on which a message of an exporting account arrives."""
+        return [
+            subject if each.mapper is None else each.mapper.map(subject)[0]
+            for each in self._streams
+            if each.spec.account == account and is_subset(subject, each.spec.remote)
+        ]
+
 
 def _for_copies(spec: StreamSpec, prefix: bytes, part: bytes) -> ShadowSubscription:
     """The copies of an import's messages, for persistent MQTT sessions or as retained messages."""

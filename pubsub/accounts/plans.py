@@ -140,7 +140,7 @@ class Planner:
                 spec.account,
                 subject,
                 self._edges(account.name, making, lambda plan: plan.streams),
-                self._exports_stream,
+                self.exports_stream,
             )
         if any((spec.account, spec.remote) == (s.account, s.remote) for s in making.streams):
             raise ConfigError("stream import already exists")
@@ -189,7 +189,8 @@ class Planner:
 
         return edges
 
-    def _exports_stream(self, name: str, subject: bytes) -> bool:
+    def exports_stream(self, name: str, subject: bytes) -> bool:
+        """Return whether a stream export of the account covers the subject."""
         return any(
             isinstance(export, StreamExport) and is_subset(subject, encode(export.subject))
             for export in self.exports(name)

@@ -59,7 +59,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
     from twisted.python.failure import Failure
 
-    from pubsub.interfaces import IServiceObserver
+    from pubsub.interfaces import IServiceObserver, ShadowSubscription
 
 __all__ = ["Accounts"]
 
@@ -137,6 +137,7 @@ class Accounts:
         self._timers = Timers(clock, wall)
         self._options: dict[str, AccountOptions] = {}
         self._plans: dict[str, Plan] = {}
+        self._streams: dict[str, StreamImports] = {}
         self._mappers: dict[str, AccountMapper | None] = {}
         self._mappings: dict[str, Sequence[MappingEntry]] = {}
         #: accounts in which the header ``traceparent`` requests traces
@@ -191,6 +192,23 @@ class Accounts:
         if plan is None or not plan.services:
             return ()
         return [spec.local for spec in plan.services if spec.account != self.system_account]
+
+    def imported_as(self, name: str, subject: bytes) -> list[tuple[str, bytes]]:
+        """Return the accounts that import a subject as a stream, and what it is called there."""
+        return [
+            (importer, imported)
+            for importer in self._importers.get(name, ())
+            if importer in self._streams
+            for imported in self._streams[importer].imported_as(name, subject)
+        ]
+
+    def exports_stream(self, name: str, subject: bytes) -> bool:
+        """Return whether the account has importers, and a stream export that covers a subject."""
+        return bool(self._importers.get(name)) and self._planner().exports_stream(name, subject)
+
+    def shadows(self, name: str, subject: bytes) -> Sequence[ShadowSubscription]:
+        """Return what a subscription in the account is in those whose streams it imports."""
+        return self._streams[name].shadows(subject) if name in self._streams else ()
 
     def mapped(self, name: str, subject: bytes) -> bytes:
         """The subject that the mappings of an account make of one that a client publishes on."""
@@ -478,8 +496,10 @@ class Accounts:
             self._mappers[name] = mapper
         self._trace(name, self._options[name].trace is not None)
         if plan.streams != (before.streams if before is not None else ()):
-            imports = StreamImports(plan.streams) if plan.streams else None
-            self._router.set_stream_imports(name, imports)
+            self._streams.pop(name, None)
+            if plan.streams:
+                self._streams[name] = StreamImports(plan.streams)
+            self._router.set_stream_imports(name, self._streams.get(name))
         if plan.services != (before.services if before is not None else ()):
             routes = [
                 service_route(spec, self._observer(spec), self.system_account)
@@ -508,7 +528,7 @@ class Accounts:
         if self._mappings.pop(name, ()):
             self._router.set_mapper(name, None)
             del self._mappers[name]
-        if plan.streams:
+        if self._streams.pop(name, None) is not None:
             self._router.set_stream_imports(name, None)
         if plan.services:
             self._router.set_service_imports(name, ())

@@ -47,6 +47,9 @@ class InterestObservers:
 
         :param change: the number of new subscriptions, negative for removed ones.
         """
+        if subject.partition(".")[0] in ("*", ">"):
+            # such a subscription is neither a consumer's subscriber nor the server of an origin
+            return
         observers = dict.fromkeys(self._observers.overlapping(subject))
         if observers:
             self._add_change(observers, change)

@@ -151,6 +151,7 @@ class IStreamAccount(Interface):
     domain = Attribute("str: the domain of the server, '' without one")
     scope = Attribute("str: domain and account in subjects: 'hub.szMpdrwD', '_.szMpdrwD'")
     namesakes = Attribute("Namesakes: whether other domains may have consumers of the same names")
+    subscribers = Attribute("Subscribers: tells those of consumers from catch-all subscriptions")
     limits = Attribute("JetStreamLimits")
     slices = Attribute("Slices: runs long work in steps")
     server_limits = Attribute("ServerLimits")
@@ -165,9 +166,6 @@ class IStreamAccount(Interface):
 
     def has_stream(name: str) -> bool:
         """Whether this server or another has a stream."""
-
-    def has_interest_in(account: str, subject: bytes) -> bool:
-        """Whether anybody listens on a subject of another account."""
 
     def selecting(subject: str) -> set[str]:
         """The names of the streams that can store a message with a subject."""

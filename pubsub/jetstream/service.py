@@ -11,6 +11,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from pubsub.accounts.registry import Accounts
 from pubsub.connection.rate_limited_log import RateLimitedLog
 from pubsub.health import ACCOUNT_UNKNOWN, PART_FAILED, STORE_FAULT
 from pubsub.interfaces import ISubscriptionListener
@@ -29,6 +30,7 @@ from pubsub.jetstream.lifecycle.unserved import UnservedStream
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.service_rules import stored_conflict
 from pubsub.jetstream.streams.config import FILE
+from pubsub.jetstream.subscribers import Subscribers
 from pubsub.jetstream.usage import Usage
 from pubsub.router.subjects import is_subset
 from pubsub.steps import Slices
@@ -115,6 +117,9 @@ class JetStream:
         self.usage = usage
         self.domain = domain
         self.namesakes = Namesakes(domain)
+        self.subscribers = Subscribers(server.router, server.clock)
+        if isinstance(server.accounts, Accounts):
+            self.subscribers.follow_imports(server.accounts, self._notify_observers)
         self._server = server
         self.stores = stores
         self.disk = DiskWatch(stores.get(FILE), self.accounts)
@@ -424,7 +429,7 @@ class JetStream:
             self._homes_of,
         )
         account.unserved = self.singles.of(name)
-        account.namesakes = self.namesakes
+        account.namesakes, account.subscribers = self.namesakes, self.subscribers
         account.cluster_name = lambda: self._server.server_info().get("cluster", "")
         account.create_service = self.create_service
         self.accounts[name] = account
@@ -498,13 +503,19 @@ class JetStream:
         origin: bytes,
     ) -> None:
         """Notify the account, or fetch it if it has clients only on other servers."""
-        known = self.accounts.get(account)
+        self.subscribers.changed(link, account, subject, change)
         if subject.startswith(b"$JS.ACK."):
             self.namesakes.notice(account, subject)
-        if known is not None and self._is_open:
-            known.interest.subscriptions_changed(subject.decode(errors="replace"), change)
-        elif change > 0 and account != self._server.system_account:
+        is_known = self._notify_observers(account, subject, change)
+        if not is_known and change > 0 and account != self._server.system_account:
             self._owners.fetch_once(account)
+
+    def _notify_observers(self, account: str, subject: bytes, change: int = 0) -> bool:
+        """Return whether the account has JetStream here."""
+        known = self.accounts.get(account) if self._is_open else None
+        if known is not None:
+            known.interest.subscriptions_changed(subject.decode(errors="replace"), change)
+        return known is not None
 
     def is_own_ack(self, account: str, subject: bytes) -> bool:
         """Whether a subject below ``$JS.ACK`` is the short form for a recent delivery from here."""
@@ -527,6 +538,7 @@ class JetStream:
             self._is_open = False
             self._server.accounts.stop_listening(self.account_changed)
         self._owners.close()
+        self.subscribers.close()
         if self._purge is not None:
             self._purge.close()
         if self._members is not None:

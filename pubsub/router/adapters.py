@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, cast
 
-from pubsub.router.subjects import is_subset
+from pubsub.router.subjects import has_wildcard, is_subset
 from pubsub.router_interfaces import ILinkExtras, ILinkHandlerExtras, IRouterExtras
 
 if TYPE_CHECKING:
@@ -157,19 +157,34 @@ class _Router(_Adapter):
         self, account: str, subject: bytes, queue: bytes = b"", services: bool = True
     ) -> bool:
         """Imported services cannot be seen, and the requesters behind them count as present."""
+        found = self._subjects(account, subject, queue)
+        return found is None or bool(found)
+
+    def _without_wildcard_interest(
+        self, account: str, subject: bytes, queue: bytes = b""
+    ) -> list[tuple[bytes, bytes]] | None:
+        """Shadows cannot be told from other subscriptions."""
+        if not self.has_interest(account, subject, queue):
+            return []
+        found = self._subjects(account, subject, queue)
+        if not found or not all(map(has_wildcard, found)):
+            return None
+        return [(each, b"") for each in found]
+
+    def _subjects(self, account: str, subject: bytes, queue: bytes) -> list[bytes] | None:
+        """Those of the matching subscriptions; ``None`` if there may be others."""
         near = self.few_matching(account, subject, _COMPARED)
-        if near is None or any(queue in (b"", each.queue) for each in near):
-            return True
+        if near is None:
+            return None
         links = [link for link in self._gateways if not link.closed]
         presumptions = filter(None, (link.peer.presumed for link in links))
         if subject.startswith(b"_R_.") or any(each(account, subject) for each in presumptions):
-            return True
+            return None
         far = [*islice(chain.from_iterable(link.each_subscription() for link in links), _COMPARED)]
-        return len(far) == _COMPARED or any(
-            is_subset(subject, each.subject)
-            for each in far
-            if each.account == account and queue in (b"", each.queue)
-        )
+        if len(far) == _COMPARED:
+            return None
+        far = [each for each in far if each.account == account and is_subset(subject, each.subject)]
+        return [each.subject for each in chain(near, far) if queue in (b"", each.queue)]
 
     def _without_relay(self, link: ILink, data: bytes, messages: int, size: int) -> None:
         link.write(data)

@@ -41,7 +41,7 @@ def test_changes_arrive_in_their_order(clock: Clock, interest: InterestObservers
     interest.add("a.c", other)
     interest.add("a.b", ended)
     interest.remove("a.b", ended)
-    for subject, change in (("a.*", 1), ("a.b", -1), ("x", 5), (">", 2), ("a.b", -2)):
+    for subject, change in (("a.*", 1), ("a.b", -1), ("x", 5), ("a.>", 2), (">", 3), ("a.b", -2)):
         interest.subscriptions_changed(subject, change)
     assert one.changes == []
     clock.advance(0)

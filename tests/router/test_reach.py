@@ -46,6 +46,7 @@ def clock(world: World) -> Clock:
 
 def listens(world: World, subject: bytes, account: str = "$G") -> bool:
     answer = world.router.has_interest(account, subject)
+    assert answer == (world.router.wildcard_interest(account, subject) != set())
     assert answer == bool(world.router.publish(account, subject, b"", b"", b"x"))
     return answer
 
@@ -120,6 +121,23 @@ def test_imported_streams_and_services_count(world: World) -> None:
     assert listens(world, b"x")
     assert listens(world, b"ask", "B")
     assert not world.router.has_interest("B", b"ask", services=False)
+
+
+def test_subscriptions_with_wildcards_are_listed_unless_anything_else_listens(world: World) -> None:
+    route(world, "route")
+    leaf(world, "leaf")
+    world.router.set_stream_imports("B", Streams({b">": [("$G", b"x.y.>")]}))
+    world.feed("a", b"SUB x.*.z 2\r\nSUB *.y.z q 3\r\nSUB x.* 4\r\nSUB x.y.z.> 5\r\n")
+    world.feed("b", b"SUB > 1\r\n")
+    for name, subject in ("route", b"x.>"), ("leaf", b"*.*.*"), ("out", b"x.y.*"):
+        add_interest(world.peers[name].link, subject)
+    own = {(each, each) for each in (b"x.*.z", b"*.y.z", b"*.*.*")}
+    others = {(b"x.y.>", b">"), (b"x.>", b""), (b"x.y.*", b"")}
+    assert world.router.wildcard_interest("$G", b"x.y.z") == own | others
+    add_interest(world.peers["out"].link, b"x.y.z")
+    assert world.router.wildcard_interest("$G", b"x.y.z") is None
+    assert world.router.wildcard_interest("$G", b"x.y.z", b"q") == {(b"*.y.z", b"*.y.z")}
+    assert world.router.wildcard_interest("B", b"ask") is None
 
 
 def test_asking_creates_no_account(world: World) -> None:

@@ -38,6 +38,7 @@ from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError, MayBeStale, Misdirected, OutcomeUnknown
 from pubsub.jetstream.lifecycle.interfaces import Passage
 from pubsub.jetstream.replicas.health import NO_QUORUM
+from pubsub.jetstream.subscribers import Subscribers
 from pubsub.steps import result_of
 from pubsub.values.jetstream import API_SUBJECTS
 from pubsub.wire.headers import get_header
@@ -137,6 +138,7 @@ class RequestRouter:
         self._held_bytes = 0
         self._timer: IDelayedCall | None = None
         self._is_closed = False
+        self._subscribers = Subscribers(server.router, server.clock)
         self._client = client = server.internal_client(server.system_account)
         self._forwarding = Forwarding(
             client, self._clock, prefix, self._meta.server, self.route, self._lacks_interest
@@ -145,9 +147,7 @@ class RequestRouter:
         self._sids: list[bytes] = []
 
     def _lacks_interest(self, account: str, subject: bytes) -> bool:
-        return account in self._dispatchers and not self._server.router.has_interest(
-            account, subject
-        )
+        return account in self._dispatchers and not self._subscribers.exist(account, subject)
 
     def take_imported(self, takes: bool) -> None:
         """Join the queue group for the requests in the system account, or leave it."""

@@ -41,7 +41,13 @@ class Shedding:
         waited = now - request.began
         if waited < _ALWAYS or not reply or b'"durable_name"' in payload:
             return
-        if not request.outlet.has_interest(reply):
+        subscribers = request.account.subscribers
+        is_watched = request.outlet is request.account.client and (
+            request.account.name in subscribers.catch_alls
+        )
+        if not request.outlet.has_interest(reply) or (
+            is_watched and not subscribers.exist(request.account.name, reply)
+        ):
             if now > self._until:
                 self._log.warn(
                     "Stream {account} > {stream}: more new consumers than the server can create"

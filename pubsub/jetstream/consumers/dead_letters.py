@@ -216,7 +216,9 @@ class DeadLetters:
         return all(each is not None and each.no_ack for each in configs) and self._is_done(is_lost)
 
     def _is_done(self, is_lost: bool) -> bool:
-        if (is_lost or not self._client.has_interest(self._subject)) and self._stream.may_log():
+        account = self._stream.account
+        is_lost = is_lost or not account.subscribers.exist(account.name, self._subject)
+        if is_lost and self._stream.may_log():
             self._log.warn(
                 "Dead letter of consumer {stream} > {name} is lost: nothing receives {subject}",
                 stream=self._stream.config.name,

@@ -118,7 +118,9 @@ class Sender:
         self.pulls = PullRequests(config, outlet, stream, progress.last, self.pinned)
         self.push: PushSubject | None = None
         if config.is_push:
-            self.push = PushSubject(config, outlet, self._seconds, progress.last, answers)
+            self.push = PushSubject(
+                config, outlet, stream.account, self._seconds, progress.last, answers
+            )
         self._compiled = compiled_delivery(config, stream, answers)
         self._backlog = BacklogPace(stream.outlet)
         self._distant = DistantMessages(stream, name, wake)

@@ -117,6 +117,7 @@ class PullRequests:
         self._seconds: Callable[[], float] = stream.clock.seconds
         self._slices = stream.account.slices
         self._account = stream.account
+        self._subscribers = stream.account.subscribers
         self._last = last
         self._pinned = pinned
         self._waiting = WaitingPulls()
@@ -157,7 +158,7 @@ class PullRequests:
         waiting = WaitingPull(reply, body, self.last_active)
         if headers:
             waiting.requester = read_requester(reply, headers)
-            self._has_left(waiting)
+        self._note_subscriber(waiting)
         self._waiting.add(waiting, self._rank(waiting))
         self._search = None
         if self.added is not None:
@@ -165,15 +166,24 @@ class PullRequests:
         has_room = not self._waiting.count >= self.config.max_waiting > 0
         return has_room and waiting.left == 1 and not (body.no_wait or body.group)
 
-    def _has_left(self, waiting: WaitingPull) -> bool:
-        """Whether the client of an imported request has unsubscribed.
+    def _note_subscriber(self, waiting: WaitingPull) -> None:
+        if waiting.requester or self._account.name in self._subscribers.catch_alls:
+            self._has_left(waiting)
+        else:
+            # without catch-all subscriptions, only a client's own one can receive the answers
+            waiting.was_seen = waiting.reply[:1] != b"$"
 
-        Another server that imports has one subscription for all its requests, so only the client's
-        own one tells. That may arrive after the request, or never, if it is behind a leaf node.
+    def _has_left(self, waiting: WaitingPull) -> bool:
+        """Whether the client has unsubscribed, although a delivery would find a subscription.
+
+        That is a catch-all one, or that of another server for all its imported requests. The
+        client's own one may arrive after the request, or never: if it is behind a leaf node, or a
+        catch-all itself.
         """
-        if waiting.requester is None:
+        name = self._account.name
+        if waiting.requester is None and name not in self._subscribers.catch_alls:
             return False
-        if self._account.has_interest_in(*waiting.requester):
+        if self._subscribers.exist(*(waiting.requester or (name, waiting.reply))):
             waiting.was_seen = True
             return False
         return waiting.was_seen
@@ -244,7 +254,7 @@ class PullRequests:
             (waiting,) = self._waiting.first(1)
             if waiting.expires and waiting.expires <= now:
                 self._end(waiting, 408, "Request Timeout")
-            elif waiting.requester and self._has_left(waiting):
+            elif self._has_left(waiting):
                 self._waiting.remove(waiting)
             elif self._pinned.wants_other(waiting.pin):
                 self._end(waiting, 423, "Nats-Wrong-Pin-Id")
@@ -270,11 +280,11 @@ class PullRequests:
         now, first = self._seconds(), self._waiting.first(_MOST_TARGETS)
         # the first requests may get only one message each before it is the turn of the others
         rounds = first[0].left if len(first) == self._waiting.count else 1
-        replies = []
+        replies, is_watched = [], self._account.name in self._subscribers.catch_alls
         for waiting in first:
             if waiting.body.max_bytes > 0 or 0 < waiting.expires <= now:
                 return None
-            if waiting.requester and self._has_left(waiting):
+            if (is_watched or waiting.requester) and self._has_left(waiting):
                 return None
             if waiting.left < rounds:
                 rounds = waiting.left
@@ -412,7 +422,7 @@ class PullRequests:
             it.requester = requester and (requester[0], bytes.fromhex(requester[1]))
             it.expires, it.heartbeat = (0.0 if time is None else since + time for time in times)
             it.left, it.size, it.delivered, it.pin = progress
-            self._has_left(it)
+            self._note_subscriber(it)
             self._waiting.add(it, self._rank(it))
             if self.added is not None:
                 self.added(it)

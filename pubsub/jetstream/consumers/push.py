@@ -14,6 +14,7 @@ from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
     from pubsub.jetstream.consumers.subjects import AnswerSubjects
+    from pubsub.jetstream.interfaces import IStreamAccount
     from pubsub.router_interfaces import IOutlet
 
 __all__ = ["PushSubject", "read_last"]
@@ -48,24 +49,26 @@ class PushSubject:
     :param seconds: returns the time of the reactor's clock.
     :param last: returns the consumer sequence and stream sequence of the last delivery.
     :param answers: the subjects for the answers to flow control requests.
-    :ivar active: whether the subject has subscriptions: those of ``deliver_group``, if it is set.
+    :ivar active: whether the subject has a subscriber, in ``deliver_group`` if that is set.
     """
 
     def __init__(
         self,
         config: ConsumerConfig,
         outlet: IOutlet,
+        account: IStreamAccount,
         seconds: Callable[[], float],
         last: Callable[[], tuple[int, int]],
         answers: AnswerSubjects,
     ) -> None:
         self._outlet = outlet
+        self._account = account
         self._seconds = seconds
         self._last = last
         self._answers = answers
         self.config = config
         self._subject = config.deliver_subject.encode()
-        self.active = outlet.has_interest(self._subject, config.deliver_group.encode())
+        self.active = self.is_subscribed(config.deliver_group)
         #: unconfirmed bytes, and how many of them the last flow control request covers
         self._unanswered = 0
         self._covered = 0
@@ -89,9 +92,17 @@ class PushSubject:
         self._rare = idle_heartbeat(config.metadata, PASSED_HEARTBEAT)
         self.check_interest()
 
+    def is_subscribed(self, group: str = "") -> bool:
+        """Whether the subject has a subscription that is no catch-all. Mirrors and sources
+        subscribe to exactly that subject."""
+        account, literal = self._account, self.config.is_for_copies
+        return bool(
+            account.subscribers.exist(account.name, self._subject, group.encode(), literal=literal)
+        )
+
     def check_interest(self) -> bool:
         """Check whether the subject has subscriptions now."""
-        active = self._outlet.has_interest(self._subject, self.config.deliver_group.encode())
+        active = self.is_subscribed(self.config.deliver_group)
         if active and not self.active:
             # a new subscriber did not get the last flow control request
             self._unanswered = self._covered = 0

@@ -29,6 +29,7 @@ from pubsub.jetstream.origins.stream import StreamOrigins
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.stream import Stream
 from pubsub.jetstream.streams.subject_pages import SubjectPages
+from pubsub.jetstream.subscribers import Subscribers
 from pubsub.jetstream.usage import (
     UNLIMITED,
     AccountUsage,
@@ -114,6 +115,7 @@ class JetStreamAccount:
         self.domain = domain
         self.scope = scope_of(domain, name)
         self.namesakes = Namesakes(domain)
+        self.subscribers = Subscribers(router, clock)
         self.limits = limits
         self.server_limits = server_limits
         self.client, self.now = client, now
@@ -159,10 +161,6 @@ class JetStreamAccount:
     def requester(self) -> ILinkHandler | None:
         """The handler of the link that sent the current request."""
         return self._router.requester()
-
-    def has_interest_in(self, account: str, subject: bytes) -> bool:
-        """Whether anybody listens on a subject of another account."""
-        return self._router.has_interest(account, subject)
 
     def is_subscribed(self, subject: bytes) -> bool:
         """Whether there is a subscription to exactly that subject, or very many that match it."""

@@ -274,10 +274,8 @@ class AccountConsumers:
         # The name is that of one copy, which has another leader. A server that has lost its power
         # keeps its subscriptions until its route has timed out.
         is_taken_over = before.sourcing and config.sourcing and self._account.cluster is not None
-        has_interest = self._account.client.has_interest
-        check_consumer_update(
-            before, config, lambda subject: not is_taken_over and has_interest(subject.encode())
-        )
+        push = None if is_taken_over else known.sender.push
+        check_consumer_update(before, config, lambda _: push is not None and push.is_subscribed())
         yield from self.update(hosted, known, config)
 
     def update(self, hosted: HostedStream, known: Consumer, config: ConsumerConfig) -> Steps[None]:

@@ -184,6 +184,8 @@ class OriginReader:
         self._requested: float | None = None
         #: whether the origin's server has disconnected since the last request
         self._interrupted = False
+        #: whether the open request has only reached tools that watch the traffic
+        self._is_unheard = False
         self._heard: float | None = None
         #: seconds without any message after which the consumer is created again
         self._silence = _SILENCE
@@ -331,8 +333,12 @@ class OriginReader:
             self._interrupted = True
         elif self._interrupted and self._state == _State.HOLDING:
             self._cut()
-        elif self._interrupted or (self._failures and self._state == _State.WAITING):
-            self._interrupted = False
+        elif (
+            self._interrupted
+            or (change and self._is_unheard)
+            or (self._failures and self._state == _State.WAITING)
+        ):
+            self._interrupted = self._is_unheard = False
             self._failures = 0
             self._leave()
             self._wait()
@@ -378,7 +384,10 @@ class OriginReader:
             # the inbox of each attempt would be announced to all leaf nodes
             self._not_sent()
             return
-        landmark = self._copier.landmark
+        account, landmark = self._stream.account, self._copier.landmark
+        self._is_unheard = self._is_external and account.subscribers.are_watching(
+            account.name, self._requests.subject.encode()
+        )
         start = self._copier.start() if first is None else OriginStart(time=landmark.time + 1)
         subject, headers, payload, consumer = self._requests.next(
             self._level, start, self._copier.identity, b"%d %d %d" % (self._position(), *landmark)
@@ -434,7 +443,7 @@ class OriginReader:
         if self._state not in (_State.REQUESTING, _State.WAITING):
             return
         self._end_inbox()
-        self._repeated = 0
+        self._repeated, self._is_unheard = 0, False
         self._requests.latency = self._seconds() - (self._requested or self._seconds())
         self._enter(_State.REQUESTING, _ANSWER, self._unanswered)
         # the origin answers all requests at once that have waited for the same commit
@@ -734,9 +743,9 @@ class OriginReader:
             return
         if self._is_stuck():
             text = (
-                f"the message after sequence {self._copier.seq} does not arrive, probably because"
-                " it exceeds max_payload of a server on the way, as the logs show: raise that"
-                " limit, or delete the message"
+                f"the message after sequence {self._copier.seq} does not arrive: the servers on"
+                " the way log it if it exceeds their max_payload; otherwise check permissions, and"
+                " whether a wildcard subscription starts the origin's consumer too early"
             )
             self._report(self._requests.error(text), lasting=True, blocks=True)
             # the rate limit of nats-server lets no large message pass

@@ -9,6 +9,7 @@ from libc.stdint cimport uint64_t
 from libc.stdlib cimport free
 
 from pubsub.interfaces import PeerKind, TrafficCounters
+from pubsub.router.native.reach import wildcard_interest
 from pubsub.values.links import TURN
 
 from pubsub.router.native.backlog cimport waiting_numbers
@@ -306,6 +307,10 @@ cdef class NativeAccounts:
     ):
         address = self._accounts.get(account)
         return address is not None and reaches(<Account*><size_t>address, subject, queue, services)
+
+    def wildcard_interest(self, str account, bytes subject not None, bytes queue not None=b""):
+        address = self._accounts.get(account)
+        return set() if address is None else wildcard_interest(address, subject, queue)
 
 
 def link_order(link):

@@ -48,7 +48,7 @@ from pubsub.router.python.message_traces import untraced
 from pubsub.router.python.pending_requests import abandon_expired
 from pubsub.router.python.permissions import Decisions
 from pubsub.router.python.random_choice import RandomNumbers
-from pubsub.router.python.reach import reaches
+from pubsub.router.python.reach import reaches, wildcard_interest
 from pubsub.router.python.services import ImportedService
 from pubsub.router.python.shadows import add_shadows, drop_shadows
 from pubsub.router.python.state import Gateways, Link, Router
@@ -497,6 +497,13 @@ class PythonRouter(Router):
         """See :meth:`pubsub.interfaces.IRouterExtras.has_interest`."""
         home = self._accounts.get(account)
         return home is not None and reaches(self, home, subject, queue, services)
+
+    def wildcard_interest(
+        self, account: str, subject: bytes, queue: bytes = b""
+    ) -> set[tuple[bytes, bytes]] | None:
+        """See :meth:`pubsub.interfaces.IRouterExtras.wildcard_interest`."""
+        home = self._accounts.get(account)
+        return set() if home is None else wildcard_interest(self, home, subject, queue)
 
     def stats(self) -> Mapping[str, int | float]:
         """nats-server's ``/subsz`` figures over all accounts."""

@@ -355,3 +355,33 @@ def test_no_replica_of_a_diverged_mirror_answers_gets_until_it_is_promoted() -> 
         assert "message" in client.request("STREAM.MSG.GET.M", {"seq": 1})
         client.request("STREAM.UPDATE.M", config)
         assert answers() == [b"old"] * 3
+
+
+@each_retention
+@pytest.mark.parametrize("watched", [">", "$JS.>"])
+def test_source_resumes_at_once_while_somebody_watches(
+    pair: Pair, retention: str, watched: str
+) -> None:
+    pair.start(retention)
+    pair.store(3)
+    pair.copy()
+    pair.advance(3)
+
+    def watch(machine: Any) -> None:
+        machine.server.jetstream.accounts["A"].client.subscribe(watched.encode(), len)
+
+    watch(pair.site)
+    pair.hub.crash()
+    pair.store(3)
+    pair.hub.start()
+    pair.advance(8)
+    assert (pair.copies, pair.error) == (pair.sent, "")
+    pair.site.crash()
+    watch(pair.hub)
+    # a request for the consumer reaches only the watcher
+    pair.advance(15)
+    pair.site.start()
+    pair.advance(1)
+    pair.store(3)
+    pair.advance(6)
+    assert (pair.copies, pair.error) == (pair.sent, "")

@@ -103,6 +103,29 @@ def push_consumer_follows_its_subscriber(v: Visit) -> None:
     v.until(lambda: v.api(f"STREAM.INFO.{v.name}")["state"]["consumer_count"], 0)
 
 
+def _watch_push_consumer(v: Visit, own: str) -> None:
+    v.stream()
+    v.publish(b"1")
+    v.consumer(deliver_subject=f"{v.to}.x", ack_wait=HOUR)
+    # a wider one would also get the requests of the other features
+    v.subscribe(f"*.{v.name}.*")
+    v.settle()
+    assert v.info()["num_pending"] == 1
+    assert v.take(v.subscribe(f"{v.to}.{own}")).payload == b"1"
+    v.unsubscribe(f"{v.to}.{own}")
+    v.until(lambda: v.info().get("push_bound"), None)
+
+
+@feature
+def catch_all_is_no_subscriber(v: Visit) -> None:
+    _watch_push_consumer(v, "x")
+
+
+@feature
+def own_wildcard_is_a_subscriber(v: Visit) -> None:
+    _watch_push_consumer(v, "*")
+
+
 @feature
 def queue_group_and_redelivery(v: Visit) -> None:
     v.stream()

@@ -32,6 +32,8 @@ _LOST_BY_NATS_SERVER = {
     ("from-leaf-behind-gateway", "republishing_direct_gets_and_advisories"),
     # the answer to a new subscription crosses the gateway in the importing account
     ("import-behind-gateway", "flow_control_mirrors_and_sources"),
+    # it needs a subscription to exactly the deliver subject
+    *((name, "own_wildcard_is_a_subscriber") for name in WAYS),
     # it takes the header about the requester for a part of each chunk
     *((name, "backup_and_restore") for name, way in WAYS.items() if way.account == "B"),
 }

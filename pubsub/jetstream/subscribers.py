@@ -1,0 +1,142 @@
+"""Tells the subscriber of a consumer from a tool that watches all traffic.
+
+A consumer that took ``nats sub ">"`` for its subscriber would deliver while its application is
+away, and use up ``max_deliver``. So a *catch-all* subscription receives what is delivered, but is
+no reason to deliver.
+
+Another server announces a subscription to an imported stream under the subject of the import:
+``>`` in the importing account becomes, for example, ``deliver.*`` in the exporting one. This server
+also knows the subscriptions of the importing account, and looks there for the original.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING
+
+from pubsub.interfaces import PeerKind
+from pubsub.router.subjects import has_wildcard
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+    from pubsub.accounts.registry import Accounts
+    from pubsub.interfaces import ILink, IRouter
+
+__all__ = ["Subscribers", "is_catch_all"]
+
+_WILDCARDS = (b"*", b">")
+#: The first tokens of reply subjects: those of clients, and of imported services.
+_INBOXES = (b"_INBOX", b"_R_")
+#: Seconds within which another server announces a change of a subscription in all its accounts,
+#: which may have connections of their own.
+_ANNOUNCED = 0.5
+
+
+def is_catch_all(pattern: bytes) -> bool:
+    """Whether a subscription begins with a wildcard, is for all inboxes, or is a wildcard on
+    subjects that begin with ``$``."""
+    first, _, rest = pattern.partition(b".")
+    if first in _INBOXES:
+        return rest.partition(b".")[0] in _WILDCARDS
+    return first in _WILDCARDS or (first[:1] == b"$" and has_wildcard(rest))
+
+
+class Subscribers:
+    """The subscriptions of all accounts, without the catch-all ones.
+
+    :ivar catch_alls: by account, the number of those that can match the inbox of a client.
+    """
+
+    def __init__(self, router: IRouter, clock: IReactorTime) -> None:
+        self._router = router
+        self._clock = clock
+        self.catch_alls: Counter[str] = Counter()
+        self._accounts: Accounts | None = None
+        self._notify: Callable[[str, bytes], object] = lambda account, subject: None
+        #: by account and pattern: the shadows that may be those of a new or ended catch-all
+        self._timers: dict[tuple[str, bytes], IDelayedCall] = {}
+
+    def follow_imports(self, accounts: Accounts, notify: Callable[[str, bytes], object]) -> None:
+        """Also recognize catch-all subscriptions that other servers have imported.
+
+        :param notify: called with an account and a pattern whose subscribers may have changed.
+        """
+        self._accounts, self._notify = accounts, notify
+
+    def exist(
+        self, account: str, subject: bytes, queue: bytes = b"", *, literal: bool = False
+    ) -> bool:
+        """The same as ``IRouter.has_interest``, without catch-all subscriptions.
+
+        :param literal: no subscription with a wildcard counts.
+        """
+        found = self._router.wildcard_interest(account, subject, queue)
+        if found is None or literal:
+            return found is None
+        doubtful = set()
+        for pattern, original in found:
+            if not is_catch_all(pattern) and not is_catch_all(original):
+                if original:
+                    return True
+                doubtful.add(pattern)
+        return bool(doubtful) and not self._are_imported_catch_alls(account, subject, doubtful)
+
+    def _are_imported_catch_alls(self, account: str, subject: bytes, patterns: set[bytes]) -> bool:
+        """Whether only catch-all subscriptions of importing accounts have caused the patterns."""
+        watched: set[bytes] = set()
+        wanted: set[bytes] = set()
+        if self._accounts is not None:
+            for importer, imported in self._accounts.imported_as(account, subject):
+                found = self._router.wildcard_interest(importer, imported)
+                if found is None:
+                    return False
+                watched.update(each for each in patterns if (account, each) in self._timers)
+                for pattern, _ in found:
+                    shadows = self._accounts.shadows(importer, pattern)
+                    (watched if is_catch_all(pattern) else wanted).update(
+                        each.subject for each in shadows if each.account == account
+                    )
+        return patterns <= watched - wanted
+
+    def are_watching(self, account: str, subject: bytes) -> bool:
+        """Whether all subscriptions to a subject of the API are too wide for a server's own."""
+        found = self._router.wildcard_interest(account, subject)
+        return found is not None and all(
+            any(token in _WILDCARDS for token in (original or pattern).split(b".")[:2])
+            for pattern, original in found
+        )
+
+    def changed(self, link: ILink | None, account: str, pattern: bytes, change: int) -> None:
+        """Note ``change`` more subscriptions, or fewer if it is negative."""
+        if not has_wildcard(pattern):
+            return
+        is_watcher = is_catch_all(pattern)
+        if is_watcher and pattern[:1] != b"$":
+            self.catch_alls[account] += change
+            if self.catch_alls[account] <= 0:
+                del self.catch_alls[account]
+        if self._accounts is None or (is_watcher and change > 0):
+            return
+        is_routed = change > 0 and link is not None and link.kind == PeerKind.ROUTE
+        if is_routed and self._accounts.exports_stream(account, pattern):
+            self._wait(account, pattern)
+        # Another server announces no change of a shadow that two subscriptions share.
+        for shadow in self._accounts.shadows(account, pattern):
+            (self._wait if is_watcher else self._notify)(shadow.account, shadow.subject)
+
+    def _wait(self, account: str, pattern: bytes) -> None:
+        def announced() -> None:
+            del self._timers[account, pattern]
+            self._notify(account, pattern)
+
+        if (account, pattern) not in self._timers:
+            self._timers[account, pattern] = self._clock.callLater(_ANNOUNCED, announced)
+
+    def close(self) -> None:
+        """Notify of nothing any more."""
+        self._accounts = None
+        while self._timers:
+            self._timers.popitem()[1].cancel()
