@@ -221,6 +221,12 @@ CERTIFICATE_EXPIRED = _row(
     "The TLS certificate of the client port has expired.",
     "Renew the certificate and reload.",
 )
+LOGINS_UNCHECKED = _row(
+    "logins_unchecked",
+    (),
+    "A change could not be applied to some logins, which keep their old permissions meanwhile.",
+    "Restore the auth callout service, or the service of the plugin. The log has the error.",
+)
 LOG_BEHIND = _row(
     "log_behind",
     (),

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator
 from zope.interface import implementer
 
 from pubsub.errors import ConfigError
-from pubsub.interfaces import IUsers
+from pubsub.interfaces import Identity, IUsers
 from pubsub.values.accounts import UserOptions
 
 __all__ = ["UserListener", "Users", "user_key"]
@@ -63,6 +63,11 @@ class Users:
     def find(self, key: str) -> UserOptions | None:
         """Return the user with this name or public key."""
         return self._nkeys.get(key) or self._names.get(key)
+
+    def entry_of(self, identity: Identity) -> UserOptions | None:
+        """Return the user of an identity. A plugin may use the same name in another account."""
+        user = self.find(identity.user)
+        return user if user is not None and user.account == identity.account else None
 
     def listen(self, listener: UserListener) -> None:
         """Call ``listener`` after each change of a user from now on."""

@@ -218,7 +218,7 @@ class AuthenticatorChain:
             except AuthenticationFailed:
                 raise
             except Exception:  # noqa: BLE001 - third-party code: whatever it raises is a refusal
-                raise self._failed(name, Failure()) from None
+                raise self._failed(name, Failure(), attempt.connected) from None
             if isinstance(outcome, Deferred):
                 return self._wait(outcome, attempt, place, until)
             if outcome is not None:
@@ -247,7 +247,7 @@ class AuthenticatorChain:
             if failure.check(AuthenticationFailed) is not None:
                 return failure
             if failure.check(CancelledError) is None:
-                return Failure(self._failed(name, failure))
+                return Failure(self._failed(name, failure, attempt.connected))
             if self._clock.seconds() < until:
                 return failure  # the client has disconnected
             return Failure(
@@ -268,7 +268,7 @@ class AuthenticatorChain:
             name, Failure(TypeError(f"it returned {type(answer).__name__}, not an Identity"))
         )
 
-    def _failed(self, name: str, failure: Failure) -> AuthenticationFailed:
+    def _failed(self, name: str, failure: Failure, connected: bool = False) -> AuthenticationFailed:
         """Log a failure, and return the error for the client."""
         error = f"{getattr(failure.type, '__name__', failure.type)}: {failure.getErrorMessage()}"
         now = self._clock.seconds()
@@ -279,8 +279,9 @@ class AuthenticatorChain:
                 function, file, line = failure.frames[-1][:3]
                 where = f" ({file}:{line} in {function})"
             self._log.error(
-                "Authenticator {name} failed and refused a client: {error}{where}",
+                "Authenticator {name} failed and {effect} a client: {error}{where}",
                 name=name,
+                effect="could not check" if connected else "refused",
                 error=error,
                 where=where,
             )

@@ -153,20 +153,29 @@ class Secret:
             _limit_argon2(configured, option)
             self._check, self._hashed = _check_argon2, self._configured
         self._key = secrets.token_bytes(32)
-        self._known = b""
+        self._known = self._outdated = b""
 
     def matches(self, shown: str) -> bool:
         """Whether ``shown`` is the configured clear text; takes the same time for every text."""
         return hmac.compare_digest(self._configured, encode_password(shown))
 
-    def matches_later(self, shown: str, defer_to_thread: DeferToThread) -> Deferred[bool]:
-        """Whether ``shown`` matches the configured bcrypt or argon2 string."""
+    def matches_later(
+        self, shown: str, defer_to_thread: DeferToThread, connected: bool = False
+    ) -> Deferred[bool]:
+        """Whether ``shown`` matches the configured bcrypt or argon2 string.
+
+        :param connected: the peer was accepted before. After a change, all connections of a user
+            show the same wrong password, which is hashed once. For strangers, that shortcut would
+            reveal which users exist.
+        """
         password = encode_password(shown)
         digest = hmac.digest(self._key, password, "sha256")
         if self._is_known(digest):
             return succeed(True)
-        checking: Deferred[bool] = defer_to_thread(self._check_unknown, password, digest)
-        return checking.addCallback(self._remember, digest)
+        if connected and digest == self._outdated:
+            return succeed(False)
+        checking: Deferred[bool] = defer_to_thread(self._check_unknown, password, digest, connected)
+        return checking
 
     def decoy(self) -> Secret:
         """Return a secret with the same cost that no password matches, for unknown users.
@@ -181,15 +190,15 @@ class Secret:
             digest = base64.b64encode(raw).decode("ascii").rstrip("=")
         return Secret(f"{head}${digest}", "decoy")
 
-    def _check_unknown(self, password: bytes, digest: bytes) -> bool:
+    def _check_unknown(self, password: bytes, digest: bytes, connected: bool) -> bool:
         """Check a password in a thread, unless another login with the same password has succeeded
-        in the meantime."""
-        return self._is_known(digest) or self._check(password, self._hashed)
+        in the meantime. The result is kept even if nobody waits for it any more."""
+        right = self._is_known(digest) or self._check(password, self._hashed)
+        if right:
+            self._known = digest
+        elif connected:
+            self._outdated = digest
+        return right
 
     def _is_known(self, digest: bytes) -> bool:
         return bool(self._known) and hmac.compare_digest(self._known, digest)
-
-    def _remember(self, right: bool, digest: bytes) -> bool:
-        if right:
-            self._known = digest
-        return right

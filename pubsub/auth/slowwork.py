@@ -42,13 +42,17 @@ PER_HOST = 64
 #: Up to so many waiting checks are done in time in any order.
 _FEW = 16
 
+#: Stands for the host of connections that are checked again. They come a few at a time, and are
+#: never refused: a flood of logins must not keep a changed password in force.
+_CONNECTED = "connected"
+
 #: seconds between two lines about refusals
 _LOG_INTERVAL = 1.0
 
 
 def host_of(attempt: ConnectionAttempt) -> str:
     """Return the host of a client: its address without the port, or ``""``."""
-    return attempt.host or attempt.peer.rpartition(":")[0]
+    return _CONNECTED if attempt.connected else attempt.host or attempt.peer.rpartition(":")[0]
 
 
 _Job = tuple["Deferred[Any]", Callable[..., Any], tuple[Any, ...]]
@@ -98,7 +102,7 @@ class SlowWork:
             self._begin(result, function, arguments)
             return result
         queue = self._queues.setdefault(host, deque())
-        if self._waiting >= IN_ALL or len(queue) >= PER_HOST:
+        if len(queue) >= PER_HOST or (self._waiting >= IN_ALL and host != _CONNECTED):
             if not queue:
                 del self._queues[host]
             self._refused(host)

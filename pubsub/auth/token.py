@@ -60,7 +60,7 @@ class TokenAuthenticator:
         if self._slow_work is None:
             raise AuthenticationFailed("bcrypt and argon2 tokens need threads")
         run = self._slow_work.of(host_of(attempt))
-        return self._secret.matches_later(token, run).addCallback(self._decide)
+        return self._secret.matches_later(token, run, attempt.connected).addCallback(self._decide)
 
     def _decide(self, right: bool) -> Identity | None:
         if not right:

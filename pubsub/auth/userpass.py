@@ -66,7 +66,8 @@ class UserPassAuthenticator:
         if self._slow_work is None:
             raise AuthenticationFailed("bcrypt and argon2 passwords need threads")
         checked = self._secret if known else self._decoy
-        checking = checked.matches_later(password, self._slow_work.of(host_of(attempt)))
+        run = self._slow_work.of(host_of(attempt))
+        checking = checked.matches_later(password, run, attempt.connected)
         return checking.addCallback(lambda right: self._decide(right and known))
 
     def _decide(self, right: bool) -> Identity | None:

@@ -7,15 +7,15 @@ this authenticator requires no credentials and accepts no client.
 
 from __future__ import annotations
 
-import weakref
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary
 
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from pubsub.accounts.users import UserListener, Users
+from pubsub.accounts.users import Users
 from pubsub.auth.mapped_ports import is_certificate_user, mapped_kinds, maps
 from pubsub.auth.proxies import require_proxy
 from pubsub.auth.slowwork import DeferToThread, SlowWork, host_of
@@ -55,19 +55,6 @@ def has_credentials(connect: Mapping[str, Any]) -> bool:
     return any(connect.get(name) for name in _CREDENTIALS)
 
 
-def _listen_weakly(users: IUsers, changed: UserListener) -> None:
-    """Call a method after each change of the table, with a weak reference, since the table outlives
-    its readers."""
-    weakly = weakref.WeakMethod(changed)
-
-    def listener(key: str, user: UserOptions | None) -> None:
-        method = weakly()
-        if method is not None:
-            method(key, user)
-
-    users.listen(listener)
-
-
 class UserList:
     """The common part of all authenticators that read the table.
 
@@ -80,19 +67,31 @@ class UserList:
         self._global_permissions: Permissions | None = options.authorization.default_permissions
         self._configured = {account.name: account for account in options.accounts}
         self._server: IServerAccess | None = None
-        self._update_kinds()
+        #: the version of the table, and whether it had users with keys, and with names
+        self._kinds = -1, False, False
 
     def use_server(self, server: IServerAccess) -> None:
         """Use the table of users and the accounts of the server."""
         self._server = server
         self.users = server.users
-        self._update_kinds()
-        _listen_weakly(self.users, self._update_kinds)
+        self._kinds = -1, False, False
 
-    def _update_kinds(self, key: str = "", user: UserOptions | None = None) -> None:
-        """Update whether users of each kind exist, which each login needs."""
-        self.has_keys = any(user.nkey for user in self.users)
-        self.has_names = any(not user.nkey for user in self.users)
+    @property
+    def has_keys(self) -> bool:
+        """Whether there are users with a key."""
+        return self._current_kinds()[1]
+
+    @property
+    def has_names(self) -> bool:
+        """Whether there are users with a name."""
+        return self._current_kinds()[2]
+
+    def _current_kinds(self) -> tuple[int, bool, bool]:
+        users = self.users
+        if self._kinds[0] != users.version:
+            has_keys, has_names = any(u.nkey for u in users), any(not u.nkey for u in users)
+            self._kinds = users.version, has_keys, has_names
+        return self._kinds
 
     def identity(self, user: UserOptions) -> Identity:
         """Return the identity of a user, after its credentials were checked.
@@ -157,12 +156,17 @@ class _Passwords:
                 with concerning(*_list_of(user)):
                     self._keep(user, self._read(user))
 
-    def follow(self, users: IUsers) -> None:
-        """Parse the passwords of the table, and from now on each changed one."""
-        for user in users:
-            if user.user:
-                self.of(user)
-        _listen_weakly(users, self._changed)
+    @classmethod
+    def following(cls, users: IUsers) -> _Passwords:
+        """Return the passwords of a table. They outlive the authenticators of one configuration, so
+        that a reload does not forget which hashes were checked."""
+        if (passwords := _FOLLOWING.get(users)) is None:
+            passwords = _FOLLOWING[users] = cls()
+            for user in users:
+                if user.user:
+                    passwords.of(user)
+            users.listen(passwords._changed)
+        return passwords
 
     def of(self, user: UserOptions) -> Secret | None:
         """Return the password of a user; ``None`` if it is an invalid hash."""
@@ -205,6 +209,9 @@ class _Passwords:
         from pubsub.auth.passwords import Secret
 
         return Secret(user.password, f"password of user {user.user!r}")
+
+
+_FOLLOWING: WeakKeyDictionary[IUsers, _Passwords] = WeakKeyDictionary()
 
 
 def _list_of(user: UserOptions) -> Path:
@@ -255,7 +262,7 @@ class UsersAuthenticator:
     def use_server(self, server: IServerAccess) -> None:
         """Use the users of the server."""
         self.list.use_server(server)
-        self._passwords.follow(self.list.users)
+        self._passwords = _Passwords.following(self.list.users)
 
     def stop(self) -> None:
         """Do nothing: there is nothing to stop."""
@@ -314,14 +321,15 @@ class UsersAuthenticator:
     def _later(self, secret: Secret, attempt: ConnectionAttempt, shown: str) -> Deferred[Any]:
         if self._slow_work is None:
             raise AuthenticationFailed("bcrypt and argon2 passwords need threads")
-        return secret.matches_later(shown, self._slow_work.of(host_of(attempt)))
+        return secret.matches_later(shown, self._slow_work.of(host_of(attempt)), attempt.connected)
 
     def _decide(self, right: bool, user: UserOptions, attempt: ConnectionAttempt) -> Identity:
         # the user may have been changed or removed while its password was checked
-        if not right or self.list.users.by_name(user.user) != user:
+        now = self.list.users.by_name(user.user)
+        if not right or now is None or now.password != user.password:
             raise _wrong()
-        self.list.check_way(user, attempt)
-        return self.list.identity(user)
+        self.list.check_way(now, attempt)
+        return self.list.identity(now)
 
 
 def _wrong() -> AuthenticationFailed:

@@ -1,4 +1,4 @@
-"""Calls the authenticators for a client or leaf node: at CONNECT, and again after a reload."""
+"""Calls the authenticators for a client or leaf node: at CONNECT."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from pubsub.client.context import ClientContext
     from pubsub.client.interfaces import AuthenticatedConnection, LoggedConnection
 
-__all__ = ["Decided", "authenticate", "call_authenticators"]
+__all__ = ["Decided", "authenticate", "call_authenticators", "identity_in", "reason_of"]
 
 #: ``decided(identity, fault)``: the identity, or ``None`` and the error for the peer
 Decided = Callable[["Identity | None", "ClientFault | None"], None]
@@ -37,7 +37,7 @@ def authenticate(connection: AuthenticatedConnection, decided: Decided) -> None:
     try:
         outcome = connection.call_authenticator()
     except Exception:  # noqa: BLE001 - third-party code must not take the server down
-        decided(None, _reason_of(Failure(), connection))
+        decided(None, reason_of(Failure(), connection))
         return
     # The usual answer is tested first: the test for a Deferred calls Python code.
     if isinstance(outcome, Identity):
@@ -45,7 +45,7 @@ def authenticate(connection: AuthenticatedConnection, decided: Decided) -> None:
     elif isinstance(outcome, Deferred):
         _await_answer(connection, authenticator, outcome, decided)
     else:
-        decided(_identity_in(outcome, connection), None)
+        decided(identity_in(outcome, connection), None)
 
 
 def _await_answer(
@@ -70,8 +70,8 @@ def _await_answer(
 
     connection.authenticating = outcome
     outcome.addCallbacks(
-        lambda answer: answered(_identity_in(answer, connection), None),
-        lambda failure: answered(None, _reason_of(failure, connection)),
+        lambda answer: answered(identity_in(answer, connection), None),
+        lambda failure: answered(None, reason_of(failure, connection)),
     )
     outcome.addErrback(_broken, connection)
     if connection.authenticating is outcome:
@@ -96,7 +96,7 @@ def call_authenticators(context: ClientContext, attempt: ConnectionAttempt) -> A
     return authenticator.authenticate(attempt)
 
 
-def _reason_of(failure: Failure, connection: LoggedConnection) -> ClientFault | None:
+def reason_of(failure: Failure, connection: LoggedConnection) -> ClientFault:
     """Log why authentication failed, and return the error for the peer."""
     error = failure.value
     if isinstance(error, AuthenticationFailed):
@@ -111,7 +111,7 @@ def _reason_of(failure: Failure, connection: LoggedConnection) -> ClientFault | 
     return temporary(AuthorizationViolation())
 
 
-def _identity_in(answer: object, connection: LoggedConnection) -> Identity | None:
+def identity_in(answer: object, connection: LoggedConnection) -> Identity | None:
     """Return the answer if it is an Identity; any other value refuses the peer."""
     if answer is None or isinstance(answer, Identity):
         return answer

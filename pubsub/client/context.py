@@ -14,6 +14,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from pubsub.accounts.registry import Accounts
 from pubsub.accounts.users import Users
+from pubsub.client.reauthentication import Reauthentication
 from pubsub.client.registry import Registry
 from pubsub.config.complete import IMPLIED_USER
 from pubsub.config.options import Options
@@ -113,6 +114,7 @@ class ClientContext:
     reloading: bool = False
     deadlines: Deadlines = field(init=False)
     slices: Slices = field(init=False)
+    reauthentication: Reauthentication = field(init=False)
     #: returns whether the other workers have processed everything that this one has sent them; if
     #: not, calls the function later, when they have; ``None`` without workers
     synchronize: Callable[[Callable[[], None]], bool] | None = None
@@ -133,6 +135,7 @@ class ClientContext:
             )
         self.deadlines = Deadlines(self.clock)
         self.slices = Slices(self.clock)
+        self.reauthentication = Reauthentication(self.deadlines, self.users.find, self.router.flush)
         self.faults = RateLimitedLog(self.clock.seconds)
         self.registry = self.create_registry(self, self.options.max_closed_clients)
 

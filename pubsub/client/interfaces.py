@@ -9,9 +9,11 @@ if TYPE_CHECKING:
 
     from pubsub.connection.info import ConnectionInfo
     from pubsub.errors import ClosedState
-    from pubsub.interfaces import IAuthenticator, SubscriptionInfo
+    from pubsub.interfaces import IAuthenticator, Identity, SubscriptionInfo
+    from pubsub.values.accounts import UserOptions
+    from pubsub.wire.connect import ConnectOptions
 
-__all__ = ["AuthenticatedConnection", "LoggedConnection", "ClosedConnection"]
+__all__ = ["AuthenticatedConnection", "LoggedConnection", "LoggedInConnection", "ClosedConnection"]
 
 
 class LoggedConnection(Protocol):
@@ -49,6 +51,21 @@ class AuthenticatedConnection(LoggedConnection, Protocol):
 
     def close_after_error(self) -> None:
         """Close the connection after an error in this server."""
+
+
+class LoggedInConnection(AuthenticatedConnection, Protocol):
+    """A client or leaf node that a reload may authenticate again."""
+
+    connect: ConnectOptions
+    identity: Identity
+    #: the entry of its user at its last authentication, if that is in a list
+    listed: UserOptions | None
+
+    def certificate(self) -> bytes:
+        """The peer's certificate in DER format, ``b""`` without one."""
+
+    def close(self, state: ClosedState) -> None:
+        """Close the connection without an error for the peer."""
 
 
 class ClosedConnection(Protocol):

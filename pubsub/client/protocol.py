@@ -308,7 +308,7 @@ class ClientProtocol(RegisteredClient):
             cid=self.cid,
             start=self.start,
             # CONNECT removes the identity
-            connected=bool(self.identity.user),
+            connected=self.is_authenticated,
         )
 
     def close_after_error(self) -> None:

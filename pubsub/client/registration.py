@@ -38,7 +38,7 @@ from pubsub.errors import (
     go_quote,
     quoted,
 )
-from pubsub.interfaces import GLOBAL_ACCOUNT, IAccountMember, Identity, Permissions
+from pubsub.interfaces import ANONYMOUS, GLOBAL_ACCOUNT, IAccountMember, Identity, Permissions
 from pubsub.router.subjects import has_wildcard
 from pubsub.steps import Steps
 from pubsub.values.connection_type import ConnectionType
@@ -53,7 +53,7 @@ if TYPE_CHECKING:
 
     from pubsub.interfaces import ILink, SubscriptionInfo
     from pubsub.steps import Steps
-    from pubsub.values.accounts import AccountOptions
+    from pubsub.values.accounts import AccountOptions, UserOptions
 
 __all__ = ["RegisteredClient"]
 
@@ -76,6 +76,7 @@ class RegisteredClient(Connection):
     """
 
     __slots__ = (
+        "_applied",
         "_deny_filter",
         "announced",
         "authenticating",
@@ -100,14 +101,16 @@ class RegisteredClient(Connection):
         self.connection_type = connection_type
         self.connect: ConnectOptions = DEFAULT_CONNECT
         self.identity: Identity = _UNIDENTIFIED
+        #: the permissions that the link has
+        self._applied: Permissions | None = None
         self._deny_filter: DenyFilter | None = None
         self.last_connect = 0.0
         self.tls_first = False
         #: CONNECT was accepted: names in log lines can be trusted
         self.named = False
-        #: the client belongs to a user that the configuration or a program has defined, and is
-        #: closed when that user is removed
-        self.listed = False
+        #: the user, if the configuration or a program has defined it; the client is closed when
+        #: that user is removed
+        self.listed: UserOptions | None = None
         #: the observer was notified that the client is connected
         self.announced = False
         self.authenticating: Deferred[Any] | None = None
@@ -132,6 +135,7 @@ class RegisteredClient(Connection):
         if link.account != identity.account:
             link.account = identity.account
         self._use_identity(link, identity)
+        self._set_permissions(link)
         return None
 
     def reapply_identity(self, identity: Identity) -> None:
@@ -139,14 +143,13 @@ class RegisteredClient(Connection):
         link = self.link
         assert link is not None
         self._use_identity(link, identity)
-        self._check_subscriptions()
+        self.update_permissions()
         self.apply_options()
 
     def _use_identity(self, link: ILink, identity: Identity) -> None:
         self.identity = identity
-        self.listed = self.context.users.find(identity.user) is not None
+        self.listed = self.context.users.entry_of(identity)
         self.expire_at(identity.expires)
-        self._set_permissions(link)
         link.forget_request_info()
 
     def reset_identity(self) -> None:
@@ -155,12 +158,17 @@ class RegisteredClient(Connection):
         assert link is not None
         link.clear_subscriptions()
         link.set_permissions(None, None, None)
-        self._deny_filter = None
+        self._deny_filter = self._applied = self.listed = None
         self.context.accounts.unregister(self)
         self.identity = _UNIDENTIFIED
         if link.account != GLOBAL_ACCOUNT:
             link.account = GLOBAL_ACCOUNT
         link.forget_request_info()
+
+    @property
+    def is_authenticated(self) -> bool:
+        """Whether an authenticator has given the client an identity of its own."""
+        return self.identity is not _UNIDENTIFIED and self.identity is not ANONYMOUS
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         """Release the link, which refers to this client."""
@@ -177,13 +185,16 @@ class RegisteredClient(Connection):
 
     def account_changed(self, account: AccountOptions) -> None:
         """Apply the limits and default permissions of the account (IAccountMember)."""
-        link = self.link
-        if link is None or self.closed_state is not None or self.context.reloading:
-            return
-        if self.identity.permissions is None:
-            self._set_permissions(link)
+        if self.link is not None and self.closed_state is None and not self.context.reloading:
+            self.update_permissions()
+            self.apply_options()
+
+    def update_permissions(self) -> None:
+        """Apply the permissions if they have changed. With new ones, the link forgets the requests
+        that ``allow_responses`` lets it answer."""
+        if self.link is not None and self.permissions() != self._applied:
+            self._set_permissions(self.link)
             self._check_subscriptions()
-        self.apply_options()
 
     def apply_options(self) -> None:
         """Update the link's options from CONNECT, the identity, the account and the server's
@@ -222,6 +233,7 @@ class RegisteredClient(Connection):
 
     def _set_permissions(self, link: ILink) -> None:
         permissions, predicates = self.permissions(), self._predicates()
+        self._applied = permissions
         if permissions is None or predicates.deliver is None or self.always_denies:
             self._deny_filter = None
             link.set_permissions(*predicates)

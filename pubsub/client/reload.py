@@ -1,6 +1,7 @@
 """Applies a reload, or a change of users, to connected clients.
 
-New connections use ``context.options``. The effect on open connections is that of nats-server's
+New connections use ``context.options``. An open one is authenticated again only if the change
+concerns its login (:mod:`pubsub.client.login_changes`). The effect is that of nats-server's
 ``reload.go`` (``reloadAuthorization``, ``clientHasMovedToDifferentAccount``):
 
 * if the user was removed or moved to another account, the client is closed without an error, and
@@ -14,12 +15,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from twisted.logger import Logger
 
-from pubsub.auth.mapped_ports import mapped_kinds, mapped_types
-from pubsub.client.authentication import authenticate
+from pubsub.client.login_changes import LoginChanges
 from pubsub.errors import (
     AuthorizationViolation,
     ClientFault,
@@ -30,30 +30,21 @@ from pubsub.errors import (
 from pubsub.wire.info import InfoRenderer
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from pubsub.client.context import ClientContext
     from pubsub.client.protocol import ClientProtocol
     from pubsub.config.options import Options
     from pubsub.interfaces import Identity
+    from pubsub.steps import Steps
     from pubsub.values.accounts import UserOptions
 
-__all__ = ["apply_reload", "identities_may_change", "user_changed"]
+__all__ = ["apply_reload", "login_changes", "update_each", "user_changed"]
 
-#: options that can change the identity of a client
-_IDENTITY_OPTIONS = (
-    "authorization",
-    "users",
-    "accounts",
-    "no_auth_user",
-    "system_account",
-    "operator",
-    "trusted_keys",
-    "allowed_algorithms",
-    "resolver",
-    "resolver_preload",
-    "resolver_pinned_accounts",
-    "default_sentinel",
-    "trusted_proxies",
-)
+#: Connections that are updated at once: each can need the verification of several signatures.
+_AT_ONCE = 16
+
+_Connection = TypeVar("_Connection")
 
 _log = Logger()
 
@@ -72,23 +63,49 @@ def apply_reload(context: ClientContext, old: Options) -> None:
         _close_excess(context)
     if new.trusted_proxies != old.trusted_proxies:
         _close_by_proxy(context)
-    if checked := [each for each in registry.open.values() if each.context.options.tls is not None]:
-        # The checks are spread over several turns, since each certificate needs a verification of
-        # signatures.
-        context.deadlines.spread(_check_tls, checked)
-    clients = list(registry.open.values())
-    if identities_may_change(old, new):
-        for client in clients:
-            _check(client)
-    for client in clients:
-        _apply_options(client, new)
+    update_each(
+        context, partial(_reload, login_changes(context, old)), list(registry.open.values())
+    )
 
 
-def identities_may_change(old: Options, new: Options) -> bool:
-    """Whether the results of the authenticators can have changed."""
-    if (mapped_kinds(old), mapped_types(old)) != (mapped_kinds(new), mapped_types(new)):
-        return True
-    return any(getattr(new, name) != getattr(old, name) for name in _IDENTITY_OPTIONS)
+def login_changes(context: ClientContext, old: Options) -> LoginChanges:
+    """Compare ``old`` with the options that have replaced them."""
+    return LoginChanges(old, context.options, lambda name: context.accounts.find(name) is not None)
+
+
+def update_each(
+    context: ClientContext, update: Callable[[_Connection], None], connections: list[_Connection]
+) -> None:
+    """Update a few connections at once, and the others in later turns."""
+
+    def steps() -> Steps[None]:
+        for connection in connections[_AT_ONCE:]:
+            update(connection)
+            yield
+        context.router.flush()
+
+    for connection in connections[:_AT_ONCE]:
+        update(connection)
+    if len(connections) > _AT_ONCE:
+        context.slices.run(steps())
+
+
+def _reload(changes: LoginChanges, client: ClientProtocol) -> None:
+    """Apply a reload to one client. One in its handshake is checked at the end of that."""
+    if client.closed_state is not None or client.preamble is not None:
+        return
+    options = client.context.options
+    if options.tls is not None and not client.check_tls():
+        return
+    is_named = changes.name(client)
+    if is_named or changes.concern(client):
+        _check(client, is_named)
+    if (link := client.link) is not None and client.closed_state is None:
+        # New default permissions must not remove subscriptions that its user's new ones allow.
+        if not is_named and client.named:
+            client.update_permissions()
+        client.apply_options()
+        link.trace = options.trace or options.trace_verbose
 
 
 def user_changed(context: ClientContext, key: str, user: UserOptions | None) -> None:
@@ -98,17 +115,16 @@ def user_changed(context: ClientContext, key: str, user: UserOptions | None) -> 
     With the first user, all clients need credentials. After the last user was removed, they need
     none, unless the configuration has users.
     """
+    if context.reloading:
+        # The reload may also change the client's account: apply_reload checks both afterwards.
+        return
     info, required = context.info.info, context.required
     clients = list(context.registry.open.values())
     if info.auth_required != required:
         context.info = InfoRenderer(replace(info, auth_required=required))
     else:
         clients = [client for client in clients if client.identity.user == key]
-    if context.reloading:
-        # The reload may also change the client's account: apply_reload checks both afterwards.
-        return
-    for client in clients:
-        _check(client)
+    update_each(context, _check, clients)
     context.router.flush()
 
 
@@ -133,31 +149,22 @@ def _close_by_proxy(context: ClientContext) -> None:
             client.fault(ProxyNotTrusted())
 
 
-def _check_tls(client: ClientProtocol) -> None:
-    """Close a client that the current TLS options would refuse. A client in its handshake is
-    checked at the end of the handshake."""
-    if client.closed_state is None and client.preamble is None:
-        client.check_tls()
-
-
-def _check(client: ClientProtocol) -> None:
+def _check(client: ClientProtocol, is_urgent: bool = True) -> None:
     """Authenticate a client again, and close it if it is refused."""
-    if client.closed_state is not None or client.link is None or client.authenticating is not None:
+    is_logging_in = client.authenticating is not None and not client.is_authenticated
+    if client.closed_state is not None or client.link is None or is_logging_in:
         # The client is in its handshake or its authentication: the new rules apply to both, see
-        # :func:`authenticate`.
+        # :func:`pubsub.client.authentication.authenticate`.
         return
     # clients over WebSocket have a context of their own
     context = client.context
     required = context.required
     if not client.connect_seen and (required or client.link.awaiting_connect):
         _await_connect(client, required)
-        return
-    if client.listed:
-        user = context.users.find(client.identity.user)
-        if user is None or user.account != client.link.account:
-            client.close(ClosedState.CLIENT_CLOSED)
-            return
-    authenticate(client, partial(_checked, client))
+    elif client.listed is not None and context.users.entry_of(client.identity) is None:
+        client.close(ClosedState.CLIENT_CLOSED)
+    else:
+        context.reauthentication.add(client, partial(_checked, client), is_urgent)
 
 
 def _await_connect(client: ClientProtocol, required: bool) -> None:
@@ -169,7 +176,8 @@ def _await_connect(client: ClientProtocol, required: bool) -> None:
         # The client has used the server without credentials; nats-server closes it, too.
         client.fault(AuthorizationViolation())
     else:
-        link.awaiting_connect = required
+        # Without CONNECT, the first operation has to call the hooks.
+        link.awaiting_connect = required or client.context.admission is not None
 
 
 def _checked(client: ClientProtocol, identity: Identity | None, fault: ClientFault | None) -> None:
@@ -186,11 +194,3 @@ def _checked(client: ClientProtocol, identity: Identity | None, fault: ClientFau
     client.reapply_identity(identity)
     if not client.context.required:
         link.awaiting_connect = False
-
-
-def _apply_options(client: ClientProtocol, options: Options) -> None:
-    """Apply the limits and the trace of the new options."""
-    link = client.link
-    if link is not None and client.closed_state is None:
-        client.apply_options()
-        link.trace = options.trace or options.trace_verbose

@@ -115,7 +115,7 @@ class Clients(ServerPart):
         return self._lame_duck.active
 
     def problems(self) -> Iterator[HealthProblem]:
-        """Why this process does not take new clients."""
+        """Why this process does not take new clients, or cannot check its present ones."""
         from pubsub import health
 
         limit = self._context.options.max_connections
@@ -125,6 +125,8 @@ class Clients(ServerPart):
             yield health.CONNECTION_LIMIT.problem(f"max_connections of {max(limit, 0)} is reached")
         if self.listeners is not None and self.listeners.is_paused:
             yield health.NOT_ACCEPTING.problem("no file descriptors are left for new connections")
+        if count := self._context.reauthentication.overdue():
+            yield health.LOGINS_UNCHECKED.problem(f"{count} logins could not be checked again")
 
     def in_process_factory(self) -> ClientFactory:
         """Create the factory for clients inside this process.
@@ -186,6 +188,7 @@ class Clients(ServerPart):
     def stop(self) -> None:
         """Close all clients, and stop accepting new ones."""
         self._lame_duck.cancel()
+        self._context.reauthentication.stop()
         self._context.registry.close_all()
         self._context.router.flush()
         self._stopped = self.stop_listening()

@@ -10,7 +10,7 @@ _BYTES = 8
 
 
 class SharedNumbers:
-    """Three numbers of each worker. Only the worker itself writes them.
+    """Four numbers of each worker. Only the worker itself writes them.
 
     Create this before the workers are forked.
 
@@ -20,10 +20,12 @@ class SharedNumbers:
         its successor does not use the same ids.
     :ivar accepting: when each worker last could accept connections, in seconds of the monotonic
         clock. A worker that hangs could not answer a request for that.
+    :ivar unchecked: the number of logins that could not be checked again, by worker.
     """
 
     def __init__(self, workers: int) -> None:
         # the mapping lives as long as the views
-        numbers = memoryview(mmap.mmap(-1, 3 * workers * _BYTES)).cast("q")
+        numbers = memoryview(mmap.mmap(-1, 4 * workers * _BYTES)).cast("q")
         self.clients, self.last_cid = numbers[:workers], numbers[workers : 2 * workers]
-        self.accepting = numbers[2 * workers :]
+        self.accepting = numbers[2 * workers : 3 * workers]
+        self.unchecked = numbers[3 * workers :]

@@ -23,7 +23,7 @@ from pubsub.config.options import (
 )
 from pubsub.configured import make_notifier
 from pubsub.errors import PubSubError
-from pubsub.health import NOT_ACCEPTING, HealthProblem
+from pubsub.health import LOGINS_UNCHECKED, NOT_ACCEPTING, HealthProblem
 from pubsub.parts.part import ServerPart
 from pubsub.process import startup
 from pubsub.process.collector import settle
@@ -176,16 +176,28 @@ class Worker:
             self._note_accepting()
             return self._arrive(WorkerStage.SERVING).addCallback(lambda _: self._note_accepting())
 
-        return _Part("end", start, self._note_accepting)
+        def tick() -> None:
+            self._note_accepting()
+            if self._server is not None:
+                overdue = self._server.context.reauthentication.overdue()
+                self._place.numbers.unchecked[self.index] = overdue
+
+        return _Part("end", start, tick)
 
     def _note_accepting(self) -> None:
         if self._server is not None and not self._server.lacks_descriptors:
             self._place.numbers.accepting[self.index] = int(time.monotonic())
 
     def problems(self) -> list[HealthProblem]:
-        """The other workers that do not accept connections, although the kernel gives them some."""
+        """The other workers that do not accept connections, although the kernel gives them some,
+        or that cannot check their logins."""
         now = int(time.monotonic())
-        return [
+        unchecked = [
+            LOGINS_UNCHECKED.problem(f"worker {index} could not check {count} logins again")
+            for index, count in enumerate(self._place.numbers.unchecked)
+            if index != self.index and count
+        ]
+        return unchecked + [
             NOT_ACCEPTING.problem(f"worker {index} has been unable to accept for {now - last} s")
             for index, last in enumerate(self._place.numbers.accepting)
             if index != self.index and now - last > _DOWN

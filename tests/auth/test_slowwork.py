@@ -92,6 +92,8 @@ def test_excess_checks_of_all_hosts_are_refused_and_logged_once_a_second(threads
     assert len(refused) == 6
     assert log[-1] == "Too many logins: refused 5 without a check, the last one from last"
     assert len(log) == 2
+    connected = host_of(ConnectionAttempt({}, "1.2.3.4:5", connected=True))
+    assert not work.of(connected)(lambda: None).called
 
 
 def test_check_of_a_disconnected_client_is_skipped(work, threads):

@@ -203,6 +203,24 @@ class TestATableThatChanges:
         assert line.startswith("User eve cannot log in: ")
         assert "xyz" not in line
 
+    def test_checked_hashes_are_known_after_a_reload(self, authenticate, threads, server):
+        server.users.add(BOB)
+        for _ in range(3):
+            authenticator = made(BOB, threads=threads)
+            authenticator.use_server(server)
+            assert authenticate(authenticator, attempt("bob", "secret")).user == "bob"
+        assert threads.calls == 1
+
+    @pytest.mark.parametrize(("connected", "checks"), [(True, 1), (False, 3)])
+    def test_old_password_is_hashed_once_but_only_for_connected_clients(
+        self, authenticate, threads, connected, checks
+    ):
+        authenticator = made(BOB, threads=threads)
+        for _ in range(3):
+            refusal = authenticate(authenticator, attempt("bob", "old", connected=connected))
+            assert isinstance(refusal, AuthenticationFailed)
+        assert threads.calls == checks
+
     def test_old_authenticator_is_freed_after_a_reload(self, server):
         authenticator = made(ANN)
         authenticator.use_server(server)

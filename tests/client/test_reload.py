@@ -130,14 +130,14 @@ class Later:
         return self.checks[-1]
 
 
-def test_input_waits_for_the_new_authenticator(server):
+def test_client_is_served_until_the_new_authenticator_answers(server):
     peer = server.connect(QUIET)
     peer.received()
     later = Later()
     reload(server, later, authorization=NEW)
-    assert peer.send(b"PING\r\n") == b""
-    later.checks[0].callback(Identity("u"))
-    assert peer.received() == b"PONG\r\n"
+    assert peer.send(b"PING\r\n") == b"PONG\r\n"
+    later.checks[0].callback(None)
+    assert peer.received() == b"-ERR 'Authorization Violation'\r\n"
 
 
 def test_pending_authentication_is_not_repeated(server):

@@ -116,8 +116,10 @@ class Echo:
 
 
 def _reload(server: Any) -> None:
+    """Change the options of the plugins, which concerns their clients."""
     old = server.options.authorization
-    options = replace(server.options, authorization=replace(old, timeout=old.timeout + 1))
+    plugins = tuple(replace(each, options={"before": each.options}) for each in old.plugins)
+    options = replace(server.options, authorization=replace(old, plugins=plugins))
     server.apply_reload(server.prepare_reload(options))
 
 

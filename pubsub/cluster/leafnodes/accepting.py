@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from pubsub.client.context import ClientContext
     from pubsub.config.options import TlsOptions
     from pubsub.interfaces import IAuthenticator, Identity, Permissions
-    from pubsub.values.accounts import AccountOptions
+    from pubsub.values.accounts import AccountOptions, UserOptions
     from pubsub.values.compression import CompressionOptions
 
 __all__ = ["AcceptedLeaf", "permission_lists"]
@@ -61,6 +61,8 @@ class AcceptedLeaf(LeafProtocol):
     #: its key in ``table.named``
     _name: tuple[str, ...] = ()
     _prolongations = 0
+    #: its user, if that is in one of the lists for clients
+    listed: UserOptions | None = None
 
     # INFO and TLS
 
@@ -282,6 +284,11 @@ class AcceptedLeaf(LeafProtocol):
             return self.context.authenticator.authenticate(attempt)
         return call_authenticators(self.client_context(), attempt)
 
+    def entry_of(self, identity: Identity) -> UserOptions | None:
+        """Return the user in the lists for clients, if those apply to leaf nodes."""
+        has_own_users = self.context.authenticator is not None
+        return None if has_own_users else self.context.client.users.entry_of(identity)
+
     def client_context(self) -> ClientContext:
         """The context whose authenticators and ``no_auth_user`` apply."""
         return self.context.client
@@ -299,6 +306,7 @@ class AcceptedLeaf(LeafProtocol):
             self.fault(AuthorizationViolation())
             return
         self.identity, self.account = identity, identity.account
+        self.listed = self.entry_of(identity)
         if not self._is_refused():
             self._link(identity)
 

@@ -116,8 +116,8 @@ class LeafUsers:
 
         if not secret.slow:
             return decide(secret.matches(password))
-        checking = secret.matches_later(password, self._slow_work.of(host_of(attempt)))
-        return checking.addCallback(decide)
+        run = self._slow_work.of(host_of(attempt))
+        return secret.matches_later(password, run, attempt.connected).addCallback(decide)
 
     def _named_by(self, attempt: ConnectionAttempt) -> str:
         """Return the user that the certificate names.

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
-from pubsub.client.authentication import authenticate
-from pubsub.client.reload import identities_may_change
+from pubsub.client.login_changes import differing, is_named_by_certificate
+from pubsub.client.reload import login_changes, update_each
 from pubsub.cluster.authorization import begins_to_verify
 from pubsub.cluster.leafnodes.accepting import AcceptedLeaf
 from pubsub.cluster.leafnodes.domains import jetstream_side
@@ -24,6 +24,7 @@ from pubsub.config.options import LeafRemoteOptions
 from pubsub.errors import AuthorizationViolation, ClientFault, ClosedState, ProxyNotTrusted
 
 if TYPE_CHECKING:
+    from pubsub.cluster.leafnodes.protocol import LeafProtocol
     from pubsub.cluster.leafnodes.table import LeafTable
     from pubsub.config.options import Options
     from pubsub.interfaces import Identity
@@ -105,38 +106,57 @@ def check_links(table: LeafTable, old: Options) -> None:
     nats-server checks only ``pinned_certs``, and refuses to reload users of ``leafnodes``.
     """
     new = table.context.options
-    reauthenticate = identities_may_change(old, new) or _admission(old) != _admission(new)
+    changes = login_changes(table.context.client, old)
+    own_users = differing(*({each.user: each for each in of.leafnodes.users} for of in (old, new)))
+    everyone = _admission(old) != _admission(new)
     streams_changed = jetstream_side(old) != jetstream_side(new)
-    for leaf in list(table.open.values()):
-        if leaf.link is None or not leaf.check_tls():
+
+    def check_login(leaf: AcceptedLeaf) -> None:
+        has_own_users = table.context.authenticator is not None
+        is_named = _is_one_of(leaf, own_users) if has_own_users else changes.name(leaf)
+        concern = changes.concern_keys if has_own_users else changes.concern
+        if is_named or everyone or concern(leaf):
+            reconsider(leaf, is_named)
+
+    def check(leaf: LeafProtocol) -> None:
+        if leaf.closed_state is not None or leaf.link is None or not leaf.check_tls():
             # The link is closed, or in its handshake, at whose end the new options are checked.
-            continue
+            return
         if leaf.remote is None and old.leafnodes.compression != new.leafnodes.compression:
             leaf.compression_changed()
         if old.max_payload != new.max_payload and leaf.closed_state is None:
             leaf.configure_link(leaf.link)
-        if streams_changed:
-            # The new link denies other subjects: each JetStream answers only its own requests.
-            leaf.close(ClosedState.CLIENT_CLOSED)
-        elif isinstance(leaf, AcceptedLeaf) and leaf.linked:
+        if isinstance(leaf, AcceptedLeaf) and leaf.linked:
             key = leaf.identity.proxy_key
-            if key and key not in new.trusted_proxies:
+            if key and key not in table.context.options.trusted_proxies:
                 leaf.fault(ProxyNotTrusted())
-            elif not leaf.refuse_old_version() and reauthenticate:
-                reconsider(leaf)
+            elif not leaf.refuse_old_version():
+                check_login(leaf)
+
+    if streams_changed:
+        # The new link denies other subjects: each JetStream answers only its own requests.
+        for leaf in list(table.open.values()):
+            if leaf.link is not None:
+                leaf.close(ClosedState.CLIENT_CLOSED)
+    update_each(table.context.client, check, list(table.open.values()))
+
+
+def _is_one_of(leaf: AcceptedLeaf, users: set[str]) -> bool:
+    """Whether one of these users of ``leafnodes`` is that of a leaf node, or might be now."""
+    return leaf.identity.user in users or (bool(users) and is_named_by_certificate(leaf, users))
 
 
 def _admission(options: Options) -> tuple[object, ...]:
-    """Return the options that determine the users of leaf nodes."""
+    """Return the options that take part in the login of every leaf node."""
     leafnodes, tls = options.leafnodes, options.leafnodes.tls
     return (
         (leafnodes.user, leafnodes.password, leafnodes.nkey, leafnodes.account),
-        (leafnodes.users, leafnodes.proxy_required),
+        (bool(leafnodes.users), leafnodes.proxy_required),
         tls is not None and tls.verify_and_map,
     )
 
 
-def reconsider(leaf: AcceptedLeaf) -> None:
+def reconsider(leaf: AcceptedLeaf, is_urgent: bool = True) -> None:
     """Authenticate a linked leaf node again.
 
     The link is closed if it is refused, and also if its user or permissions have changed: the other
@@ -149,10 +169,14 @@ def reconsider(leaf: AcceptedLeaf) -> None:
         elif _rights(identity) != _rights(leaf.identity):
             leaf.close(ClosedState.CLIENT_CLOSED)
         else:
-            leaf.identity = identity
+            leaf.identity, leaf.listed = identity, leaf.entry_of(identity)
             leaf.expire_at(identity.expires)
 
-    authenticate(leaf, decided)
+    if leaf.listed is not None and leaf.entry_of(leaf.identity) is None:
+        # Its user was removed or moved, so it must not stay while a service is down.
+        leaf.close(ClosedState.CLIENT_CLOSED)
+    else:
+        leaf.context.client.reauthentication.add(leaf, decided, is_urgent)
 
 
 def _rights(identity: Identity) -> tuple[object, ...]:

@@ -127,5 +127,6 @@ class MqttContext:
     info = property(attrgetter("_shared.info"))
     monotonic = property(attrgetter("_shared.monotonic"))
     observer = property(attrgetter("_shared.observer"))
+    reauthentication = property(attrgetter("_shared.reauthentication"))
     reloading = property(attrgetter("_shared.reloading"))
     synchronize = property(attrgetter("_shared.synchronize"))
