@@ -7,9 +7,11 @@ differences.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 
 from pubsub.config.options import Options
+from pubsub.values.accounts import ServiceImport
 from pubsub.values.compression import LEVELS
 from pubsub.values.identity import SYSTEM_ACCOUNT
 from pubsub.values.places import Path
@@ -18,6 +20,17 @@ __all__ = ["differences"]
 
 #: The most accounts that a warning names.
 _NAMED = 5
+#: What clients need to use any stream of their own. Pull requests and direct gets are not affected.
+_OWN_REQUESTS = (
+    "$JS.API.STREAM.NAMES",
+    "$JS.API.STREAM.CREATE.*",
+    "$JS.API.STREAM.INFO.*",
+    "$JS.API.CONSUMER.CREATE.*",
+    "$JS.API.CONSUMER.CREATE.*.*",
+    "$JS.API.CONSUMER.CREATE.*.*.*",
+    "$JS.API.CONSUMER.DURABLE.CREATE.*.*",
+    "$JS.API.CONSUMER.INFO.*.*",
+)
 
 #: the option, and the rest of a sentence that begins with "unlike nats-server,"
 _Found = Iterator[tuple[Path | str, str]]
@@ -69,6 +82,26 @@ def _default_permissions(options: Options) -> _Found:
                 ("accounts", name, "default_permissions"),
                 f"default_permissions of {name} also restrict {' and '.join(affected)}",
             )
+
+
+def _hides_own_streams(subject: str) -> bool:
+    # in the local subject of an import, $1 stands for a wildcard
+    tokens = re.sub(r"\$\d+", "*", subject).split(".")
+    wildcards = {"*": "[^.]+", ">": ".+"}
+    pattern = r"\.".join(wildcards.get(token) or re.escape(token) for token in tokens)
+    return "$JS" in tokens[:1] and any(re.fullmatch(pattern, each) for each in _OWN_REQUESTS)
+
+
+def _api_imports(options: Options) -> _Found:
+    for account in options.accounts:
+        for each in account.imports if account.jetstream is not None else ():
+            local = each.to or each.subject
+            if isinstance(each, ServiceImport) and _hides_own_streams(local):
+                text = (
+                    f"only {each.account} answers requests on {local}, also those for streams of "
+                    f"{account.name}. To use both accounts' streams, import it with another prefix"
+                )
+                yield ("accounts", account.name, "imports"), text
 
 
 def _proxies(options: Options) -> _Found:
@@ -142,6 +175,7 @@ def _write_timeouts(options: Options) -> _Found:
 _CHECKS = (
     _callout,
     _default_permissions,
+    _api_imports,
     _proxies,
     _monitoring,
     _certificates,

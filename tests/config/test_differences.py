@@ -28,6 +28,11 @@ def leaf_user(account: str) -> str:
     return f"leafnodes {{ port: 7422, authorization {{ users: [{user}] }} }}"
 
 
+def api_import(subject: str, more: str = "", own: str = "jetstream: on") -> str:
+    imports = f'imports: [{{ service {{ account: A, subject: "$JS.API.{subject}" }}, {more} }}]'
+    return f'accounts {{ A {{ exports: [{{ service: "$JS.API.>" }}] }}, B {{ {imports}, {own} }} }}'
+
+
 def warnings(text: str, **environ: str) -> list[str]:
     files = {"f": text, "other": "server_name:\u00a0n"}
     line = parse_command_line(["-t", "-c", "f"], environ, lambda path: files[path].encode())
@@ -50,6 +55,14 @@ def warnings(text: str, **environ: str) -> list[str]:
             "authorization { proxy_required: true, users: [{ user: u, password: p }] }",
             "authorization { proxy_required: true, user: u, password: p }",
             "proxy_required refuses all",
+        ),
+        (api_import(">"), api_import(">", 'to: "JS.A.>"'), "only A answers"),
+        (api_import("CONSUMER.CREATE.>"), api_import("CONSUMER.CREATE.S.>"), "streams of B"),
+        (api_import("CONSUMER.>"), api_import("CONSUMER.MSG.NEXT.>"), "streams of B"),
+        (
+            api_import("STREAM.INFO.*", 'to: "$JS.API.STREAM.INFO.$1"'),
+            api_import(">", own=""),
+            "on $JS.API.STREAM.INFO.$1",
         ),
         ("http_port: 8222, max_conn: 10", "http_port: 8222", "/healthz fails"),
         (HTTPS % "ocsp_peer: true", HTTPS % "", "HTTPS monitoring port"),
