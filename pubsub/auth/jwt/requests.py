@@ -235,6 +235,15 @@ class DirectoryRequests:
                 error=str(error),
             )
 
+    def delete(self, account: str, request: str) -> bool:
+        """Delete an account's file; runs in a thread. Return whether to disable the account.
+
+        The file of an expired account may be gone already, while its streams still run.
+        """
+        known = self._server.accounts.find(account)
+        has_expired = known is not None and 0 < known.expires <= time.time()
+        return self._directory.delete(account, request) or has_expired
+
     def disable(self, account: str) -> None:
         """Close the clients of an account that was deleted."""
         self._book.disable(account)
@@ -337,7 +346,7 @@ class DirectoryRequests:
         deleted, passed, errors = [], 0, []
         for account in accounts:
             try:
-                if self._directory.delete(account, request):
+                if self.delete(account, request):
                     deleted.append(account)
                 passed += 1
             except (CredentialsError, OSError) as error:

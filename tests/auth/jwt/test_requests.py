@@ -264,6 +264,17 @@ def test_delete_removes_the_account_and_disconnects_its_clients(s):
     assert s.request(DELETE, token)["data"]["message"] == "deleted 1 accounts"
 
 
+def test_delete_removes_an_expired_account_whose_file_is_gone(s, tmp_path, monkeypatch):
+    monkeypatch.setattr("time.time", s.server.clock.seconds)
+    s.request(ANY, s.world.account_jwt(claims={"exp": int(NOW) + 30}))
+    s.book.apply(s.name, s.directory.load(s.name))
+    s.server.clock.advance(60)
+    next(tmp_path.rglob(f"{s.name}.jwt")).unlink()
+    assert (s.directory.load(s.name), s.book.is_known(s.name)) == ("", True)
+    s.request(DELETE, s.signed(s.world.operator, accounts=[s.name]))
+    assert s.server.accounts.find(s.name) is None
+
+
 def test_deleted_account_needs_a_new_jwt(s):
     busy(s)
     s.request(DELETE, s.signed(s.world.operator, accounts=[s.name]))

@@ -181,7 +181,7 @@ class PackExchange:
         if self._directory.deletion is Deletion.REFUSED:
             return False
         try:
-            return self._directory.delete(account, request)
+            return self._requests.delete(account, request)
         except OutdatedJwt:
             return False
 
