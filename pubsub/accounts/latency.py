@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub.accounts.remote_latency import (
@@ -26,6 +27,7 @@ from pubsub.accounts.remote_latency import (
 )
 from pubsub.gojson import go_json
 from pubsub.interfaces import IClient, ILink, IServiceObserver, PeerKind
+from pubsub.router.on_behalf import is_api_request
 from pubsub.values.accounts import LatencyOptions
 from pubsub.wire.gotime import nanoseconds, rfc3339
 from pubsub.wire.headers import parse_headers
@@ -98,6 +100,9 @@ class LatencyObserver:
         remote: RemoteLatency | None = None,
     ) -> None:
         self._subject = options.subject.encode("utf-8", "surrogateescape")
+        if is_api_request(self._subject):
+            text = "Latency results are not published on {subject}, where they would be requests"
+            Logger().warn(text, subject=options.subject)
         self._sampling = options.sampling
         self._share = share
         self._client_of = client_of
@@ -222,7 +227,8 @@ class LatencyObserver:
         metric["service"] = nanoseconds(service)
         metric["system"] = nanoseconds(system)
         metric["total"] = nanoseconds(total)
-        self._publish(self._subject, go_json(metric))
+        if not is_api_request(self._subject):
+            self._publish(self._subject, go_json(metric))
 
 
 # --- headers that request a trace ---------------------------------------------------------

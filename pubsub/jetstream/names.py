@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import re
 import secrets
 
 from pubsub.jetstream.service_rules import is_service_subject
+from pubsub.router.on_behalf import is_control
 from pubsub.values.digests import short_hash
 
 __all__ = ["HASH_LENGTH", "MAX_NAME", "is_reserved", "is_valid_name", "random_name"]
@@ -17,10 +17,8 @@ HASH_LENGTH = 8
 _FORBIDDEN = frozenset(" \t\r\n\f.*>\\/")
 _NAME_LENGTH = 8
 
-#: Subjects on which the server itself publishes or subscribes.
-_RESERVED = re.compile(
-    rb"_R_\.|_GR_\.|\$GR\.|\$JS\.(?:API|ACK|FC|SNAPSHOT|EVENT)(?:\.|\Z)|\$JS\.[^.]+\.API(?:\.|\Z)"
-)
+#: The reply subjects of imports and gateways.
+_REPLIES = (b"_R_.", b"_GR_.", b"$GR.")
 
 
 def is_valid_name(name: str) -> bool:
@@ -35,4 +33,4 @@ def random_name() -> str:
 
 def is_reserved(subject: bytes) -> bool:
     """Whether the server must not publish to this subject on behalf of a client."""
-    return _RESERVED.match(subject) is not None or is_service_subject(subject)
+    return subject.startswith(_REPLIES) or is_control(subject) or is_service_subject(subject)

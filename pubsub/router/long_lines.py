@@ -31,7 +31,22 @@ class LongLines:
     _log = Logger()
 
     def __init__(self) -> None:
-        self._quiet_until = self._breaks_quiet_until = float("-inf")
+        self._quiet_until = self._breaks_quiet_until = self._requests_quiet_until = float("-inf")
+
+    def report_request(self, account: str, subject: bytes, target: bytes, now: float) -> None:
+        """Log that a message was dropped: see :mod:`pubsub.router.on_behalf`.
+
+        :param target: the subject that it, or its answer, would have got.
+        """
+        if now >= self._requests_quiet_until:
+            self._requests_quiet_until = now + _PAUSE
+            self._log.warn(
+                "Account {account}: dropped a message on {subject!r}, which would have made the "
+                "server act on {target!r} on a user's behalf",
+                account=account,
+                subject=subject[:_SHOWN].decode(errors="replace"),
+                target=target[:_SHOWN].decode(errors="replace"),
+            )
 
     def report_line_break(self, text: bytes, now: float) -> None:
         """Log that a message of another server or of a plugin was dropped.

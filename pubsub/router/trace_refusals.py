@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from twisted.logger import Logger
 
 from pubsub.errors import MaximumPayloadViolation, TracePermissionViolation
+from pubsub.router.on_behalf import is_api_request
 from pubsub.router.reserved import is_for_mqtt
 
 if TYPE_CHECKING:
@@ -20,8 +21,10 @@ _log = Logger()
 
 
 def is_reserved_destination(subject: bytes) -> bool:
-    """Whether only servers may publish there, so that no client may send reports there."""
-    return subject.startswith((b"_GR_.", b"$GR.", b"$NRG.")) or is_for_mqtt(subject)
+    """Whether reports may not go there: only servers may publish there, or they would be
+    requests."""
+    is_internal = subject.startswith((b"_GR_.", b"$GR.", b"$NRG.")) or is_for_mqtt(subject)
+    return is_internal or is_api_request(subject)
 
 
 def report_oversized(

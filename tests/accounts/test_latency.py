@@ -238,3 +238,16 @@ def test_tracing_headers_are_recognized_as_in_nats_server(
 )  # fmt: skip
 def test_other_header_blocks_select_no_request(block: bytes) -> None:
     assert tracing_headers(block) is None
+
+
+@pytest.mark.parametrize("subject", ["lat", "$JS.API.STREAM.PURGE.S", "$SYS.REQ.SERVER.N1.RELOAD"])
+def test_result_is_never_a_request_to_the_server(subject: str) -> None:
+    published: list[bytes] = []
+    observer = LatencyObserver(
+        LatencyOptions(subject, 100),
+        False,
+        lambda link: Client("ASKER"),  # type: ignore[arg-type,return-value]
+        lambda to, payload: published.append(to),
+    )
+    observer.requested(SERVICE, b"", b"")
+    assert published == ([b"lat"] if subject == "lat" else [])

@@ -33,12 +33,13 @@ from pubsub.router.native.hashing cimport hash_bytes
 from pubsub.router.native.headers cimport concerns_editors, edit_headers
 from pubsub.router.native.imports cimport AccountMapping
 from pubsub.router.native.index cimport (
-    delivered_to, members, primary_of, queue_of, sid_of, subject_of,
+    account_of, delivered_to, members, primary_of, queue_of, sid_of, subject_of,
 )
 from pubsub.router.native.interest cimport end_subscription
 from pubsub.router.native.latency_tracking cimport is_tracked, track_answer, track_request
 from pubsub.router.native.matching cimport BRIEF, lookup_within
 from pubsub.router.native.no_responders cimport notify_if_undelivered
+from pubsub.router.native.on_behalf cimport drops_renamed, has_forged_reply
 from pubsub.router.native.output cimport (
     block_data, finish_frame, flush_descriptor, make_dirty, new_block, queue_bytes, release_block,
     reserve_frame,
@@ -53,9 +54,9 @@ from pubsub.router.native.reserved cimport is_for_mqtt
 from pubsub.router.native.text cimport starts_with, write_field, write_number
 from pubsub.router.native.turns cimport UNLIMITED, end_slice, slice_over, spend, spend_all
 from pubsub.router.native.types cimport (
-    ANSWERS, BATCHED, CALLED_BACK, COUNTED, ENCODED_ACK, LEAF_KIND, LIMITED, MQTT, ORDINARY,
-    PARSED, PREFIXED_REPLY, SERVER, SERVICE, SHARED_PAYLOAD, SUPERCLUSTER, Account, Block, Conn,
-    Core, Message, Result, Sub,
+    ANSWERS, BATCHED, CALLED_BACK, COUNTED, ENCODED_ACK, LEAF_KIND, LIMITED, MQTT, ON_BEHALF,
+    ORDINARY, PARSED, PREFIXED_REPLY, SERVER, SERVICE, SHARED_PAYLOAD, SUPERCLUSTER, Account, Block,
+    Conn, Core, Message, Result, Sub,
 )
 
 cdef enum:
@@ -247,6 +248,8 @@ cdef int deliver_through_import(Core* core, Conn* origin, Sub* sub, Message* m) 
     subject = mapping.map(m.subject, m.slen)
     if subject is None and not m.gateway_flags & PREFIXED_REPLY:
         return deliver_to_subscriber(core, origin, sub, m)
+    if sub.conn == NULL or drops_renamed(account_of(sub), origin, m, subject):
+        return 0
     changed = m[0]
     import_reply(&changed)
     if subject is not None:
@@ -477,6 +480,7 @@ cdef int is_refused(Conn* conn, Message* m, uint64_t h) except -1:
     """Whether the message is not accepted: reserved subjects, permissions, hook."""
     cdef int hdr = m.hdr if m.hdr > 0 else 0
     cdef bint client = conn.capabilities & LIMITED
+    cdef Decisions decisions
     if (client and is_gateway_reply(m.subject, m.slen)) or (
         client and is_for_mqtt(m.subject, m.slen)
         and not starts_with(m.subject, m.slen, b"$MQTT.pub.", 10)
@@ -486,10 +490,15 @@ cdef int is_refused(Conn* conn, Message* m, uint64_t h) except -1:
     ) or (client and starts_with(m.subject, m.slen, b"$NRG.", 5)):
         report_fault(conn, errors.PublishPermissionViolation(m.subject[:m.slen]))
         return 1
+    if conn.allowed_replies != NULL and conn.publish_check != NULL:
+        # an own reference: the predicate may change the link's permissions
+        decisions = <Decisions>conn.publish_check
+        if not decisions.allows(m.subject, m.slen):
+            m.gateway_flags |= ON_BEHALF
     if client and m.rlen and (
         starts_with(m.reply, m.rlen, b"_R_.", 4) or starts_with(m.reply, m.rlen, b"$JS.", 4)
         or is_gateway_reply(m.reply, m.rlen) or starts_with(m.reply, m.rlen, b"$NRG.", 5)
-        or is_for_mqtt(m.reply, m.rlen)
+        or is_for_mqtt(m.reply, m.rlen) or starts_with(m.reply, m.rlen, b"$SYS.REQ.", 9)
     ):
         report_fault(conn, errors.ReplyPermissionViolation(m.reply[:m.rlen]))
         return 1
@@ -557,7 +566,7 @@ cdef int publish(Conn* conn, Message* m, bint answer) except -1:
         if is_refused(conn, m, h):
             return 0
         if not conn.capabilities & COUNTED and has_prefix(m.reply, m.rlen):
-            m.gateway_flags = PREFIXED_REPLY
+            m.gateway_flags |= PREFIXED_REPLY
         if conn.capabilities & CALLED_BACK and m.rlen and ack_end(m.reply, m.rlen):
             m.gateway_flags |= ENCODED_ACK
     if answer and conn.verbose:
@@ -623,7 +632,7 @@ cdef bint is_ordinary(Conn* conn, Message* m) noexcept:
         return (
             not conn.trace and m.qlen == 0 and m.olen == 0 and m.hdr <= 0 and not conn.optimistic
             and not prefix_length(m.subject, m.slen) and not has_prefix(m.reply, m.rlen)
-            and not ack_end(m.reply, m.rlen)
+            and not ack_end(m.reply, m.rlen) and not has_forged_reply(m)
             and (
                 conn.kind != LEAF_KIND
                 or (conn.publish_check == NULL and conn.account.mapper == NULL)

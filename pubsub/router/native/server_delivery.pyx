@@ -23,6 +23,7 @@ from pubsub.router.native.group_names cimport add_group, free_set, has_group
 from pubsub.router.native.imports cimport AccountMapping
 from pubsub.router.native.index cimport account_of, is_remote, members, origin_of, queue_of, sid_of
 from pubsub.router.native.matching cimport state_of
+from pubsub.router.native.on_behalf cimport drops_renamed
 from pubsub.router.native.output cimport finish_frame, release_block, reserve_frame
 from pubsub.router.native.permissions cimport expect_answer, may_receive
 from pubsub.router.native.prefixes cimport import_reply, prefix_length
@@ -480,6 +481,8 @@ cdef int send_to_server(
         if dest.deliver_check != NULL and not server_may_receive(dest, subject, slen):
             return 0
         if dest.no_deliveries or target.sub.conn == NULL:
+            return 0
+        if drops_renamed(target.account, origin, m, mapped):
             return 0
     if target.sub.role == SHADOW:
         imported = m[0]

@@ -15,13 +15,14 @@ from pubsub.router.native.gateway_delivery cimport (
 )
 from pubsub.router.native.hashing cimport hash_bytes
 from pubsub.router.native.headers cimport concerns_editors, edit_headers
+from pubsub.router.native.on_behalf cimport drops_renamed, has_forged_reply, report_request
 from pubsub.router.native.permissions cimport AllowedReplies, Decisions
 from pubsub.router.native.prefixes cimport (
     ack_end, find_mapped_reply, has_prefix, monotonic_of, prefix_length,
 )
 from pubsub.router.native.text cimport has_line_break, starts_with
 from pubsub.router.native.types cimport (
-    ENCODED_ACK, LEAF_KIND, PREFIXED_REPLY, Account, Conn, Core, Message,
+    ENCODED_ACK, LEAF_KIND, ON_BEHALF, PREFIXED_REPLY, Account, Conn, Core, Message,
 )
 
 
@@ -93,6 +94,7 @@ cdef bint server_may_publish(Conn* conn, Message* m) except -1:
     if conn.allowed_replies == NULL:
         return False
     replies = <AllowedReplies>conn.allowed_replies
+    m.gateway_flags |= ON_BEHALF
     return replies.allowed(<bytes>m.subject[:m.slen])
 
 
@@ -118,7 +120,6 @@ cdef void show_stored_subject(Core* core, Message* m) noexcept:
 
 cdef int publish_routed(Conn* conn, Message* m) except -1:
     """Publish a complete message of another server; the number of deliveries."""
-    cdef bytes written = None
     cdef bytes subject = None
     cdef bytes edited = None
     cdef char digits[48]
@@ -130,22 +131,26 @@ cdef int publish_routed(Conn* conn, Message* m) except -1:
     conn.active = True
     if conn.publish_check != NULL:
         refused = not server_may_publish(conn, m)
-        written = m.subject[:m.slen]
     if conn.kind == LEAF_KIND and conn.account.mapper != NULL:
         subject = map_subject(conn, m)
         # The other server has chosen queue groups for the old subject.
         m.any_queue = len(subject) != m.slen or memcmp(<char*>subject, m.subject, m.slen) != 0
-        m.subject = subject
-        m.slen = <int>len(subject)
     if conn.trace and m.size:
         (<object>conn.handler).traced("in", "MSG_PAYLOAD", <bytes>m.payload[:m.size])
     if refused:
         # The hub does not know the permissions, which are checked here: no error for it.
         if not conn.spoke:
-            report_fault(conn, errors.PublishPermissionViolation(written))
+            report_fault(conn, errors.PublishPermissionViolation(m.subject[:m.slen]))
         return 0
     if m.account == conn.core.empty_account:
         return 0
+    if has_forged_reply(m):
+        return report_request(m.account, m, m.reply[:m.rlen])
+    if subject is not None:
+        if drops_renamed(m.account, conn, m, subject):
+            return 0
+        m.subject = subject
+        m.slen = <int>len(subject)
     if conn.kind == LEAF_KIND and m.account.is_system and (
         is_for_servers(m.subject, m.slen) or is_for_servers(m.reply, m.rlen)
     ):
@@ -160,7 +165,7 @@ cdef int publish_routed(Conn* conn, Message* m) except -1:
             shown.subject, shown.slen = m.subject, m.slen
             m[0] = shown
     if m.rlen and has_prefix(m.reply, m.rlen):
-        m.gateway_flags = PREFIXED_REPLY
+        m.gateway_flags |= PREFIXED_REPLY
     if m.rlen and ack_end(m.reply, m.rlen):
         m.gateway_flags |= ENCODED_ACK
     if conn.core.gateways != NULL and conn.kind != LEAF_KIND and prefix_length(m.subject, m.slen):

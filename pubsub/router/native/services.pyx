@@ -26,13 +26,15 @@ from pubsub.router.native.imports cimport PendingRequest, ServiceImport
 from pubsub.router.native.index cimport insert
 from pubsub.router.native.interest cimport notify_added
 from pubsub.router.native.large_dicts cimport HashParts
+from pubsub.router.native.on_behalf cimport drops_renamed, is_on_behalf
 from pubsub.router.native.output cimport monotonic, release_block
 from pubsub.router.native.pending_requests cimport abandon, add_pending, pop_pending
 from pubsub.router.native.prefixes cimport import_reply
 from pubsub.router.native.random_choice cimport random_word
 from pubsub.router.native.text cimport starts_with
 from pubsub.router.native.types cimport (
-    ANSWERS, ENCODED_ACK, PARSED, SUPERCLUSTER, Account, Block, Conn, Core, Message, Sub, Via,
+    ANSWERS, ENCODED_ACK, ON_BEHALF, PARSED, SUPERCLUSTER, Account, Block, Conn, Core, Message, Sub,
+    Via,
 )
 
 cdef enum:
@@ -186,11 +188,12 @@ cdef int forward_request(Core* core, Conn* origin, Sub* sub, Message* m) except 
     if not may_import(service, m, &here):
         return 0
     sub.delivered += 1
+    cdef bytes subject = subject_of_service(service, m)
+    if drops_renamed(importer, origin, m, subject):
+        return 0
     if core.trace != NULL:
-        return forward_traced_request(core, origin, service, importer, m, &here)
-    return send_request(
-        core, origin, service, importer, m, &here, subject_of_service(service, m)
-    )
+        return forward_traced_request(core, origin, service, importer, m, &here, subject)
+    return send_request(core, origin, service, importer, m, &here, subject)
 
 
 cdef int send_request(
@@ -219,6 +222,8 @@ cdef int send_request(
     request.answer = False
     request.any_queue = True
     request.gateway_flags = m.gateway_flags & ENCODED_ACK
+    if is_on_behalf(origin, m):
+        request.gateway_flags |= ON_BEHALF
     if subject is not None:
         request.subject = subject
         request.slen = <int>len(subject)
@@ -261,12 +266,12 @@ cdef bytes subject_of_service(ServiceImport service, Message* m):
 
 
 cdef int forward_traced_request(
-    Core* core, Conn* origin, ServiceImport service, Account* importer, Message* m, Via* here
+    Core* core, Conn* origin, ServiceImport service, Account* importer, Message* m, Via* here,
+    bytes subject,
 ) except -1:
     """As :c:func:`send_request`. The trace ends here unless the service allows traces."""
     cdef PyObject* trace = core.trace
     cdef bytes before = m.subject[:m.slen]
-    cdef bytes subject = subject_of_service(service, m)
     cdef bytes headers = m.payload[:m.hdr]
     cdef Message changed = m[0]
     cdef char digits[48]

@@ -92,6 +92,8 @@ cdef enum GatewayFlag:
     RETURNED = 2
     # the reply subject contains the subject on which subscribers here get the message
     ENCODED_ACK = 4
+    # only ``allow_responses`` has permitted it, or an import has found it sent on a user's behalf
+    ON_BEHALF = 8
 
 cdef struct Sub:
     Conn* conn

@@ -16,6 +16,7 @@ from pubsub.router.python.groups import deliver_to_group
 from pubsub.router.python.latency_tracking import is_tracked, track_request
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import deliver_traced
+from pubsub.router.python.on_behalf import drops_renamed
 from pubsub.router.python.prefixes import ack_end, has_prefix, imported_reply
 from pubsub.router.python.server_delivery import Targets
 from pubsub.router.python.subscription import Forwarder, RemoteSubscription, Subscription
@@ -216,7 +217,10 @@ def _deliver_to_one(
         # An account does not export as a stream what it has imported as a service.
         return False
     if entry.mapping is not None:
-        message = message.delivered_on(entry.mapping(message.subject))
+        subject = entry.mapping(message.subject)
+        if drops_renamed(router, entry.home, publisher, message, payload, subject):
+            return False
+        message = message.delivered_on(subject)
     if has_prefix(message.reply):
         message = message.delivered_on(message.subject)
         message.reply = imported_reply(message.reply)

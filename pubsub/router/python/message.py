@@ -29,6 +29,8 @@ class Message:
     :ivar located: whether the first import has no ``share``, but a later one may see the
         requester's location.
     :ivar answer: whether this is an imported service's answer, just returned through the import.
+    :ivar on_behalf: whether only ``allow_responses`` has permitted it, or an earlier import has
+        found that it is sent on a user's behalf.
     :ivar queues: the queue groups that the sending server has chosen this server for.
     :ivar any_queue: whether all queue groups are served if ``queues`` is empty.
     :ivar origin: the cluster of the leaf node that sent the message to the sending server.
@@ -37,8 +39,8 @@ class Message:
     """
 
     __slots__ = (
-        "answer", "any_queue", "header_digits", "header_size", "located", "origin", "queues",
-        "reply", "returned", "share", "size", "size_digits", "subject", "via",
+        "answer", "any_queue", "header_digits", "header_size", "located", "on_behalf", "origin",
+        "queues", "reply", "returned", "share", "size", "size_digits", "subject", "via",
     )  # fmt: skip
 
     def __init__(
@@ -59,7 +61,7 @@ class Message:
         self.via: tuple[object, ...] = ()
         self.share = False
         self.located = False
-        self.answer = False
+        self.answer = self.on_behalf = False
         self.queues: tuple[bytes, ...] = ()
         self.any_queue = False
         self.origin = b""
@@ -85,7 +87,7 @@ class Message:
         self.via, self.share, self.located = other.via, other.share, other.located
         self.answer, self.any_queue = other.answer, other.any_queue
         self.queues, self.origin = other.queues, other.origin
-        self.returned = other.returned
+        self.returned, self.on_behalf = other.returned, other.on_behalf
 
     def through_import(self, subject: bytes, reply: bytes, export: object) -> Message:
         """The message on the other side of an import."""

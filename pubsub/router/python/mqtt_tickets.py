@@ -343,7 +343,9 @@ class MqttPublisher(MqttOutput):
             own, answer.is_in_stream = headers, True
             if is_held:
                 own = with_message_id(headers, session, answer.packet_id, self._number)
+            admitted = message
             message = Message.of(subject, tickets.ticket(answer, STREAM), own, payload)
+            message.copy_path_of(admitted)
             data = own + payload
         if not publish_admitted(self.link, message, data, True):
             if keepers & STREAM:

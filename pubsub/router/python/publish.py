@@ -22,6 +22,7 @@ from pubsub.router.python.mapping import Mapping
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import names_trace, publish_traced, untraced
 from pubsub.router.python.no_responders import notify_no_responders
+from pubsub.router.python.on_behalf import drops_forged_reply, drops_renamed
 from pubsub.router.python.prefixes import ack_end, without_prefix
 from pubsub.router.python.verbs import write_ok
 from pubsub.router.reserved import is_for_mqtt
@@ -43,9 +44,9 @@ __all__ = [
 #: Subjects of gateways' replies; the second is that of old servers.
 _GATEWAY_REPLIES = (b"_GR_.", b"$GR.")
 
-#: Reply subjects that only servers may use: those of service imports, of JetStream (the answer to a
-#: request must not be another request), of consensus groups, of MQTT and of gateways.
-RESERVED_REPLIES = (b"_R_.", b"$JS.", CONSENSUS, b"$MQTT.", *_GATEWAY_REPLIES)
+#: Reply subjects that only servers may use: those of service imports, of JetStream and the system
+#: account (an answer must not be another request), of consensus groups, of MQTT and of gateways.
+RESERVED_REPLIES = (b"_R_.", b"$JS.", b"$SYS.REQ.", CONSENSUS, b"$MQTT.", *_GATEWAY_REPLIES)
 
 #: Answers of services: other servers may always publish them, since these subjects cannot be
 #: guessed.
@@ -100,10 +101,14 @@ def _publish_routed(
             message.any_queue = True
     if link.trace:
         traced_payload(link, "in", payload)
-    if not _server_may_publish(link, written):
+    mapped, message.subject = message.subject, written
+    if not _server_may_publish(link, message) or home is link.router.empty_account:
         return 0
-    if home is link.router.empty_account:
+    if message.reply and drops_forged_reply(link.router, home, message):
         return 0
+    if mapped != written and drops_renamed(link.router, home, link, message, payload, mapped):
+        return 0
+    message.subject = mapped
     if home.is_system and link.kind == PeerKind.LEAF and _is_for_servers(message):
         return 0
     if link.router.header_editors is not None and link.kind == PeerKind.LEAF:
@@ -129,16 +134,17 @@ def _is_for_servers(message: Message) -> bool:
     return any(without_prefix(subject).startswith(CONSENSUS) for subject in subjects)
 
 
-def _server_may_publish(link: Link, subject: bytes) -> bool:
-    """Whether a server may publish on ``subject``; if not, report an error, except to a hub.
+def _server_may_publish(link: Link, message: Message) -> bool:
+    """Whether a server may publish a message; if not, report an error, except to a hub.
 
     Mapped replies need no permission if this server has chosen the hub: a leaf node that calls
     itself a hub was not chosen.
     """
+    subject = message.subject
     named, peer = without_prefix(subject), link.peer
     if named.startswith(_ANSWERS) or (peer.spoke and peer.solicited and named != subject):
         return True
-    if link.publish_check is None or link.publish_check(named) or _is_allowed_reply(link, subject):
+    if link.publish_check is None or link.publish_check(named) or _is_allowed_reply(link, message):
         return True
     if not link.peer.spoke:
         _refuse(link, PublishPermissionViolation(subject))
@@ -283,7 +289,7 @@ def _is_reserved_reply(reply: bytes) -> bool:
 def _permitted(link: Link, message: Message) -> bool:
     subject, reply = message.subject, message.reply
     # The check counts as an answer if only ``allow_responses`` permits it: it must be the last one.
-    if is_reserved(link, subject) or not _may_publish(link, subject):
+    if is_reserved(link, subject) or not _may_publish(link, message):
         _refuse(link, PublishPermissionViolation(subject))
         return False
     if link.capabilities & LIMITED and _is_reserved_reply(reply):
@@ -298,12 +304,15 @@ def _refuse(link: Link, fault: ClientFault) -> None:
     link.handler.fault(fault)
 
 
-def _may_publish(link: Link, subject: bytes) -> bool:
-    """Whether the peer may publish on ``subject``, always or as an answer."""
-    if link.publish_check is None or link.publish_check(subject):
+def _may_publish(link: Link, message: Message) -> bool:
+    """Whether the peer may publish a message, always or as an answer."""
+    if link.publish_check is None or link.publish_check(message.subject):
         return True
-    return _is_allowed_reply(link, subject)
+    return _is_allowed_reply(link, message)
 
 
-def _is_allowed_reply(link: Link, subject: bytes) -> bool:
-    return link.allowed_replies is not None and link.allowed_replies.allow(subject)
+def _is_allowed_reply(link: Link, message: Message) -> bool:
+    """Whether ``allow_responses`` permits a message, whose subject the requester has chosen."""
+    replies = link.allowed_replies
+    message.on_behalf = replies is not None and replies.allow(message.subject)
+    return message.on_behalf

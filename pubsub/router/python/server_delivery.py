@@ -16,6 +16,7 @@ from pubsub.interfaces import PeerKind
 from pubsub.router.long_lines import LINE_FACTOR
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import send_traced
+from pubsub.router.python.on_behalf import drops_renamed
 from pubsub.router.python.prefixes import imported_reply, without_prefix
 from pubsub.router.python.subscription import RemoteSubscription
 
@@ -183,6 +184,10 @@ class Targets:
         subject = message.subject if entry.mapping is None else entry.mapping(message.subject)
         # The other end checks this subject, and a hub would close the link.
         if entry.mapping is not None and not (server_may_receive(link, subject) and entry.active):
+            return False
+        if entry.mapping is not None and drops_renamed(
+            link.router, account, self._publisher, message, payload, subject
+        ):
             return False
         reply = message.reply if entry.primary is None else imported_reply(message.reply)
         if room_in_line(link, subject, reply) < 0:

@@ -33,6 +33,7 @@ from pubsub.router.python.index import CONSENSUS
 from pubsub.router.python.mapping import Mapping
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import continued_trace, untraced, without_trace
+from pubsub.router.python.on_behalf import drops_renamed, is_on_behalf
 from pubsub.router.python.pending_requests import abandon, add_pending, pop_pending
 from pubsub.router.python.prefixes import imported_reply
 from pubsub.router.python.reach import MAX_HOPS
@@ -81,6 +82,8 @@ class ImportedService(Forwarder):
         subject = message.subject if self._mapping is None else self._mapping(message.subject)
         if self._exporter.mapping is not None:
             subject = self._exporter.mapping(subject)
+        if drops_renamed(router, self.home, publisher, message, payload, subject):
+            return 0
         trace = router.trace
         if trace is None:
             return self._request(router, publisher, message, payload, subject)
@@ -116,6 +119,7 @@ class ImportedService(Forwarder):
                 router, PendingRequest(self.home, message.reply, route, token, exporter), mark
             )
         request = message.through_import(subject, reply, route.export)
+        request.on_behalf = is_on_behalf(publisher, message, payload)
         if not message.via:
             # The first import is that of the requester: later ones must not disclose more.
             request.share = route.share

@@ -31,6 +31,7 @@ COVERS = {
     "turns": "router/test_turns.py",
     "faults": "router/test_disturbances.py",
     "prefixes": "router/test_gateway_replies.py",
+    "on_behalf": "router/test_on_behalf.py",
     "headers": "router/test_message_traces.py",
     "trace_hops": "router/test_message_traces.py",
     "random_choice": "router/test_delivering.py",

@@ -1,0 +1,49 @@
+"""Keeps what the server sends on a user's behalf from being a request to the server.
+
+Users choose the subjects of answers and deliveries, and need no permission to publish there. An
+empty answer on ``$JS.API.STREAM.PURGE.ORDERS`` would purge that stream. So:
+
+* Nobody may name a *control subject* as a destination. The routers check reply subjects, and
+  JetStream checks its configurations.
+* An import or a mapping can turn any subject into a control subject. The routers then drop the
+  message if it was sent on a user's behalf: an answer that has returned through an import, one that
+  only ``allow_responses`` permits, or a message of a server that is no request of its own.
+
+The protocol between servers does not say who has sent a message. So from a leaf node, only a
+request with a reply subject passes such an import or mapping, as in nats-server
+(``isJSAliasRequestOnBehalf``). ``native/on_behalf.pxd`` is the compiled twin.
+"""
+
+from __future__ import annotations
+
+import re
+
+__all__ = ["is_api_request", "is_control", "is_own_request"]
+
+_CONTROL = re.compile(
+    rb"\$JS\.(?:(ACK|FC|SNAPSHOT|EVENT)|API|[^.]+\.API)(?:\.|\Z)|\$SYS\.REQ\.",
+)
+
+
+def is_control(subject: bytes) -> bool:
+    """Whether the server acts on a message on this subject: a request, an acknowledgement, flow
+    control, a part of a backup, or an advisory."""
+    return _CONTROL.match(subject) is not None
+
+
+def is_api_request(subject: bytes) -> bool:
+    """Whether a subject is that of a request to JetStream, in any domain, or to the system account.
+    Unlike the other control subjects, it is never a server's reply subject."""
+    found = _CONTROL.match(subject)
+    return found is not None and found[1] is None
+
+
+def is_own_request(reply: bytes, headers: bytes) -> bool:
+    """Whether a message from a server is a request, such as that of a mirror.
+
+    Answers have no reply subject, and deliveries have one of JetStream. A dead letter waits for an
+    acknowledgement, but a user has chosen its subject.
+
+    :param reply: without the prefix of a gateway.
+    """
+    return bool(reply) and not reply.startswith(b"$JS.") and b"\nDead-Letter-Stream:" not in headers

@@ -1,0 +1,61 @@
+"""Applies the rules of :mod:`pubsub.router.on_behalf` to messages."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from pubsub.router.on_behalf import is_api_request, is_control, is_own_request
+from pubsub.router.python.prefixes import gateway_prefix_of
+from pubsub.values.links import COUNTED
+
+if TYPE_CHECKING:
+    from pubsub.router.python.account import Account
+    from pubsub.router.python.message import Message
+    from pubsub.router.python.state import Link, Router
+
+__all__ = ["drops_forged_reply", "drops_renamed", "is_on_behalf"]
+
+
+def _bare(subject: bytes) -> bytes:
+    """The subject without any prefixes of gateways."""
+    while (prefix := gateway_prefix_of(subject)) is not None:
+        subject = prefix.subject
+    return subject
+
+
+def drops_forged_reply(router: Router, home: Account, message: Message) -> bool:
+    """Whether another server's message is dropped, since its answer would be a request or an
+    acknowledgement. No client may send such a message, but the user of a leaf node can."""
+    reply = _bare(message.reply)
+    if is_api_request(reply) or (reply.startswith(b"$JS.") and is_control(_bare(message.subject))):
+        router.long_lines.report_request(
+            home.name, message.subject, message.reply, router.monotonic()
+        )
+        return True
+    return False
+
+
+def is_on_behalf(publisher: Link | None, message: Message, payload: bytes) -> bool:
+    """Whether a message must not get a control subject in place of its present one."""
+    if not (message.answer or message.on_behalf) and (
+        message.via
+        or (publisher is not None and publisher.capabilities & COUNTED)
+        or is_own_request(_bare(message.reply), payload[: message.header_size])
+    ):
+        return False
+    return not is_control(message.subject)
+
+
+def drops_renamed(
+    router: Router,
+    home: Account,
+    publisher: Link | None,
+    message: Message,
+    payload: bytes,
+    subject: bytes,
+) -> bool:
+    """Whether a message is dropped instead of getting ``subject`` from an import or a mapping."""
+    if not (is_control(subject) and is_on_behalf(publisher, message, payload)):
+        return False
+    router.long_lines.report_request(home.name, message.subject, subject, router.monotonic())
+    return True
