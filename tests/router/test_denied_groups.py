@@ -48,3 +48,19 @@ def test_imported_message_is_checked_on_its_new_subject(world: World) -> None:
     world.attach("sender", account="X")
     world.feed("sender", b"PUB a 0\r\n\r\nPUB b 0\r\n\r\n")
     assert world.output("restricted") == b"LMSG p.a | audit 0\r\n\r\n"
+
+
+@pytest.mark.parametrize("queue", [b"", b"workers"])
+@pytest.mark.parametrize("prefixes", [[b"ok."], [b"no.", b"ok."], [b"ok.", b"no."], [b"no."]])
+def test_only_the_subject_that_crosses_the_link_needs_permission(
+    world: World, prefixes: list[bytes], queue: bytes
+) -> None:
+    imports = [("X", b">", Prefix(prefix)) for prefix in prefixes]
+    world.router.set_stream_imports("UP", Streams({b">": imports}))
+    link = leaf(world, "hub", "UP")
+    link.set_permissions(None, None, lambda subject, group: subject.startswith(b"ok."))
+    add_interest(link, b">", queue, account="UP")
+    world.attach("sender", account="X")
+    world.feed("sender", b"PUB a 0\r\n\r\n")
+    frame = b"LMSG ok.a %b0\r\n\r\n" % (queue and b"| workers ")
+    assert world.output("hub") == (frame if b"ok." in prefixes else b"")

@@ -50,6 +50,12 @@ cdef int grow_targets(Targets* targets) except -1:
     return 0
 
 
+cdef bint is_renamed_in_vain(Target* target, Message* m) except -1:
+    """Whether an import gives the message a subject that its server may not receive. Another
+    import may give it one that it may."""
+    return target.sub.conn != NULL and target.sub.role == SHADOW and is_denied(target.sub, m)
+
+
 cdef int add_target(Targets* targets, Sub* sub, Message* m) except -1:
     cdef Conn* conn = sub.conn
     cdef Pick* more
@@ -57,24 +63,29 @@ cdef int add_target(Targets* targets, Sub* sub, Message* m) except -1:
     cdef Account* account = account_of(sub)
     cdef AccountMapping mapping
     cdef bytes subject = None
+    cdef bint is_first = True
     for i in range(targets.count):
         if targets.items[i].conn == conn:
+            is_first = is_renamed_in_vain(&targets.items[i], m)
             break
     else:
         i = targets.count
         if i == targets.room:
             grow_targets(targets)
-        if sub.role == SHADOW:
-            # The mapper may remove the subscription, which send_to_server checks.
-            mapping = <AccountMapping>sub.extra
-            subject = mapping.map(m.subject, m.slen)
         targets.items[i].conn = conn
         targets.items[i].sub = sub
         targets.items[i].account = account
         targets.items[i].subject = NULL
-        assign_object(&targets.items[i].subject, subject)
         targets.items[i].room = room_in_line(account.core, m.slen, m.rlen)
         targets.count += 1
+    if is_first and sub.conn != NULL:
+        if sub.role == SHADOW:
+            # The mapper may remove the subscription, which send_to_server checks.
+            mapping = <AccountMapping>sub.extra
+            subject = mapping.map(m.subject, m.slen)
+        targets.items[i].sub = sub
+        targets.items[i].account = account
+        assign_object(&targets.items[i].subject, subject)
     if sub.queue_len == 0 or targets.items[i].room < 0:
         return 0
     targets.items[i].room -= <int64_t>sub.queue_len + 1
@@ -467,23 +478,19 @@ cdef int send_to_server(
     if target.sub.conn == NULL:
         # The link may have been freed since an earlier turn.
         return 0
-    if dest.deliver_check != NULL and not server_may_receive(dest, subject, slen):
-        return 0
-    if dest.no_deliveries or target.sub.conn == NULL:
-        return 0
-    if dest.kind == LEAF_KIND and is_echo(origin, m, target.sub):
-        return 0
     if target.subject != NULL:
         mapped = <bytes>target.subject
         subject = mapped
         slen = <int>len(mapped)
-        # The other end checks this subject, and a hub would close the link.
-        if dest.deliver_check != NULL and not server_may_receive(dest, subject, slen):
-            return 0
-        if dest.no_deliveries or target.sub.conn == NULL:
-            return 0
-        if drops_renamed(target.account, origin, m, mapped):
-            return 0
+    # Permissions apply to the subject that crosses the link, which the other end checks, too.
+    if dest.deliver_check != NULL and not server_may_receive(dest, subject, slen):
+        return 0
+    if target.sub.conn == NULL or dest.no_deliveries:
+        return 0
+    if dest.kind == LEAF_KIND and is_echo(origin, m, target.sub):
+        return 0
+    if target.subject != NULL and drops_renamed(target.account, origin, m, mapped):
+        return 0
     if target.sub.role == SHADOW:
         imported = m[0]
         m = &imported

@@ -72,11 +72,18 @@ class Targets:
         found = self._found.get(entry.link)
         if found is None:
             found = self._found[entry.link] = ([], [])
+        elif found[0] and self._is_renamed_in_vain(found[0][0]):
+            del found[0][0]
         if entry.queue and self._take_room(entry):
             found[1].append(entry.queue)
         elif entry.queue and found[0]:
             return
         found[0].append(entry)
+
+    def _is_renamed_in_vain(self, entry: RemoteSubscription) -> bool:
+        """Whether an import gives the message a subject that its server may not receive. Another
+        import may give it one that it may."""
+        return entry.active and entry.primary is not None and self.is_denied(entry)
 
     def _take_room(self, entry: RemoteSubscription) -> bool:
         """Whether the line for the server of ``entry`` has room for its queue group."""
@@ -177,13 +184,11 @@ class Targets:
             return send_traced(
                 link, message, payload, partial(self._send_hop, account, entry, queues)
             )
-        if not server_may_receive(link, message.subject):
-            return False
         if link.no_deliveries or not entry.active:
             return False
         subject = message.subject if entry.mapping is None else entry.mapping(message.subject)
-        # The other end checks this subject, and a hub would close the link.
-        if entry.mapping is not None and not (server_may_receive(link, subject) and entry.active):
+        # Permissions apply to the subject that crosses the link, which the other end checks, too.
+        if not server_may_receive(link, subject) or link.no_deliveries or not entry.active:
             return False
         if entry.mapping is not None and drops_renamed(
             link.router, account, self._publisher, message, payload, subject
