@@ -20,7 +20,7 @@ from contextlib import nullcontext
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from twisted.internet.defer import Deferred, ensureDeferred
+from twisted.internet.defer import Deferred, DeferredLock, ensureDeferred, maybeDeferred
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 from zope.interface import implementer
@@ -51,7 +51,7 @@ from pubsub.process import announcements, startup
 from pubsub.process.identity import ServerIdentity
 from pubsub.router.choose import better_backends, create_router, router_settings
 from pubsub.server_interfaces import IServerControl, IServerState, IWorker, ProcessUsage
-from pubsub.steps import report_operation
+from pubsub.steps import awaited, report_operation
 from pubsub.system.account_figures import AccountFigures
 from pubsub.system.advisories import server_block
 from pubsub.transport.inprocess import (
@@ -92,6 +92,8 @@ _ONE_PROCESS = "workers: only pubsub-server can start several processes"
 
 #: Seconds between two calls of ``IServerPart.tick``.
 TICK = 1.0
+#: A configuration with at most so many values is read in 50 ms, in the reactor's thread.
+_READ_AT_ONCE = 2000
 
 
 class PreparedReload(NamedTuple):
@@ -146,6 +148,7 @@ class PubSubServer:
         self._reactor = reactor
         self._read_options, self._on_stopped = read_options, on_stopped
         self._notifier = notifier
+        self._reloads = DeferredLock()
         self._stopping: Deferred[None] | None = None
         self._expiring: Deferred[int] | None = None
         self._clock = LoopingCall(self._tick)
@@ -200,7 +203,7 @@ class PubSubServer:
         """Return all parts in their order."""
         security, notifier, worker = self.security, self._notifier, self._worker
         access = security.access
-        reload = self.reload if worker is None else worker.request_reload
+        reload = self._reload_in_steps if worker is None else worker.request_reload
         system = SystemAccount(security, self, self.figures, self.context, reload, worker=worker)
         self.ocsp = Ocsp(
             self._reactor,
@@ -554,6 +557,34 @@ class PubSubServer:
         with nullcontext() if self._notifier is None else self._notifier.reloading():
             self.apply_reload(self.prepare_reload(self._read_options()))
         report_operation("reload", self._reactor.seconds() - began)
+
+    def reload_in_background(self) -> Deferred[None]:
+        """The same as :meth:`reload`, but clients are served while a large configuration is read.
+        Reloads are applied in their order."""
+        return self._reloads.run(lambda: ensureDeferred(self._reload_in_background()))
+
+    def _reload_in_steps(self) -> Steps[None]:
+        return awaited(self.reload_in_background())
+
+    async def _reload_in_background(self) -> None:
+        if self._read_options is None or self.options.places.size <= _READ_AT_ONCE:
+            self.reload()
+            return
+        with nullcontext() if self._notifier is None else self._notifier.reloading():
+            before = None
+            # a call of ``reload`` in the meantime may have read a newer file
+            while before is not self.options:
+                before, new = self.options, await self.read_in_background(self._read_options)
+            if self._stopping is None:
+                began = self._reactor.seconds()
+                self.apply_reload(self.prepare_reload(new))
+                report_operation("reload", self._reactor.seconds() - began)
+
+    def read_in_background(self, read: Callable[[], Options]) -> Deferred[Options]:
+        """Call ``read``: in a thread if the configuration is large."""
+        if self.options.places.size <= _READ_AT_ONCE:
+            return maybeDeferred(read)
+        return self.security.access.defer_to_thread(read)
 
     def prepare_reload(self, new: Options) -> PreparedReload:
         """Prepare everything for new options, without changing anything. Pass the result to

@@ -7,6 +7,7 @@ generateJSMappingTable, setupJetStreamExports.
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import lru_cache
 
 from pubsub.values.accounts import AccountOptions, MappingEntry, WeightedDestination
 
@@ -50,9 +51,11 @@ def with_default_domain(account: AccountOptions, domain: str) -> AccountOptions:
 
 def _with(account: AccountOptions, mappings: dict[str, str]) -> AccountOptions:
     known = {entry.source for entry in account.mappings}
-    added = [
-        MappingEntry(source, (WeightedDestination(destination),))
-        for source, destination in mappings.items()
-        if source not in known
-    ]
+    added = [_entry(*pair) for pair in mappings.items() if pair[0] not in known]
     return replace(account, mappings=(*account.mappings, *added)) if added else account
+
+
+@lru_cache(maxsize=64)
+def _entry(source: str, destination: str) -> MappingEntry:
+    """All accounts share the entries, so that a reload compares them quickly."""
+    return MappingEntry(source, (WeightedDestination(destination),))

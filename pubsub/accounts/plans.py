@@ -7,7 +7,7 @@ and checked again when the other account changes (nats-server: ``updateAccountCl
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from pubsub.accounts.automatic import automatic_exports, automatic_imports, jetstream_imports
@@ -32,7 +32,7 @@ from pubsub.values.accounts import (
     StreamImport,
 )
 
-__all__ = ["Plan", "Planner", "plan_all"]
+__all__ = ["Plan", "Planner", "plan_all", "unaffected"]
 
 
 @dataclass(frozen=True)
@@ -226,17 +226,34 @@ def plan_all(
     system_account: str,
     check_activation: ActivationCheck | None = None,
     passes_api: Callable[[AccountOptions], bool] = _never,
+    known: Mapping[str, Plan] | None = None,
 ) -> dict[str, Plan]:
     """Create the plans of all accounts, by name.
 
+    :param known: plans that need not be created again, see :func:`unaffected`.
     :raises pubsub.errors.ConfigError: an export or import is invalid in an account that is not from
         a JWT.
     """
+    known = known or {}
     for account in accounts.values():
-        if account.claims is None:
+        if account.claims is None and account.name not in known:
             check_exports(account)
     plans: dict[str, Plan] = {}
     planner = Planner(accounts, plans, system_account, check_activation, passes_api)
-    for account in accounts.values():
-        plans[account.name] = planner.plan(account, strict=account.claims is None)
+    for name, account in accounts.items():
+        plans[name] = known.get(name) or planner.plan(account, strict=account.claims is None)
     return plans
+
+
+def unaffected(accounts: Mapping[str, AccountOptions], changed: Iterable[str]) -> set[str]:
+    """Return the accounts that have not changed, and import from none that has, even by way of
+    others. So no new cycle leads through them."""
+    importers: dict[str, list[str]] = {}
+    for account in accounts.values():
+        for import_ in account.imports:
+            importers.setdefault(import_.account, []).append(account.name)
+    found, affected = set(accounts), list(changed)
+    while affected:
+        found.discard(name := affected.pop())
+        affected += importers.pop(name, ())
+    return found

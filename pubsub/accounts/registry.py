@@ -29,7 +29,7 @@ from pubsub.accounts.domains import with_default_domain, with_domain
 from pubsub.accounts.exports import ActivationCheck, check_exports
 from pubsub.accounts.imports import ServiceSpec, StreamImports, service_route
 from pubsub.accounts.latency import LatencyObserver
-from pubsub.accounts.plans import Plan, Planner, plan_all
+from pubsub.accounts.plans import Plan, Planner, plan_all, unaffected
 from pubsub.accounts.remote_counts import RemoteCounts
 from pubsub.accounts.remote_latency import RemoteLatency
 from pubsub.accounts.timers import Timers
@@ -137,6 +137,8 @@ class Accounts:
         self._timers = Timers(clock, wall)
         self._options: dict[str, AccountOptions] = {}
         self._plans: dict[str, Plan] = {}
+        #: by account: its options and whether it passes the API on; and the plans made of these
+        self._last_planned: tuple[dict[str, tuple[AccountOptions, bool]], dict[str, Plan]] = {}, {}
         self._streams: dict[str, StreamImports] = {}
         self._mappers: dict[str, AccountMapper | None] = {}
         self._mappings: dict[str, Sequence[MappingEntry]] = {}
@@ -340,7 +342,7 @@ class Accounts:
             self._close_all(name)
         for name, plan in plans.items():
             self._index(before.get(name), after[name])
-            self._apply(name, plan, mappers[name])
+            self._apply(name, plan, mappers.get(name))
         for name, account in after.items():
             if before.get(name) != account:
                 self._check_clients(account)
@@ -368,9 +370,28 @@ class Accounts:
             after[account.name] = account
         if self._domain or self.default_domains:
             after = {name: self._with_domain(account) for name, account in after.items()}
-        mappers = {name: self._mapper(account) for name, account in after.items()}
-        plans = plan_all(after, self.system_account, self.check_activation, self._passes_api)
-        return after, mappers, plans
+        mappers = {
+            name: self._mapper(account)
+            for name, account in after.items()
+            if account.mappings != self._mappings.get(name, ())
+        }
+        return after, mappers, self._plan_changed(after)
+
+    def _plan_changed(self, accounts: dict[str, AccountOptions]) -> dict[str, Plan]:
+        """Return the plans of all accounts. Only those that may differ from the last call are
+        created."""
+        inputs = {name: (each, self._passes_api(each)) for name, each in accounts.items()}
+        before, plans = self._last_planned
+        changed = {name for name in {*inputs, *before} if inputs.get(name) != before.get(name)}
+        # Whether an activation is valid also depends on the time.
+        changed.update(name for name, plan in plans.items() if plan.until or plan.refused)
+        kept = () if self.system_account in changed else unaffected(accounts, changed)
+        known = {name: plans[name] for name in kept}
+        plans = plan_all(
+            accounts, self.system_account, self.check_activation, self._passes_api, known
+        )
+        self._last_planned = inputs, plans
+        return plans
 
     def update(self, options: AccountOptions) -> None:
         """Add the account, or change it: its clients are updated or disconnected at once.

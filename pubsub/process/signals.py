@@ -18,7 +18,9 @@ from __future__ import annotations
 import signal
 from collections.abc import Callable
 
+from twisted.internet.defer import maybeDeferred
 from twisted.logger import Logger
+from twisted.python.failure import Failure
 
 from pubsub.errors import PubSubError
 from pubsub.process import startup
@@ -89,9 +91,12 @@ class Signals:
             self._control.shutdown()
 
     def _reload(self) -> None:
-        try:
-            self._control.reload()
-        except PubSubError as error:
-            self._log.error("Failed to reload server configuration: {error}", error=error)
-        except Exception:  # noqa: BLE001  a failed reload must not end a running server
-            self._log.failure("Failed to reload server configuration")
+        # an optional member of the control
+        reload = getattr(self._control, "reload_in_background", self._control.reload)
+        maybeDeferred(reload).addErrback(self._not_reloaded)
+
+    def _not_reloaded(self, failure: Failure) -> None:
+        if failure.check(PubSubError):
+            self._log.error("Failed to reload server configuration: {error}", error=failure.value)
+        else:
+            self._log.failure("Failed to reload server configuration", failure)

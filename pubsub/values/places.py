@@ -34,6 +34,11 @@ class Places:
     def __init__(self, places: Mapping[Path, Place] | None = None) -> None:
         self._places = places or {}
 
+    @property
+    def size(self) -> int:
+        """The number of values in the files."""
+        return len(self._places)
+
     def find(self, path: Path) -> Place | None:
         """Return the position of an option, ``None`` if its value comes from a default, a flag or a
         program."""

@@ -8,7 +8,7 @@ import time
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, ensureDeferred
 from twisted.internet.main import CONNECTION_DONE
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
@@ -293,13 +293,13 @@ class Worker:
             case "signal":
                 self._signals.received(message["name"])
             case "prepare":
-                self._prepare_reload()
+                ensureDeferred(self._prepare_reload())
             case "apply" | "discard":
                 self._end_reload(message["refusal"])
 
     # reloads
 
-    def _prepare_reload(self) -> None:
+    async def _prepare_reload(self) -> None:
         server = self._server
         assert server is not None
         startup.log_lines(self._log, startup.Line('Trapped "hangup" signal'))
@@ -307,7 +307,7 @@ class Worker:
             self._notifier.reload_began()
         refusal = digest = ""
         try:
-            options = self._read_options()
+            options = await server.read_in_background(self._read_options)
             digest = options.config_digest
             self._prepared = server.prepare_reload(options)
         except PubSubError as error:

@@ -9,6 +9,7 @@ import pytest
 from twisted.internet.defer import Deferred, fail, succeed
 from zope.interface.verify import verifyObject
 
+from pubsub.accounts.plans import Plan, Planner
 from pubsub.errors import ClosedState, ConfigError, CredentialsError, ImportCycle
 from pubsub.interfaces import IAccounts
 from pubsub.values.accounts import (
@@ -495,3 +496,34 @@ def test_new_exports_of_the_system_account_reach_every_account() -> None:
     )
     assert world.router.services["E"][0].export == ("$SYS", "$SYS.REQ.ACCOUNT.*.CONNZ")
     assert world.router.services["E"][0].response.name == "SINGLETON"
+
+
+def test_reload_plans_only_changed_accounts_and_their_importers(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    relay = AccountOptions("R", exports=(ServiceExport("q"),), imports=(ServiceImport("E", "q"),))
+    last = AccountOptions("L", imports=(ServiceImport("R", "q"),))
+    others = [AccountOptions(f"A{n}", mappings=(mapping("a", "b"),)) for n in range(50)]
+    world, planned, plan = World(), [], Planner.plan
+    world.accounts.replace_all([E, relay, last, *others])
+
+    def counted(planner: Planner, account: AccountOptions, *, strict: bool) -> Plan:
+        planned.append(account.name)
+        return plan(planner, account, strict=strict)
+
+    def reload(*accounts: AccountOptions) -> list[str]:
+        planned.clear()
+        world.accounts.check([*accounts, *others])
+        world.accounts.replace_all([*accounts, *others])
+        return planned
+
+    monkeypatch.setattr(Planner, "plan", counted)
+    # no mapping changes, so none may be compiled
+    monkeypatch.setattr("pubsub.accounts.registry.AccountMapper", None)
+    assert reload(E, relay, last) == []
+    assert reload(E, relay, last, I) == ["I"]
+    assert reload(replace(E, exports=(ServiceExport("q"),)), relay, last) == ["E", "R", "L"]
+    with pytest.raises(ImportCycle):
+        reload(replace(E, imports=(ServiceImport("R", "q"),)), relay, last)
+    with pytest.raises(ConfigError, match="not defined"):
+        reload(relay, last)
