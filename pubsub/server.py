@@ -10,6 +10,8 @@ The life of a server::
                         └────────────close()──────────────────┴──▶ stopped
 
 The parts implement each transition (:mod:`pubsub.part_interfaces`).
+
+This is one file because it is one class, whose transitions and reloads concern all parts.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ configuration. A column of the table of options marks these options.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, fields, is_dataclass, replace
 from typing import Any
 
 from pubsub.config.blocks.jetstream.reload import check_jetstream
@@ -50,6 +50,9 @@ class Change:
     def text(self) -> str:
         """The change for the log, as in nats-server: ``debug = true``, but only ``cluster`` for an
         option whose value is a block."""
+        if isinstance(self.new, tuple) and self.new and is_dataclass(self.new[0]):
+            # there may be thousands of users or accounts
+            return self.path
         value = self.shown_new
         parts = value if isinstance(value, list) else [value]
         if any(isinstance(part, dict) for part in parts):
