@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from zope.interface import implementer
@@ -17,8 +18,9 @@ if TYPE_CHECKING:
 
 __all__ = ["SubjectFilter", "make_filter", "make_filter_in_steps"]
 
-#: The number of results that a filter caches. Most streams have fewer subjects.
-_REMEMBERED = 65_536
+#: The number of results that a filter with many patterns caches. Each consumer has its own, and the
+#: subjects may have left the stream long ago.
+_REMEMBERED = 4096
 #: The number of patterns, and their bytes, up to which it is faster to try each than to use a tree.
 _FEW, _SHORT = 4, 256
 #: The number of patterns, and their bytes, up to which they are looked up in a tree of subjects.
@@ -37,7 +39,7 @@ class SubjectFilter:
         ``None`` if they are too many, or if only :meth:`matches` can tell what is selected.
     """
 
-    __slots__ = ("_known", "_match", "literal", "patterns", "valid_patterns")
+    __slots__ = ("_match", "literal", "patterns", "valid_patterns")
 
     def __init__(self, patterns: Sequence[bytes] | Sequence[str]) -> None:
         self.patterns: Sequence[bytes | str] = tuple(patterns)
@@ -48,7 +50,6 @@ class SubjectFilter:
             self.valid_patterns = None if has_empty_token(only) else (only,)
         elif len(patterns) <= _LISTED and sum(map(len, patterns)) <= _LISTED_BYTES:
             self.valid_patterns = tuple(filter(is_valid_pattern, map(_encoded, patterns)))
-        self._known: dict[bytes, bool] = {}
         self._match: Callable[[bytes], object] | None = None
 
     def prepare(self) -> Steps[None]:
@@ -60,14 +61,9 @@ class SubjectFilter:
         """Whether messages with this subject are selected."""
         if self.literal:
             return subject == self.literal
-        known = self._known.get(subject)
-        if known is None:
-            if self._match is None:
-                self._match = complete(_matcher(self.patterns))
-            known = bool(self._match(subject))
-            if len(self._known) < _REMEMBERED:
-                self._known[subject] = known
-        return known
+        if self._match is None:
+            self._match = complete(_matcher(self.patterns))
+        return bool(self._match(subject))
 
 
 def _encoded(pattern: bytes | str) -> bytes:
@@ -91,6 +87,7 @@ def _matcher(patterns: Sequence[bytes | str]) -> Steps[Callable[[bytes], object]
         if pause:
             yield
 
+    @lru_cache(_REMEMBERED)
     def matches(subject: bytes) -> bool:
         if has_empty_token(subject):
             return False

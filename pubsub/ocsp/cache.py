@@ -28,6 +28,8 @@ from pubsub.wire.s2 import S2Reader, frames
 __all__ = ["ResponseCache"]
 
 _FILE = "cache.json"
+#: Seconds after its expiry from which on a response is dropped: more than any allowed clock skew.
+_OVERDUE = 24 * 3600
 
 
 class ResponseCache:
@@ -132,11 +134,22 @@ class ResponseCache:
     def save(self, in_thread: Callable[..., object] | None = None) -> None:
         """Write the file if something has changed; in a thread, unless one is writing already."""
         if self._changed:
+            self._drop_expired()
             self._changed, self._latest = False, json.dumps(self._entries).encode("ascii")
         if in_thread is None:
             self._write()
         elif self._latest is not self._saved and not self._writing.locked():
             in_thread(self._write)
+
+    def _drop_expired(self) -> None:
+        """Short-lived certificates do not return, so :meth:`drop` is never called for them."""
+        oldest, preserves = rfc3339(self._wall() - _OVERDUE), self.options.preserve_revoked
+        self._entries = {
+            key: entry
+            for key, entry in self._entries.items()
+            if not _NO_TIME < str(entry.get("resp_expires", "")) < oldest
+            or (preserves and entry["resp_status"] == REVOKED)
+        }
 
     def _write(self) -> None:
         with self._writing:

@@ -40,6 +40,20 @@ def test_response_is_found_after_a_restart(tmp_path: Path) -> None:
     }
 
 
+@pytest.mark.parametrize("preserves", [False, True])
+def test_expired_responses_of_certificates_that_never_return_are_dropped(
+    tmp_path: Path, preserves: bool
+) -> None:
+    options = OcspCacheOptions(local_store=str(tmp_path), preserve_revoked=preserves)
+    cache = ResponseCache(options, lambda: 1e6)
+    responses = GOOD, REVOKED, CertificateStatus("good", 100.0, 2e6, b"der")
+    for key, response in zip("abc", responses, strict=True):
+        cache.store(key, "CN=a", response)
+    cache.store("d", "CN=a", CertificateStatus("revoked", 100.0, 200.0, b"bad"))
+    cache.save()
+    assert [key for key in "abcd" if cache.find(key)] == [*"bc", *"d" * preserves]
+
+
 def stream(der: bytes) -> str:
     return base64.b64encode(frames(der, first=True)).decode()
 

@@ -43,8 +43,6 @@ class Arrivals:
 
     def __init__(self, stream: StreamContext, selection: Selection) -> None:
         self._stream, self._selection = stream, selection
-        #: patterns whose readers are notified after each commit, until this sequence is visible
-        self._due: dict[Pattern, int] = {}
         #: the value of ``visible`` when the last round of notifications began
         self._shown = stream.store.last_seq
         self._announcing = False
@@ -55,7 +53,7 @@ class Arrivals:
         selection = self._selection
         selection.indexed = last = self._stream.store.last_seq
         self._shown = min(self._shown, self._stream.visible)
-        self._due = {}
+        selection.due = {}
         for pattern in selection if selection.is_used else ():
             self._interrupt(pattern, last)
 
@@ -63,13 +61,13 @@ class Arrivals:
         """Let the consumers of a pattern search the store up to a sequence."""
         del pattern.recent[:]
         pattern.since, pattern.uncounted = seq, _KEPT
-        self._due[pattern] = self._stream.store.last_seq
+        self._selection.due[pattern] = self._stream.store.last_seq
 
     def joined(self, reader: IStreamReader) -> None:
         """A reader has new filters, which may select messages that are not durable yet."""
         last = self._stream.store.last_seq
         if self._selection.is_used and last > self._shown:
-            self._due.update(dict.fromkeys(self._selection.patterns[reader], last))
+            self._selection.due.update(dict.fromkeys(self._selection.patterns[reader], last))
 
     def removed(self, pattern: Pattern, seqs: Sequence[int]) -> None:
         """Messages that match a pattern are being removed."""
@@ -80,7 +78,7 @@ class Arrivals:
                 del recent[at]
         if seqs[-1] > self._shown:
             # a value that is always replaced before it is durable has to be read ahead
-            self._due[pattern] = self._stream.store.last_seq
+            self._selection.due[pattern] = self._stream.store.last_seq
 
     # searching
 
@@ -115,7 +113,7 @@ class Arrivals:
             for pattern in selection.matching(subject) if only is None or subject in only else ():
                 pattern.recent.append(last)
                 pattern.uncounted += 1
-                self._due[pattern] = max(self._due.get(pattern, 0), last)
+                selection.due[pattern] = max(selection.due.get(pattern, 0), last)
             selection.indexed = last
             return
         found, after = store.search(None, selection.indexed + 1, _PART) if selection else ((), 0)
@@ -133,7 +131,7 @@ class Arrivals:
         for pattern, seqs in added.items():
             pattern.recent.extend(sorted(seqs))
             pattern.uncounted += len(seqs)
-            self._due[pattern] = max(self._due.get(pattern, 0), pattern.recent[-1])
+            selection.due[pattern] = max(selection.due.get(pattern, 0), pattern.recent[-1])
             if pattern in unsure:
                 self._interrupt(pattern, last)
         selection.indexed = last
@@ -173,11 +171,11 @@ class Arrivals:
 
     def _take_due(self, shown: int) -> tuple[Sequence[IStreamReader], Sequence[Pattern]]:
         """Return the readers to notify, and the patterns of which these are all readers."""
-        selection, due = self._selection, self._due
+        selection, due = self._selection, self._selection.due
         new, self._shown = shown - self._shown, shown
         if not selection.is_used:
             return [*selection.readers], ()
-        self._due = {pattern: last for pattern, last in due.items() if last > shown}
+        selection.due = {pattern: last for pattern, last in due.items() if last > shown}
         selection.everything.uncounted += new
         readers: dict[IStreamReader, None] = {}
         counted = []

@@ -58,6 +58,8 @@ class Selection:
     :ivar patterns: those of each member: only ``everything``, or only other ones.
     :ivar is_used: whether there are so many consumers that subjects have to be looked up.
     :ivar indexed: the last sequence that ``recent`` of the patterns covers while ``is_used``.
+    :ivar due: the patterns whose readers are notified after each commit, until this sequence is
+        visible.
     """
 
     def __init__(self) -> None:
@@ -66,6 +68,7 @@ class Selection:
         self.readers: dict[IStreamReader, None] = {}
         self.is_used = False
         self.indexed = 0
+        self.due: dict[Pattern, int] = {}
         self._by_text: dict[str, Pattern] = {}
         self._literals: dict[bytes, Pattern] = {}
         self._tree: PatternTree[Pattern] = PatternTree()
@@ -141,6 +144,7 @@ class Selection:
     def _drop_if_unused(self, pattern: Pattern) -> None:
         if not (pattern.observers or pattern.readers or pattern is self.everything):
             del self._by_text[pattern.text]
+            self.due.pop(pattern, None)
             self._tree.remove(pattern.text, pattern)
             self._literals.pop(pattern.text.encode("latin-1"), None)
 
