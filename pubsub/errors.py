@@ -43,6 +43,7 @@
         │   ├── ProxyRequired           closes
         │   └── SigningKeyChanged       closes, silently
         ├── AuthenticationTimeout       closes
+        ├── LoginNotChecked             closes
         ├── UserAuthenticationExpired   closes
         ├── UserAuthenticationRevoked   closes
         ├── AccountAuthenticationExpired  closes
@@ -114,6 +115,7 @@ __all__ = [
     "LineBreakInSubject",
     "LinkRefused",
     "ListenError",
+    "LoginNotChecked",
     "MalformedArguments",
     "MaximumAccountConnectionsExceeded",
     "MaximumConnectionsExceeded",
@@ -560,6 +562,18 @@ class AuthenticationTimeout(ClientFault):
 
     wire = "Authentication Timeout"
     closed_state = ClosedState.AUTHENTICATION_TIMEOUT
+
+
+class LoginNotChecked(ClientFault):
+    """Too many logins are waiting, or the check took longer than ``authorization.timeout``.
+
+    The text differs from those of the authentication errors, because nats.go and nats.js stop
+    reconnecting when they get one of these twice.
+    """
+
+    wire = "Login Not Checked, Try Again"
+    closed_state = ClosedState.AUTHENTICATION_TIMEOUT
+    is_temporary = True
 
 
 class UserAuthenticationExpired(ClientFault):

@@ -110,6 +110,8 @@ class CalloutAuthenticator:
 
     required = True
     needs_nonce = True
+    #: As in nats-server, a service can refuse a client by not answering.
+    silence_refuses = True
 
     _log = Logger()
 

@@ -34,7 +34,13 @@ from pubsub.auth.slowwork import DeferToThread, SlowWork
 from pubsub.auth.users import UsersAuthenticator
 from pubsub.config.options import Options
 from pubsub.credentials.allowed import AllowedAlgorithms
-from pubsub.errors import AuthenticationFailed, BackendUnavailable, ConfigError, temporary
+from pubsub.errors import (
+    AuthenticationFailed,
+    BackendUnavailable,
+    ConfigError,
+    LoginNotChecked,
+    temporary,
+)
 from pubsub.interfaces import (
     ClientPolicy,
     ConnectionAttempt,
@@ -229,7 +235,7 @@ class AuthenticatorChain:
         self, outcome: Deferred[_Answer], attempt: ConnectionAttempt, place: int, until: float
     ) -> Deferred[_Answer]:
         """Return the answer of the authenticator at ``place``, or of the later ones."""
-        name = self._authenticators[place][0]
+        name, authenticator = self._authenticators[place]
         left = max(0.0, until - self._clock.seconds())
         timer = self._clock.callLater(left, outcome.cancel)
 
@@ -250,11 +256,9 @@ class AuthenticatorChain:
                 return Failure(self._failed(name, failure, attempt.connected))
             if self._clock.seconds() < until:
                 return failure  # the client has disconnected
-            return Failure(
-                temporary(
-                    AuthenticationFailed(f"{name} did not answer within {self._limit:g} seconds")
-                )
-            )
+            reason = f"{name} did not answer within {self._limit:g} seconds"
+            fault = None if getattr(authenticator, "silence_refuses", False) else LoginNotChecked()
+            return Failure(temporary(AuthenticationFailed(reason, fault)))
 
         outcome.addBoth(stop_timer)
         return outcome.addCallbacks(answered, refused)

@@ -7,7 +7,7 @@ passwords as fast as it can must not use up the threads, the memory, or the time
 * the hosts of the clients take turns;
 * if many checks wait, the newest go first, since the time of the oldest is almost over;
 * at most :data:`PER_HOST` checks of one host and :data:`IN_ALL` in total can wait; further
-  clients are refused, and the log names the host;
+  clients are told to try again, and the log names the host;
 * if a client disconnects, its waiting check is dropped, but a running one continues.
 """
 
@@ -22,7 +22,7 @@ from typing import Any
 from twisted.internet.defer import Deferred, fail
 from twisted.logger import Logger
 
-from pubsub.errors import AuthenticationFailed, temporary
+from pubsub.errors import AuthenticationFailed, LoginNotChecked, temporary
 from pubsub.interfaces import ConnectionAttempt
 
 __all__ = ["IN_ALL", "PARALLEL", "PER_HOST", "DeferToThread", "SlowWork", "host_of"]
@@ -106,9 +106,8 @@ class SlowWork:
             if not queue:
                 del self._queues[host]
             self._refused(host)
-            return fail(
-                temporary(AuthenticationFailed("too many passwords are waiting to be checked"))
-            )
+            reason = "too many passwords are waiting to be checked"
+            return fail(temporary(AuthenticationFailed(reason, LoginNotChecked())))
         result = Deferred(partial(self._withdraw, host))
         queue.append((result, function, arguments))
         self._waiting += 1

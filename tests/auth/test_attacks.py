@@ -20,7 +20,7 @@ from twisted.internet.task import Clock
 from pubsub.auth.chain import create_chain
 from pubsub.auth.slowwork import IN_ALL, PARALLEL, PER_HOST
 from pubsub.config.options import AuthorizationOptions, Options, TlsOptions
-from pubsub.errors import AuthenticationFailed
+from pubsub.errors import AuthenticationFailed, LoginNotChecked
 from pubsub.interfaces import ConnectionAttempt, Identity
 from pubsub.values.accounts import UserOptions
 from tests.auth.certificates import certificate
@@ -244,6 +244,7 @@ class TestFloods:
         assert len(threads.held) == PARALLEL
         assert len(refused) == 1000 - PARALLEL - PER_HOST
         assert all(isinstance(error, AuthenticationFailed) for error in refused)
+        assert all(isinstance(error.fault, LoginNotChecked) for error in refused)
         assert log == ["Too many logins: refused 1 without a check, the last one from 10.0.0.1"]
         while threads.held:
             threads.go()

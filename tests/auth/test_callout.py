@@ -219,6 +219,7 @@ def test_service_that_does_not_answer_times_out_as_connect_does(case: Case) -> N
     assert waiting.results == []
     case.server.clock.advance(0.2)
     assert isinstance(waiting.result, AuthenticationFailed)
+    assert waiting.result.fault is None or waiting.result.fault.wire == "Authorization Violation"
     assert case.server.clock.getDelayedCalls() == []
 
 

@@ -177,6 +177,7 @@ class TestWaiting:
         failure = result(waiting)
         assert failure.check(AuthenticationFailed)
         assert failure.getErrorMessage() == "a0 did not answer within 2 seconds"
+        assert failure.value.fault.to_bytes() == b"-ERR 'Login Not Checked, Try Again'\r\n"
         later.callback(ANN)
 
     def test_time_limit_covers_all_authenticators_together(self, clock):

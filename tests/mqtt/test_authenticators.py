@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 import pytest_twisted
+from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThread
 from zope.interface import implementer
 from zope.interface.verify import verifyObject
@@ -161,6 +162,20 @@ def test_a_plugin_has_its_own_authentication_method(tmp_path: Path) -> None:
             plugin.is_revoked = True
             server.submit(_reload).result(PATIENCE)
             assert device.end() == 0x87
+
+
+def test_login_that_is_not_checked_in_time_may_be_repeated(tmp_path: Path) -> None:
+    with serve_in_thread(
+        authenticators=[lambda attempt: Deferred()],
+        jetstream={"store_dir": str(tmp_path)},
+        authorization={"timeout": 0.05},
+        mqtt={"listen": "127.0.0.1:-1", "authorization": {"timeout": 60}},
+    ) as server:
+        port = int(server.listeners["mqtt"][0].rpartition(":")[2])
+        for version, busy in ((4, 3), (5, 0x89)):
+            with closing(Device(port, version)) as device:
+                device.request(user="ann", password="secret")
+                assert device.expect(CONNACK)[1] == busy
 
 
 def test_ocsp_staples_and_refuses_a_revoked_device(start: Start, tmp_path: Path) -> None:

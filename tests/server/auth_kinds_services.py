@@ -10,9 +10,11 @@ from types import SimpleNamespace
 from typing import Any
 
 import twisted.plugins
+from pubsub.errors import ClosedState
 from tests.server.auth_callout_service import CalloutService, Decide
 from tests.server.auth_kinds import (
     DENIED,
+    Denied,
     Kind,
     Place,
     Scene,
@@ -228,7 +230,8 @@ _PLUGIN = (
     Visit("another user", sends(**_as("eve")), DENIED),
     Visit("nothing", nothing, DENIED),
 )
-_SLOW = (Visit("the plugin takes too long", sends(**_as("d-ann-is-slow")), DENIED),)
+_LATE = Denied(b"-ERR 'Login Not Checked, Try Again'\r\n", ClosedState.AUTHENTICATION_TIMEOUT)
+_SLOW = (Visit("the plugin takes too long", sends(**_as("d-ann-is-slow")), _LATE),)
 
 SERVICES = (
     Kind("callout", _callout, _CALLOUT),

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 
     from pubsub.interfaces import IAccountResolver, IAccounts
 
-__all__ = ["AccountBook", "verify_account"]
+__all__ = ["AccountBook", "TooManyFetches", "verify_account"]
 
 #: Seconds before an expired account is fetched again, since each of its clients causes a look-up.
 #: nats-server's value.
@@ -53,6 +53,12 @@ _MAX_FETCHES = 256
 
 #: ``then(token, name)``: creates the account from the fetched token
 _Fetched = Callable[[str, str], "AccountOptions | Deferred[AccountOptions]"]
+
+
+class TooManyFetches(CredentialsError):
+    """The resolver was not asked, because it is busy with other accounts."""
+
+    is_temporary = True
 
 
 @dataclass
@@ -173,7 +179,7 @@ class AccountBook:
         if not is_key_id(name, KeyKind.ACCOUNT):
             return fail(CredentialsError("will only fetch valid account keys"))
         if name not in self._fetching and len(self._fetching) >= _MAX_FETCHES:
-            return fail(temporary(CredentialsError("too many accounts are being fetched")))
+            return fail(TooManyFetches("too many accounts are being fetched"))
         return self._join(name, self._with_exporters)
 
     def miss(self, name: str) -> Deferred[AccountOptions]:

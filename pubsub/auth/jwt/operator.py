@@ -19,7 +19,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from pubsub.auth.jwt.account import check_activation
-from pubsub.auth.jwt.lookup import AccountBook
+from pubsub.auth.jwt.lookup import AccountBook, TooManyFetches
 from pubsub.auth.jwt.operators import TrustedOperators, system_account_of
 from pubsub.auth.jwt.resolvers.choose import create_resolver
 from pubsub.auth.jwt.resolvers.memory import MemoryResolver
@@ -36,6 +36,7 @@ from pubsub.errors import (
     AuthenticationFailed,
     CredentialsError,
     InvalidOption,
+    LoginNotChecked,
     NotConfigured,
     temporary,
 )
@@ -202,10 +203,9 @@ class OperatorAuthenticator:
             return pushed
         if self.accounts.lacks_jwt(name):
             return self._stand_in()
-        raise temporary(
-            AuthenticationFailed(f"account JWT lookup error: {failure.getErrorMessage()}"),
-            failure.value,
-        )
+        reason = f"account JWT lookup error: {failure.getErrorMessage()}"
+        fault = LoginNotChecked() if isinstance(failure.value, TooManyFetches) else None
+        raise temporary(AuthenticationFailed(reason, fault), failure.value)
 
     def _check_activation(
         self,

@@ -25,6 +25,7 @@ from pubsub.errors import (
     AuthorizationViolation,
     ClientFault,
     ClosedState,
+    LoginNotChecked,
     StaleConnection,
     go_quote,
     quoted,
@@ -425,6 +426,8 @@ class MqttProtocol(ClientProtocol):
         self.table.count(fault)
         self.table.totals.mqtt_refused += isinstance(fault, NotKept)
         reason = fault.reason if isinstance(fault, MqttFault) else None
+        if isinstance(fault, LoginNotChecked):
+            reason = Reason.SERVER_BUSY
         if self.session and (isinstance(fault, NotCommitted) or reason == Reason.UNSPECIFIED_ERROR):
             self.session.account.channel.relocate_retained()
         if fault.closed_state is not None:

@@ -17,6 +17,7 @@ from pubsub.errors import (
     AuthenticationFailed,
     CredentialsError,
     InvalidOption,
+    LoginNotChecked,
     NotConfigured,
     ProxyRequired,
 )
@@ -198,6 +199,14 @@ def test_cancelled_authentication_does_not_stop_the_fetch_for_others(w):
     first.addErrback(lambda failure: None)
     slow.callback(w.account_jwt())
     assert result(second).user == w.user.public_key
+
+
+def test_client_is_told_to_try_again_while_the_resolver_is_busy(w, monkeypatch):
+    authenticator = started(w)
+    monkeypatch.setattr("pubsub.auth.jwt.lookup._MAX_FETCHES", 0)
+    with pytest.raises(AuthenticationFailed) as refused:
+        result(authenticator.authenticate(w.attempt(w.user_jwt())))
+    assert isinstance(refused.value.fault, LoginNotChecked)
 
 
 def test_account_from_the_resolver_is_verified(w):
