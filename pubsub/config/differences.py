@@ -140,7 +140,8 @@ def _certificates(options: Options) -> _Found:
             "resolver_tls",
             "pinned_certs in resolver_tls applies: it must list the resolver's key",
         )
-    if options.ocsp.mode == "always" and (options.cluster.tls or options.gateway.tls):
+    may_staple = options.ocsp.mode != "never" and options.places.find(("ocsp",))
+    if may_staple and (options.cluster.tls or options.gateway.tls):
         text = (
             "this server staples no OCSP response when it connects to another one, so a "
             "nats-server with stapling refuses its routes and gateways"
@@ -172,6 +173,17 @@ def _write_timeouts(options: Options) -> _Found:
             yield path, "write_timeout: close spares a slow peer as long as it accepts any data"
 
 
+def _backlogs(options: Options) -> _Found:
+    leafnodes = options.leafnodes
+    has_links = options.cluster.port or options.gateway.port or leafnodes.port or leafnodes.remotes
+    if has_links and options.max_pending < Options.max_pending:
+        text = (
+            "max_pending also closes the connection to a leaf node, and four times as much that to "
+            "another server. Choose a value that holds the largest burst of messages"
+        )
+        yield "max_pending", text
+
+
 _CHECKS = (
     _callout,
     _default_permissions,
@@ -181,4 +193,5 @@ _CHECKS = (
     _certificates,
     _remotes,
     _write_timeouts,
+    _backlogs,
 )

@@ -73,6 +73,9 @@ def warnings(text: str, **environ: str) -> list[str]:
             "HTTPS monitoring port",
         ),
         ("leafnodes { write_timeout: close }", "leafnodes { write_timeout: retry }", "slow peer"),
+        (CLUSTER + "max_pending: 2MB", "max_pending: 2MB", "four times as much"),
+        ("max_pending: 2MB, leafnodes { port: 7422 }", CLUSTER + "max_pending: 1GB", "leaf node"),
+        (CLUSTER + "ocsp: true", CLUSTER + "ocsp: false", "staples no OCSP response"),
         (REMOTE % "ws://h", REMOTE % "nats://h", "no S2 over WebSocket"),
         (CLUSTER + "ocsp { mode: always }", CLUSTER, "staples no OCSP response"),
         (
