@@ -185,13 +185,15 @@ def selected_message_without_a_taker(s: Situation) -> object:
 @RULES.add
 def new_priority_policy(s: Situation) -> object:
     """nats-server serves the requests that the old policy held back only when something wakes the
-    consumer. It keeps a pin, for which nobody can ask any more."""
+    consumer. It keeps a pin, for which nobody can ask any more, and gives an empty pin id to a
+    request from before ``pinned_client``."""
     old, new = s.consumer.get("config"), s.fields.get("config")
     if not old or not new or old.get("priority_policy") == new.get("priority_policy"):
         return False
     is_pinned = any("pinned_client_id" in each for each in s.consumer.get("priority_groups", ()))
-    holds_back = old.get("priority_policy") == "overflow" and s.consumer["num_waiting"]
-    return is_pinned or holds_back
+    holds_back = old.get("priority_policy") == "overflow"
+    pins = new.get("priority_policy") == "pinned_client"
+    return is_pinned or ((holds_back or pins) and s.consumer["num_waiting"])
 
 
 @RULES.add
