@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from pubsub.steps import Steps
     from pubsub.store_interfaces import StoreProblem
 
-__all__ = ["Health", "HealthFinding", "HealthzOptions", "findings", "healthz"]
+__all__ = ["Health", "HealthFinding", "HealthzOptions", "findings", "healthz", "operator_claims"]
 
 OK = 200
 BAD_REQUEST = 400
@@ -278,8 +278,8 @@ def _faults(options: HealthzOptions, code: int, errors: list[dict[str, str]]) ->
 
 
 @lru_cache(maxsize=16)
-def _operator(token: str) -> OperatorClaims:
-    """Cached, or each probe would verify a signature."""
+def operator_claims(token: str) -> OperatorClaims:
+    """Decode the JWT of an operator. Cached, or each request would verify a signature."""
     from pubsub.credentials.jwt import decode_operator
 
     return decode_operator(token)
@@ -294,7 +294,7 @@ def _no_valid_operator(state: IServerState) -> str:
     from pubsub.credentials.claims import time_problem
 
     now = state.now()
-    operators = [_operator(token) for token in state.options.operator]
+    operators = [operator_claims(token) for token in state.options.operator]
     if not all(time_problem(operator, now) for operator in operators):
         return ""
     expired = [operator for operator in operators if 0 < operator.expires <= now]

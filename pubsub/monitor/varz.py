@@ -16,6 +16,7 @@ from pubsub.gojson import omit_empty
 from pubsub.jetstream.figures import jetstream_block
 from pubsub.monitor.gatewayz import gateway_block
 from pubsub.monitor.goformat import number, uptime
+from pubsub.monitor.healthz import operator_claims
 from pubsub.monitor.leafz import leaf_block
 from pubsub.monitor.mqtt import mqtt_block
 from pubsub.monitor.routez import cluster_block
@@ -170,8 +171,8 @@ def _key_algorithms(options: Options) -> list[str]:
     ``allowed_algorithms``."""
     keys = [*options.trusted_keys]
     for token in options.operator:
-        claims = _claims(token)
-        keys += [claims["sub"], *claims["nats"].get("signing_keys", ())]
+        claims = operator_claims(token)
+        keys += [claims.subject, *claims.signing_keys]
     # the server itself has a key with Ed25519
     used = {Algorithm.ED25519, *map(algorithm_of, keys)}
     # two names belong to Ed25519

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import pytest
+
 from pubsub.config.options import AuthorizationOptions, OcspPeerOptions, Options, TlsOptions
+from pubsub.credentials.nkeys import KeyPair
 from pubsub.monitor.varz import varz
 from tests.auth.jwt.world import World
 from tests.credentials.post_quantum import key_pair
 from tests.credentials.post_quantum import token as made_token
+from tests.credentials.test_jwt import signed
 from tests.monitor.fakes import FakeServer, fields
 
 #: What nats-server 2.15.2 shows when started with ``-m`` and nothing else, in its order.
@@ -116,6 +120,23 @@ def test_operators_are_shown_with_their_claims(server: FakeServer) -> None:
     (claims,) = page["trusted_operators_claim"]
     assert (claims["name"], claims["nats"]["tags"]) == ("O", ["one"])
     assert page["pinned_account_fails"] == 2
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"type": "operator"},
+        {"type": "operator", "nats": None},
+        {"type": "operator", "nats": {"signing_keys": None}},
+        {"nats": {"type": "operator", "version": 2, "signing_keys": None}},
+    ],
+)
+def test_operator_without_optional_fields_is_shown(server: FakeServer, fields: dict) -> None:
+    key, is_old = KeyPair.generate("O"), "type" in fields
+    head = {"typ": "jwt", "alg": "ed25519"} if is_old else None
+    token = signed({"iss": key.public_key, "sub": key.public_key, **fields}, key, head, is_old)
+    server.options = Options(operator=(token,))
+    assert varz(server)["key_algorithms"] == ["ed25519"]
 
 
 def test_algorithms_of_keys_are_shown(server: FakeServer) -> None:
