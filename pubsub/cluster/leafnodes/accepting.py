@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any
 from twisted.logger import LogLevel
 
 from pubsub.client.authentication import authenticate, call_authenticators
-from pubsub.cluster.leafnodes.permissions import as_accepted
+from pubsub.cluster.leafnodes.permissions import LeafPermissions, as_accepted
 from pubsub.cluster.leafnodes.protocol import MIN_VERSION, SAME_CLUSTER, LeafProtocol
 from pubsub.connection import keepalive
 from pubsub.connection.handshake import Preamble, PreambleSettings
@@ -353,11 +353,7 @@ class AcceptedLeaf(LeafProtocol):
         self.learn_limit(connect)
         # the second INFO has the limit of the user
         self.announce_limit()
-        user = self._user_permissions(context.client.accounts.find(self.account))
-        denied = context.denied(self.account, connect.domain)
-        refused = expand_denied(connect.deny_pub, connect.remote_account, self.account)
-        copies = not self.spoke or connect.go == "python"
-        self.permissions = as_accepted(user, refused, denied, copies)
+        self.permissions = self._permissions_in(context.client.accounts.find(self.account))
         self._replace_old()
         fault = self.join()
         if fault is not None:
@@ -376,20 +372,47 @@ class AcceptedLeaf(LeafProtocol):
         context.propagation.join(self, self.account)
         self.announce()
 
-    def _user_permissions(self, account: AccountOptions | None) -> Permissions | None:
-        """Return the permissions of the user, or the default ones of the account."""
-        if self.identity.permissions is not None or account is None:
-            return self.identity.permissions
-        return account.default_permissions
+    def _permissions_in(self, account: AccountOptions | None) -> LeafPermissions:
+        """Return the permissions of the link, from the user's or the account's default ones."""
+        user, connect = self.identity.permissions, self.leaf_connect
+        if user is None and account is not None:
+            user = account.default_permissions
+        denied = self.context.denied(self.account, connect.domain)
+        refused = expand_denied(connect.deny_pub, connect.remote_account, self.account)
+        return as_accepted(user, refused, denied, not self.spoke or connect.go == "python")
 
     def account_changed(self, account: AccountOptions) -> None:
         """Apply the limits and default permissions of the account (IAccountMember)."""
-        if self._user_permissions(account) == self.permissions.user:
-            super().account_changed(account)
-        elif self.link is not None:
-            # The other end received the old default permissions. It reconnects and receives the new
-            # ones.
-            self.close(ClosedState.CLIENT_CLOSED)
+        self.update_permissions(account)
+        super().account_changed(account)
+
+    def update_permissions(self, account: AccountOptions | None) -> None:
+        """Enforce changed permissions at once, and send them to the other end. The link stays."""
+        old, new = self.permissions, self._permissions_in(account)
+        if new.user == old.user or self.link is None or self.closed_state is not None:
+            return
+        propagation = self.context.propagation
+        # The other end has ignored the services and mappings that it was not allowed to use.
+        announced = propagation.announced(self, self.account)
+        known = {key: count for key, count in announced.items() if old.may_announce(key[0])}
+        self.permissions = new
+        self.configure_link(self.link)
+        imports, exports = permission_lists(new.user)
+        if exports in (None, (None, ())):
+            # Without any lists, the other end would keep the old ones.
+            exports = (">",), ()
+        info = replace(
+            self._server_info(), remote_account=self.account, imports=imports, exports=exports
+        )
+        self.send(info.to_bytes())
+        propagation.permissions_changed(self, self.account, known)
+        is_nats_server = not self.leaf_connect.header_room
+        if is_nats_server and old.user_may_send and new.user_outbound != old.user_outbound:
+            self.log(
+                LogLevel.warn,
+                f"The subscribe permissions of {self.remote_server} have changed. If they allow"
+                " more, nats-server announces its existing subscriptions only when it reconnects",
+            )
 
     def _replace_old(self) -> None:
         """Close an older link of the same server, so that a broken link does not prevent

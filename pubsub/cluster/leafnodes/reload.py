@@ -68,12 +68,29 @@ def _change(remote: LeafRemote, options: LeafRemoteOptions) -> None:
     elif old.disabled:
         remote.start()
     elif remote.leaf is not None and (
-        _agreed(old) != _agreed(options) or begins_to_verify(old.tls, options.tls)
+        _agreed(_with_denials(old, options)) != _agreed(options)
+        or begins_to_verify(old.tls, options.tls)
     ):
         # it reconnects by itself with the new options
         remote.leaf.close(ClosedState.CLIENT_CLOSED)
-    elif remote.leaf is not None and old.compression != options.compression:
-        remote.leaf.compression_changed()
+    elif remote.leaf is not None:
+        if _with_denials(old, options) != old:
+            remote.leaf.update_permissions()
+        if old.compression != options.compression:
+            remote.leaf.compression_changed()
+
+
+def _with_denials(old: LeafRemoteOptions, new: LeafRemoteOptions) -> LeafRemoteOptions:
+    """Return the old options with those new deny lists that an open link can apply.
+
+    These may only grow: the link has dropped the interest in denied subjects, and CONNECT has told
+    the other end not to send them. A hub reports each denied message that it still gets.
+    """
+    if {*old.deny_exports} <= {*new.deny_exports}:
+        old = replace(old, deny_exports=new.deny_exports)
+    if {*old.deny_imports} <= {*new.deny_imports} and not new.hub:
+        old = replace(old, deny_imports=new.deny_imports)
+    return old
 
 
 def _stop(remote: LeafRemote) -> None:
@@ -93,6 +110,8 @@ def _agreed(options: LeafRemoteOptions) -> LeafRemoteOptions:
         dial_timeout=0.0,
         ignore_discovered_servers=False,
         compression=DEFAULT_COMPRESSION,
+        jetstream_cluster_migrate=False,
+        leader_migrate_delay=0.0,
     )
 
 
@@ -159,8 +178,8 @@ def _admission(options: Options) -> tuple[object, ...]:
 def reconsider(leaf: AcceptedLeaf, is_urgent: bool = True) -> None:
     """Authenticate a linked leaf node again.
 
-    The link is closed if it is refused, and also if its user or permissions have changed: the other
-    end has received the old ones, and receives the new ones when it reconnects.
+    The link is closed if it is refused, and also if its user, account or limits have changed. New
+    permissions apply to the open link.
     """
 
     def decided(identity: Identity | None, fault: ClientFault | None) -> None:
@@ -170,6 +189,7 @@ def reconsider(leaf: AcceptedLeaf, is_urgent: bool = True) -> None:
             leaf.close(ClosedState.CLIENT_CLOSED)
         else:
             leaf.identity, leaf.listed = identity, leaf.entry_of(identity)
+            leaf.update_permissions(leaf.context.client.accounts.find(leaf.account))
             leaf.expire_at(identity.expires)
 
     if leaf.listed is not None and leaf.entry_of(leaf.identity) is None:
@@ -180,6 +200,6 @@ def reconsider(leaf: AcceptedLeaf, is_urgent: bool = True) -> None:
 
 
 def _rights(identity: Identity) -> tuple[object, ...]:
-    """Return the parts of an identity that matter. The others can differ at each call of an auth
-    callout."""
-    return identity.user, identity.account, identity.permissions, identity.limits
+    """Return the parts of an identity that need a new link. Others can differ at each call of an
+    auth callout."""
+    return identity.user, identity.account, identity.limits

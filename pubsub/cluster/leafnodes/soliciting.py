@@ -70,6 +70,8 @@ class SolicitedLeaf(LeafProtocol):
         self.spoke = not options.hub
         self.isolated = self.isolated or options.isolate_leafnode_interest
         self.info: LeafInfo | None = None
+        #: the INFO whose permissions apply
+        self._granted: LeafInfo | None = None
         #: TLS protected the first INFO
         self.info_protected = False
 
@@ -318,13 +320,18 @@ class SolicitedLeaf(LeafProtocol):
         self.remote_account = info.remote_account or self.remote_account
         given = info.imports is not None or info.exports is not None
         if self.link is not None and (given or (learned and self.remote_account)):
+            self.update_permissions(info)
+        if info.connect_info:
+            self._finish()
+
+    def update_permissions(self, info: LeafInfo | None = None) -> None:
+        """Apply the permissions in an INFO, by default the last ones, and the remote's lists."""
+        if self.link is not None and (info := info or self._granted) is not None:
             propagation = self.context.propagation
             before = propagation.announced(self, self.account)
             self._apply_permissions(info)
             self.configure_link(self.link)
             propagation.permissions_changed(self, self.account, before)
-        if info.connect_info:
-            self._finish()
 
     @property
     def _names_remote_account(self) -> bool:
@@ -334,6 +341,7 @@ class SolicitedLeaf(LeafProtocol):
 
     def _apply_permissions(self, info: LeafInfo) -> None:
         options, domain = self.remote.options, self.info.domain if self.info is not None else ""
+        self._granted = info
         self.permissions = as_solicited(
             info.imports,
             info.exports,

@@ -82,6 +82,28 @@ def test_system_request_reaches_both_ends(processes: Processes, hub: str, spoke:
     asyncio.run(run())
 
 
+@pytest.mark.parametrize("spoke", ["newer", "native"])
+def test_reload_changes_permissions_on_the_open_link(processes: Processes, spoke: str) -> None:
+    rules = 'permissions { publish: ["up"], subscribe: ["down"] }'
+    users = f"{{ user: app, password: p }}, {{ user: leaf, password: p, {rules} }}"
+    top = f"no_auth_user: app, authorization {{ users: [{users}] }}"
+    pair = Pair(processes, "native", spoke, hub_top=top, userinfo="leaf:p@")
+
+    def link() -> int:
+        return int(processes.page("hub", "leafz")["leafs"][0]["id"])
+
+    async def run() -> None:
+        await pair.linked()
+        before, here, there = link(), await pair.client(pair.hub), await pair.client(pair.spoke)
+        processes.reload("hub", rules, "")
+        await settled(there, here, "more.up")
+        await settled(here, there, "more.down")
+        assert link() == before
+        await pair.close()
+
+    asyncio.run(run())
+
+
 class HttpProxy:
     """A proxy that requires a password."""
 

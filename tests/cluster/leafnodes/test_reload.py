@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -12,7 +13,7 @@ from pubsub.connection.handshake_settings import PeerCertificate, TlsDetails
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.errors import ClosedState
 from pubsub.interfaces import Identity, Permissions
-from tests.cluster.leafnodes.world import Server, Wire, World, a_hub, connect, infos
+from tests.cluster.leafnodes.world import Client, Server, Wire, World, a_hub, connect, infos
 
 
 def text(*remotes: str) -> str:
@@ -86,20 +87,68 @@ def test_remote_may_be_disabled_while_it_connects(world: World) -> None:
     assert count + 3 <= len(world.attempts) <= count + 8
 
 
-def test_changed_permissions_of_a_remote_reconnect_it(
-    world: World, hubs: tuple[Server, Server]
+def crossing(sender: Client, receiver: Client) -> str:
+    """Return which of the subjects a, b and c reach a client."""
+    receiver.messages.clear()
+    for subject in "abc":
+        sender.publish(subject, b"")
+    return "".join(subject.decode() for subject, _ in receiver.received)
+
+
+def listening(client: Client) -> Client:
+    """Subscribe to a, b and c."""
+    for subject in "abc":
+        client.subscribe(subject)
+    return client
+
+
+@pytest.mark.parametrize("option", ["deny_exports", "deny_imports"])
+def test_only_a_shorter_deny_list_of_a_remote_reconnects_it(
+    world: World, hubs: tuple[Server, Server], option: str
 ) -> None:
     server = world.server("s", text(A)).start()
-    old = server.leaf
-    server.reload(text(f"{A}, deny_exports: x"))
+    sender, receiver = (server, hubs[0]) if option == "deny_exports" else (hubs[0], server)
+    source, client, old = sender.client(), listening(receiver.client()), server.leaf
+    server.reload(text(f"{A}, {option}: [a, b]"))
+    assert (server.leaf, crossing(source, client)) == (old, "c")
+    server.reload(text(f"{A}, {option}: a"))
     assert old.closed_state == ClosedState.CLIENT_CLOSED
     world.pass_time(1.1)
-    assert server.leaf is not old
-    client = hubs[0].client()
-    client.subscribe(">")
-    server.client().publish("x", b"")
-    server.client().publish("y", b"")
-    assert client.received == [(b"y", b"")]
+    assert crossing(source, client) == "bc"
+
+
+@pytest.mark.parametrize("remote", ["", "hub: true"])
+@pytest.mark.parametrize("owner", ["user", "account"])
+def test_changed_permissions_apply_without_closing_the_link(
+    world: World, owner: str, remote: str
+) -> None:
+    hub = world.server("hub", "leafnodes { port: 7001 }, accounts { A { mappings { m: c } } }")
+    account = hub.clients.accounts.find("A")
+
+    def permit(permissions: Permissions | None) -> None:
+        own = permissions if owner == "user" else None
+        hub.context.authenticator = Answering(account="A", permissions=own)
+        if owner == "account":
+            hub.clients.accounts.replace_all([replace(account, default_permissions=permissions)])
+        elif hub.table.linked:
+            reconsider(hub.leaf)
+        world.settle()
+
+    permit(Permissions(publish_allow=("a",), subscribe_allow=("b",)))
+    spoke = world.server("s", text(f"{A}, {remote}")).start()
+    link, clients = hub.leaf, [hub.client("A"), spoke.client()]
+    at_hub, at_spoke = map(listening, clients)
+    for permissions, up, down in [
+        (Permissions(publish_allow=("a", "b"), subscribe_allow=("b", "c")), "ab", "bc"),
+        (Permissions(publish_deny=("a",), subscribe_allow=("c",)), "bc", "c"),
+        (None, "abc", "abc"),
+        (Permissions(publish_allow=("c",), subscribe_deny=("c",)), "c", "ab"),
+    ]:
+        permit(permissions)
+        assert (crossing(at_spoke, at_hub), crossing(at_hub, at_spoke)) == (up, down)
+        if up.endswith("bc"):
+            assert (b"m", b"") in spoke.remote_interest()
+    assert hub.leaf is link
 
 
 @pytest.mark.parametrize("changed", ["hub", "spoke"])
@@ -207,12 +256,12 @@ class Answering:
     ("rights", "stays"),
     [
         ({}, True),
-        ({"permissions": Permissions(publish_allow=("a",))}, False),
+        ({"permissions": Permissions(publish_allow=("a",))}, True),
         ({"limits": {"max_payload": 5}}, False),
         ({"account": "B"}, False),
     ],
 )
-def test_leaf_node_with_unchanged_permissions_stays(
+def test_leaf_node_with_unchanged_account_and_limits_stays(
     world: World, rights: dict[str, Any], stays: bool
 ) -> None:
     """An authentication service may return another key and expiry each time."""
