@@ -80,6 +80,7 @@ class User(Connection):
         super().__init__(server.port, {"user": name, "pass": "p"})
         self.inbox = f"_INBOX.{next(_NUMBERS)}"
         self.write(f"SUB {self.inbox} inbox")
+        self.ping()
 
     def send(self, subject: str, reply: str, body: Any = None, *headers: str) -> None:
         self.publish(subject, reply, json.dumps(body or {}).encode(), headers)
