@@ -79,7 +79,7 @@ INNER_LAYERS = {
         # the compiled twins in ``native`` belong to the modules that load them
         ("native",),
         ("clock_watch", "errors", "extensions", "fields", "limits", "patterns", "status"),
-        ("claims", "responses", "sequence_sets", "subject_tree", "subscribers"),
+        ("claims", "lazy_heap", "responses", "sequence_sets", "subject_tree", "subscribers"),
         ("filters", "other_stores", "store"),
         ("streams consumers origins compiled interest interfaces names service_rules",),
         ("advisories", "declarations", "service_writer", "usage"),
