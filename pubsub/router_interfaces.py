@@ -134,7 +134,8 @@ class IRouterExtras(Interface):
         account: str, subject: bytes, queue: bytes = b""
     ) -> Collection[tuple[bytes, bytes]] | None:
         """The subscriptions that :meth:`has_interest` counts, if all of them have wildcards;
-        ``None`` if anything else counts, or if finding out would take long.
+        ``None`` if anything else counts, or if finding out would take long. A request that has just
+        arrived from another cluster does not count.
 
         Each is a pair: its subject, and the one that was subscribed to. The latter is another one
         for a subscriber in an importing account, and ``b""`` for a route or gateway, which does not

@@ -48,12 +48,14 @@ class Subscribers:
     """The subscriptions of all accounts, without the catch-all ones.
 
     :ivar catch_alls: by account, the number of those that can match the inbox of a client.
+    :ivar has_gateways: whether a request may arrive before the subscription to its reply subject.
     """
 
     def __init__(self, router: IRouter, clock: IReactorTime) -> None:
         self._router = router
         self._clock = clock
         self.catch_alls: Counter[str] = Counter()
+        self.has_gateways = False
         self._accounts: Accounts | None = None
         self._notify: Callable[[str, bytes], object] = lambda account, subject: None
         #: by account and pattern: the shadows that may be those of a new or ended catch-all
@@ -113,6 +115,8 @@ class Subscribers:
         """Note ``change`` more subscriptions, or fewer if it is negative."""
         if not has_wildcard(pattern):
             return
+        # Each cluster has such subscriptions in its system account.
+        self.has_gateways |= link is not None and link.kind == PeerKind.GATEWAY
         is_watcher = is_catch_all(pattern)
         if is_watcher and pattern[:1] != b"$":
             self.catch_alls[account] += change

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from twisted.logger import capturedLogs, formatEvent
 
 from pubsub.accounts.registry import Accounts
 from pubsub.interfaces import PeerKind
@@ -193,6 +194,30 @@ def test_a_client_may_pull_with_only_a_catch_all(world: World) -> None:
     world.client().publish(b"$JS.API.CONSUMER.MSG.NEXT.S.c", b"", b"a.mine")
     world.publish("S.a", b"1")
     assert [message.payload for message in got] == [b"1"]
+
+
+def test_a_client_of_another_cluster_may_pull_with_only_a_catch_all(world: World) -> None:
+    world.stream()
+    world.consumer()
+    subscribe = _peer(world, PeerKind.GATEWAY)
+    subscribe("other.*", 1)
+    # the request overtakes the subscription
+    world.client().publish(b"$JS.API.CONSUMER.MSG.NEXT.S.c", b"", b"_INBOX.a")
+    world.advance()
+    subscribe("_INBOX.*", 1)
+    world.publish("S.a", b"1")
+    assert world.request("CONSUMER.INFO.S.c")["num_ack_pending"] == 1
+
+
+def test_a_dead_letter_that_only_a_catch_all_receives_is_logged_as_lost(world: World) -> None:
+    world.stream()
+    world.publish("S.a", b"1")
+    world.listen(">")
+    world.consumer(metadata={"pubsub.dead_letter_subject": "dead"})
+    with capturedLogs() as logged:
+        world.client().publish(world.pull()[0].reply.encode(), b"+TERM")
+        wait(world, 10)
+    assert any("is lost" in formatEvent(each) for each in logged)
 
 
 @pytest.mark.parametrize("retention", ["limits", "workqueue"])

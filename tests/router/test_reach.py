@@ -89,7 +89,9 @@ def test_a_requester_in_another_cluster_counts_before_its_subscription(
 ) -> None:
     world.attach("own", QUIET, PeerKind.INTERNAL).subscribe(b"pull", b"", b"1")
     world.feed("in", b"RMSG $G pull %binbox 0\r\n\r\n" % THEIRS)
-    assert listens(world, b"inbox")
+    assert world.router.has_interest("$G", b"inbox")
+    assert world.router.publish("$G", b"inbox", b"", b"", b"x")
+    assert world.router.wildcard_interest("$G", b"inbox") == set()
     clock.advance(2)
     assert not listens(world, b"inbox")
     assert listens(world, THEIRS + b"inbox")

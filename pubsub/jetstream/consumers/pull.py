@@ -167,8 +167,9 @@ class PullRequests:
         return has_room and waiting.left == 1 and not (body.no_wait or body.group)
 
     def _note_subscriber(self, waiting: WaitingPull) -> None:
-        if waiting.requester or self._account.name in self._subscribers.catch_alls:
-            self._has_left(waiting)
+        name, subscribers = self._account.name, self._subscribers
+        if waiting.requester or subscribers.has_gateways or name in subscribers.catch_alls:
+            waiting.was_seen = subscribers.exist(*(waiting.requester or (name, waiting.reply)))
         else:
             # without catch-all subscriptions, only a client's own one can receive the answers
             waiting.was_seen = waiting.reply[:1] != b"$"

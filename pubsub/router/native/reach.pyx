@@ -131,9 +131,6 @@ def wildcard_interest(size_t address, bytes subject not None, bytes queue not No
     cdef Core* core = account.core
     cdef PendingRequest pending
     cdef set found = set()
-    if not queue and account.mapped_replies != NULL:
-        if (<MappedReplies>account.mapped_replies).find(subject, monotonic_of(core)) is not None:
-            return None
     for _ in range(MAX_HOPS):
         enter_delivery(core)
         try:

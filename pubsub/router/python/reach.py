@@ -77,8 +77,6 @@ def wildcard_interest(
     router: Router, account: Account, subject: bytes, queue: bytes
 ) -> set[tuple[bytes, bytes]] | None:
     """See :meth:`pubsub.interfaces.IRouterExtras.wildcard_interest`."""
-    if not queue and account.mapped_replies and account.mapped_replies.find(subject):
-        return None
     found: set[tuple[bytes, bytes]] = set()
     for _ in range(MAX_HOPS):
         if not _add_wildcards(found, account.index, subject, queue):

@@ -32,6 +32,11 @@ _LOST_BY_NATS_SERVER = {
     ("from-leaf-behind-gateway", "republishing_direct_gets_and_advisories"),
     # the answer to a new subscription crosses the gateway in the importing account
     ("import-behind-gateway", "flow_control_mirrors_and_sources"),
+    # any subscription in another cluster holds a consumer
+    *(
+        (name, "catch_all_is_no_subscriber")
+        for name in ("gateway", "import-behind-gateway", "from-leaf-behind-gateway")
+    ),
     # it needs a subscription to exactly the deliver subject
     *((name, "own_wildcard_is_a_subscriber") for name in WAYS),
     # it takes the header about the requester for a part of each chunk
