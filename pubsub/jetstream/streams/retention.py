@@ -415,8 +415,13 @@ class Retention:
             if not count % _SINGLE:
                 yield
         _, selected = yield from make_filter_in_steps(patterns)
-        self._released[selected] = 0
-        yield from self._remove_released()
+        if selected is None:
+            self._released[None] = 0
+            yield from self._remove_released()
+        elif self._stream.config.retention == INTEREST and not self._stream.closed:
+            # There is no record of this removal, since it would make a new leader remove the
+            # unselected messages. Its consumers remove what they are done with after their start.
+            yield from self._remove_unneeded(selected, 0)
 
     def _remove_released(self) -> Steps[None]:
         stream, released, self._released = self._stream, self._released, {}

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
+from twisted.internet.defer import Deferred
 
 from pubsub.jetstream.consumers.dead_letters import SUBJECT
 from pubsub.jetstream.fields import render_moment
@@ -72,6 +74,34 @@ def test_the_messages_of_a_deleted_consumer_are_removed_by_the_next_leader(
     assert world.state()["messages"] == 2
     world.crash()
     assert (world.state()["messages"], world.state()["first_seq"]) == (1, 2)
+
+
+@pytest.mark.parametrize(("filters", "left"), [([], 0), ([""], 3), (["S.a"], 2)])
+def test_the_next_leader_completes_a_change_to_interest_and_keeps_unselected_messages(
+    world: Failover, monkeypatch: pytest.MonkeyPatch, filters: list[str], left: int
+) -> None:
+    client = world.client
+    world.stream()
+    for key in "abaa":
+        client.publish(f"S.{key}")
+    for subject in filters:
+        client.consumer(filter_subject=subject)
+        for _ in range(4 - left):
+            world.confirm(client.pull()[0])
+
+    def stall(*_: object) -> Iterator[Deferred[None]]:
+        yield Deferred()
+
+    old = world.replica(world.leader()).hosted.stream
+    config = client.request("STREAM.INFO.S")["config"] | {"retention": "interest"}
+    monkeypatch.setattr(old.retention, "_remove_unneeded", stall)
+    client.begin("$JS.API.STREAM.UPDATE.S", json.dumps(config).encode())
+    world.cluster.until(lambda: old.config.retention == "interest")
+    world.cluster.advance(1)
+    assert old.context.store.messages == 4
+    world.crash()
+    world.cluster.advance(11)
+    assert world.state()["messages"] == left
 
 
 @pytest.mark.parametrize("change", [Failover.step_down, Failover.crash])
