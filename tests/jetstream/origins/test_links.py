@@ -377,9 +377,11 @@ def test_source_resumes_at_once_while_somebody_watches(
     pair.advance(8)
     assert (pair.copies, pair.error) == (pair.sent, "")
     pair.site.crash()
+    pair.hub.restart()
+    pair.advance(1)
     watch(pair.hub)
     # a request for the consumer reaches only the watcher
-    pair.advance(15)
+    pair.advance(5)
     pair.site.start()
     pair.advance(1)
     pair.store(3)
