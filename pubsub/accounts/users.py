@@ -73,10 +73,6 @@ class Users:
         """Call ``listener`` after each change of a user from now on."""
         self._listeners.append(listener)
 
-    def stop_listening(self, listener: UserListener) -> None:
-        """Call a listener no more."""
-        self._listeners.remove(listener)
-
     def replace_all(self, users: Iterable[UserOptions]) -> None:
         """Replace all users; listeners are called only for those that differ.
 
