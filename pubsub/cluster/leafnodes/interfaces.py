@@ -28,6 +28,9 @@ class HubLink(Protocol):
     def compression_changed(self) -> None:
         """Apply changed options of compression."""
 
+    def update_permissions(self) -> None:
+        """Apply changed deny lists of the remote."""
+
 
 class Remote(Protocol):
     """An entry of ``remotes``. :class:`pubsub.cluster.leafnodes.remote.LeafRemote` is one."""
