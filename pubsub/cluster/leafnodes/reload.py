@@ -192,7 +192,8 @@ def reconsider(leaf: AcceptedLeaf, is_urgent: bool = True) -> None:
             leaf.update_permissions(leaf.context.client.accounts.find(leaf.account))
             leaf.expire_at(identity.expires)
 
-    if leaf.listed is not None and leaf.entry_of(leaf.identity) is None:
+    has_own_users = leaf.context.authenticator is not None
+    if not has_own_users and leaf.listed is not None and leaf.entry_of(leaf.identity) is None:
         # Its user was removed or moved, so it must not stay while a service is down.
         leaf.close(ClosedState.CLIENT_CLOSED)
     else:

@@ -13,6 +13,7 @@ from pubsub.connection.handshake_settings import PeerCertificate, TlsDetails
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.errors import ClosedState
 from pubsub.interfaces import Identity, Permissions
+from pubsub.values.accounts import UserOptions
 from tests.cluster.leafnodes.world import Client, Server, Wire, World, a_hub, connect, infos
 
 
@@ -165,7 +166,14 @@ def test_links_are_replaced_when_jetstream_is_turned_on(world: World, changed: s
     assert spoke.leaf is not old
 
 
-@pytest.mark.parametrize("more", ["dial_timeout: 3s", "no_randomize: true"])
+@pytest.mark.parametrize(
+    "more",
+    [
+        "dial_timeout: 3s",
+        "no_randomize: true",
+        "jetstream_cluster_migrate { leader_migrate_delay: 5s }",
+    ],
+)
 def test_options_for_the_next_attempt_keep_the_connection(
     world: World, hubs: tuple[Server, Server], more: str
 ) -> None:
@@ -196,6 +204,17 @@ def test_changed_users_of_the_listener_are_disconnected(world: World) -> None:
     assert not accepted(server, user="a", **{"pass": "other"}).closed
     server.reload("leafnodes { port: 7422 }")
     assert b.closed
+
+
+def test_leaf_node_stays_when_its_user_moves_to_the_listener(world: World) -> None:
+    server = a_hub(world, USERS.format("a"))
+    accepted(server, user="a", name="a", **{"pass": "a"})
+    leaf = server.leaf
+    # as if it had logged in as one of the users for clients
+    leaf.listed = UserOptions("a", "a")
+    reconsider(leaf)
+    world.settle()
+    assert leaf.closed_state is None
 
 
 @pytest.mark.parametrize("kind", ["user: {0}, password: {0}", "nkey: {1}"])
