@@ -2,12 +2,23 @@
 
 from __future__ import annotations
 
+import gc
 import sys
 import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from types import CodeType, FrameType
 from typing import NamedTuple
 
-__all__ = ["Call", "ThreadStack", "code_name", "frames_of", "stack_of", "thread_stacks"]
+__all__ = [
+    "Call",
+    "ThreadStack",
+    "code_name",
+    "frames_of",
+    "no_collection",
+    "stack_of",
+    "thread_stacks",
+]
 
 
 class Call(NamedTuple):
@@ -54,10 +65,27 @@ def stack_of(frame: FrameType | None) -> tuple[Call, ...]:
     )
 
 
+@contextmanager
+def no_collection() -> Iterator[None]:
+    """Switch the garbage collector off, which is required for reading another thread's frames.
+
+    In Python 3.11 it can run while ``f_back`` creates an object for a frame. If a finalizer then
+    lets the frame's thread continue, ``f_back`` reads freed memory, and the process can crash.
+    """
+    collects = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if collects:
+            gc.enable()
+
+
 def thread_stacks() -> list[ThreadStack]:
     """Return the stacks of all threads, the current one first."""
     names = {thread.ident: thread.name for thread in threading.enumerate()}
     current = threading.get_ident()
-    frames = sys._current_frames()
-    idents = sorted(frames, key=lambda ident: ident != current)
-    return [ThreadStack(names.get(each, str(each)), stack_of(frames[each])) for each in idents]
+    with no_collection():
+        frames = sys._current_frames()
+        idents = sorted(frames, key=lambda ident: ident != current)
+        return [ThreadStack(names.get(each, str(each)), stack_of(frames[each])) for each in idents]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import inspect
 import sys
 import threading
@@ -65,3 +66,19 @@ def test_thread_without_a_name_has_its_number(monkeypatch: pytest.MonkeyPatch) -
 
     monkeypatch.setattr(sys, "_current_frames", frames)
     assert [stack.name for stack in thread_stacks()] == ["5"]
+
+
+def test_no_garbage_is_collected_while_the_frames_of_other_threads_are_read(
+    waiter: Waiter, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A finalizer could let such a thread continue, and Python 3.11 would read freed memory."""
+    collects = []
+
+    def read(frame: FrameType | None) -> list[FrameType]:
+        collects.append(gc.isenabled())
+        return frames_of(frame)
+
+    monkeypatch.setattr("pubsub.monitor.stacks.frames_of", read)
+    assert "waiter" in [stack.name for stack in thread_stacks()]
+    assert set(collects) == {False}
+    assert gc.isenabled()
