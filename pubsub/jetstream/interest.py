@@ -45,9 +45,10 @@ class InterestObservers:
     def subscriptions_changed(self, subject: str, change: int) -> None:
         """Notify the observers of all subjects that match this one.
 
-        :param change: the number of new subscriptions, negative for removed ones.
+        :param change: the number of new subscriptions, negative for removed ones; 0 if those of an
+            importing account have changed.
         """
-        if subject.partition(".")[0] in ("*", ">"):
+        if change and subject.partition(".")[0] in ("*", ">"):
             # such a subscription is neither a consumer's subscriber nor the server of an origin
             return
         observers = dict.fromkeys(self._observers.overlapping(subject))

@@ -28,7 +28,8 @@ if TYPE_CHECKING:
 __all__ = ["Subscribers", "is_catch_all"]
 
 _WILDCARDS = (b"*", b">")
-#: The first tokens of reply subjects: those of clients, and of imported services.
+#: The first tokens of reply subjects: those of clients, also with a suffix as in ``_INBOX_eu``,
+#: and of imported services.
 _INBOXES = (b"_INBOX", b"_R_")
 #: Seconds within which another server announces a change of a subscription in all its accounts,
 #: which may have connections of their own.
@@ -39,7 +40,7 @@ def is_catch_all(pattern: bytes) -> bool:
     """Whether a subscription begins with a wildcard, is for all inboxes, or is a wildcard on
     subjects that begin with ``$``."""
     first, _, rest = pattern.partition(b".")
-    if first in _INBOXES:
+    if first.startswith(_INBOXES):
         return rest.partition(b".")[0] in _WILDCARDS
     return first in _WILDCARDS or (first[:1] == b"$" and has_wildcard(rest))
 
@@ -60,6 +61,10 @@ class Subscribers:
         self._notify: Callable[[str, bytes], object] = lambda account, subject: None
         #: by account and pattern: the shadows that may be those of a new or ended catch-all
         self._timers: dict[tuple[str, bytes], IDelayedCall] = {}
+        #: by account and pattern: how often other servers have announced a catch-all or an export
+        self._announced: Counter[tuple[str, bytes]] = Counter()
+        #: Those that catch-alls could not explain. A later one does not make them shadows.
+        self._own: set[tuple[str, bytes]] = set()
 
     def follow_imports(self, accounts: Accounts, notify: Callable[[str, bytes], object]) -> None:
         """Also recognize catch-all subscriptions that other servers have imported.
@@ -80,28 +85,41 @@ class Subscribers:
             return found is None
         doubtful = set()
         for pattern, original in found:
-            if not is_catch_all(pattern) and not is_catch_all(original):
-                if original:
-                    return True
+            if not original:
                 doubtful.add(pattern)
-        return bool(doubtful) and not self._are_imported_catch_alls(account, subject, doubtful)
+            elif not is_catch_all(original):
+                return True
+        return bool(doubtful) and self._has_subscriber(account, subject, doubtful)
 
-    def _are_imported_catch_alls(self, account: str, subject: bytes, patterns: set[bytes]) -> bool:
-        """Whether only catch-all subscriptions of importing accounts have caused the patterns."""
-        watched: set[bytes] = set()
-        wanted: set[bytes] = set()
-        if self._accounts is not None:
-            for importer, imported in self._accounts.imported_as(account, subject):
-                found = self._router.wildcard_interest(importer, imported)
-                if found is None:
-                    return False
-                watched.update(each for each in patterns if (account, each) in self._timers)
-                for pattern, _ in found:
-                    shadows = self._accounts.shadows(importer, pattern)
-                    (watched if is_catch_all(pattern) else wanted).update(
-                        each.subject for each in shadows if each.account == account
-                    )
-        return patterns <= watched - wanted
+    def _has_subscriber(self, account: str, subject: bytes, patterns: set[bytes]) -> bool:
+        """Whether a pattern of other servers is not only a catch-all, or the shadow of some."""
+        accounts = self._accounts
+        importers = accounts.imported_as(account, subject) if accounts is not None else ()
+        #: by pattern: how many announcements the catch-all subscriptions of importers explain
+        explained: Counter[bytes] = Counter()
+        for importer, imported in importers:
+            assert accounts is not None
+            if (found := self._router.wildcard_interest(importer, imported)) is None:
+                return True
+            for pattern in {pattern for pattern, _ in found}:
+                shadows = accounts.shadows(importer, pattern)
+                for each in patterns & {
+                    each.subject for each in shadows if each.account == account
+                }:
+                    if not is_catch_all(pattern):
+                        return True
+                    explained[each] += self._announced[importer, pattern]
+        for pattern in patterns:
+            key = account, pattern
+            if is_catch_all(pattern) or (
+                importers and key in self._timers and key not in self._own
+            ):
+                continue
+            if importers and self._announced[key] > explained[pattern]:
+                self._own.add(key)
+            if key in self._own or pattern not in explained:
+                return True
+        return False
 
     def are_watching(self, account: str, subject: bytes) -> bool:
         """Whether all subscriptions to a subject of the API are too wide for a server's own."""
@@ -122,7 +140,11 @@ class Subscribers:
             self.catch_alls[account] += change
             if self.catch_alls[account] <= 0:
                 del self.catch_alls[account]
-        if self._accounts is None or (is_watcher and change > 0):
+        if self._accounts is None:
+            return
+        if link is not None and link.kind in (PeerKind.ROUTE, PeerKind.GATEWAY):
+            self._count((account, pattern), change, is_watcher)
+        if is_watcher and change > 0:
             return
         is_routed = change > 0 and link is not None and link.kind == PeerKind.ROUTE
         if is_routed and self._accounts.exports_stream(account, pattern):
@@ -130,6 +152,15 @@ class Subscribers:
         # Another server announces no change of a shadow that two subscriptions share.
         for shadow in self._accounts.shadows(account, pattern):
             (self._wait if is_watcher else self._notify)(shadow.account, shadow.subject)
+
+    def _count(self, key: tuple[str, bytes], change: int, is_watcher: bool) -> None:
+        assert self._accounts is not None
+        if change < 0:
+            self._own.discard(key)
+        if is_watcher or key in self._announced or self._accounts.exports_stream(*key):
+            self._announced[key] += change
+            if self._announced[key] <= 0:
+                del self._announced[key]
 
     def _wait(self, account: str, pattern: bytes) -> None:
         def announced() -> None:

@@ -80,9 +80,9 @@ def _state(world: World) -> tuple[bool, int]:
 
 
 def test_catch_all_subscriptions() -> None:
-    for pattern in b"> * *.a _INBOX.> _INBOX.* _INBOX.*.* _R_.> $JS.> $KV.b.*".split():
+    for pattern in b"> * *.a _INBOX.> _INBOX.* _INBOX.*.* _INBOX_a.> _R_.> $JS.> $KV.b.*".split():
         assert is_catch_all(pattern), pattern
-    for pattern in b"a a.> a.*.b *a.b _INBOX _INBOX.a.* _INBOX_a.> $JS.M.a $JS.a*".split():
+    for pattern in b"a a.> a.*.b *a.b _INBOX _INBOX.a.* _INBOX_a.b.* $JS.M.a $JS.a*".split():
         assert not is_catch_all(pattern), pattern
 
 
@@ -158,6 +158,38 @@ def test_an_imported_catch_all_of_another_server_is_no_subscriber(
     # a subscription that outlasts the catch-all is the exporting account's own
     importing.advance(1)
     assert _state(importing) == (True, 0)
+
+
+@pytest.mark.parametrize("order", ["watcher first", "watcher last", "same server", "here"])
+def test_an_importer_that_watches_does_not_stop_the_exporters_own_wildcard(
+    importing: World, order: str
+) -> None:
+    own = _peer(importing, PeerKind.ROUTE)
+    other = own if order == "same server" else _peer(importing, PeerKind.ROUTE, account="BB")
+    steps = [(own, "A d.*"), (other, "B >"), (other, "A d.*")]
+    if order == "here":
+        steps[1:] = [(_peer(importing, PeerKind.CLIENT, account="B"), ">")]
+    for subscribe, subject in steps[::-1] if order == "watcher first" else steps:
+        if subscribe is not own or subject != "A d.*" or not _state(importing)[0]:
+            subscribe(subject, 1)
+        importing.advance(0.1 if subscribe is not own else 1)
+    importing.advance(1)
+    assert _state(importing) == (True, 0)
+    own("A d.*", -1)
+    assert _state(importing) == (False, 0)
+
+
+@pytest.mark.parametrize("kind", ["CLIENT", "ROUTE"])
+def test_a_wildcard_counts_although_its_shadow_is_a_catch_all(filled: World, kind: str) -> None:
+    accounts = Accounts(filled.router, filled.clock, system_account="")
+    importer = AccountOptions("B", imports=(StreamImport("A", "*.x", "d.$1"),))
+    accounts.replace_all([AccountOptions("A", exports=(StreamExport("*.x"),)), importer])
+    filled.jetstream.subscribers.follow_imports(accounts, filled.jetstream._notify_observers)
+    filled.consumer(deliver_subject="a.x")
+    subscribe = _peer(filled, PeerKind[kind], account="B")
+    for subject in ("A *.x", "B d.*") if kind == "ROUTE" else ("d.*",):
+        subscribe(subject, 1)
+    assert _state(filled) == (True, 0)
 
 
 def test_a_catch_all_does_not_prevent_a_new_deliver_subject(filled: World) -> None:
