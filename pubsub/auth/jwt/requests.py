@@ -238,11 +238,10 @@ class DirectoryRequests:
     def delete(self, account: str, request: str) -> bool:
         """Delete an account's file; runs in a thread. Return whether to disable the account.
 
-        The file of an expired account may be gone already, while its streams still run.
+        The file may be gone while the account is in use: it has expired, or another worker has
+        deleted it first.
         """
-        known = self._server.accounts.find(account)
-        has_expired = known is not None and 0 < known.expires <= time.time()
-        return self._directory.delete(account, request) or has_expired
+        return self._directory.delete(account, request) or self._book.is_known(account)
 
     def disable(self, account: str) -> None:
         """Close the clients of an account that was deleted."""
@@ -300,10 +299,11 @@ class DirectoryRequests:
         if wrong:
             return _Outcome(name, words.invalid, wrong)
         try:
-            changed = self._directory.update(name, token, claims)
+            self._directory.update(name, token, claims)
         except (CredentialsError, OSError) as error:
             return _Outcome(name, words.failed, error)
-        return _Outcome(name, words.updated, token=token if changed else "")
+        # It is applied even if the file had it already, since workers share the directory.
+        return _Outcome(name, words.updated, token=token)
 
     @staticmethod
     def _wrong(claims: AccountClaims) -> str:

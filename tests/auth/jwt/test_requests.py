@@ -275,6 +275,27 @@ def test_delete_removes_an_expired_account_whose_file_is_gone(s, tmp_path, monke
     assert s.server.accounts.find(s.name) is None
 
 
+def test_requests_apply_although_another_worker_has_changed_the_directory(s, monkeypatch):
+    busy(s)
+    token = s.world.account_jwt(name="renamed", claims={"iat": int(NOW) + 1})
+    s.directory.save(s.name, token)
+    s.request(ANY, token)
+    assert s.server.accounts.find(s.name).name_tag == "renamed"
+    s.server.clock.advance(2)
+    s.world.now += 2
+    request = s.signed(s.world.operator, accounts=[s.name])
+    read = s.directory._read
+
+    def read_before_it_is_deleted(path):
+        text = read(path)
+        path.unlink()
+        return text
+
+    monkeypatch.setattr(s.directory, "_read", read_before_it_is_deleted)
+    s.request(DELETE, request)
+    assert s.server.accounts.find(s.name) is None
+
+
 def test_deleted_account_needs_a_new_jwt(s):
     busy(s)
     s.request(DELETE, s.signed(s.world.operator, accounts=[s.name]))

@@ -228,15 +228,17 @@ class AccountDirectory:
             raise CredentialsError("store is not set up to for delete")
         path, time = self._file(key), _issue_time(request)
         with self._lock:
-            exists = path.exists()
-            claims = self._claims(self._read(path)) if exists else None
+            # Another worker may delete the file at any moment.
+            try:
+                exists, claims = True, self._claims(self._read(path))
+            except FileNotFoundError:
+                exists, claims = False, None
             if claims is not None and claims.issued_at > time:
                 raise OutdatedJwt("jwt was re-issued after the delete")
             if self.deletion is Deletion.RENAMED and time >= self._deletion_time(key):
                 self._write(path.with_name(path.name + _DELETED), request)
-            if exists:
-                path.unlink()
-                self._forget(key)
+            path.unlink(missing_ok=True)
+            self._forget(key)
             return exists
 
     def deletions(self) -> list[str]:
