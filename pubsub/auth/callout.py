@@ -249,18 +249,11 @@ class CalloutAuthenticator:
         """
         if identity.account != account and self._callout_of_account(identity.account) is None:
             return identity
-        account = identity.account
-        own = identity.permissions
-        if own is None:
-            options = self._server.accounts.find(account)
-            own = options.default_permissions if options is not None else None
-        own = own or Permissions()
-        own = replace(
-            own,
-            publish_deny=own.publish_deny + (hidden or (AUTH_SUBJECT,)),
-            subscribe_deny=own.subscribe_deny + hidden,
-        )
-        return replace(identity, permissions=own)
+        denials = Permissions(publish_deny=hidden or (AUTH_SUBJECT,), subscribe_deny=hidden)
+        if identity.permissions is None:
+            # The default permissions of the account may change while the client is connected.
+            return replace(identity, denials=denials)
+        return replace(identity, permissions=denials.added_to(identity.permissions))
 
     # requests
 

@@ -222,11 +222,7 @@ class RegisteredClient(Connection):
 
     def permissions(self) -> Permissions | None:
         """The permissions of the client: its own, or the default ones of its account."""
-        own = self.identity.permissions
-        if own is not None:
-            return own
-        account = self.context.accounts.find(self.identity.account)
-        return account.default_permissions if account is not None else None
+        return self.identity.permissions_in(self.context.accounts.find(self.identity.account))
 
     def _predicates(self) -> Predicates:
         return client_predicates(self.permissions())

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.values.connection_type import ConnectionType
@@ -123,6 +123,15 @@ class Permissions:
             if not isinstance(given := getattr(self, name), tuple) and given is not None:
                 object.__setattr__(self, name, as_tuple(given))
 
+    def added_to(self, other: Permissions | None) -> Permissions:
+        """Return other permissions with the deny lists of these, too."""
+        other = other or Permissions()
+        return replace(
+            other,
+            publish_deny=other.publish_deny + self.publish_deny,
+            subscribe_deny=other.subscribe_deny + self.subscribe_deny,
+        )
+
 
 @dataclass(frozen=True)
 class Identity:
@@ -154,6 +163,15 @@ class Identity:
     auth_data: bytes = b""
     #: ``user`` is only what the client calls itself, so ``stamp_sender`` leaves it out
     is_user_unverified: bool = field(default=False, compare=False)
+    #: deny lists that are added to ``permissions``, or to the default ones of the account
+    denials: Permissions | None = None
+
+    def permissions_in(self, account: AccountOptions | None) -> Permissions | None:
+        """Return the permissions that apply with the present options of its account."""
+        found = self.permissions
+        if found is None and account is not None:
+            found = account.default_permissions
+        return found if self.denials is None else self.denials.added_to(found)
 
 
 #: The identity of clients if no credentials are configured.

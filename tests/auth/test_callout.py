@@ -111,7 +111,7 @@ def test_answer_to_an_earlier_request_is_refused(case: Case) -> None:
 def test_users_of_the_service_are_authenticated_without_it(case: Case) -> None:
     """They may not publish requests to the service."""
     identity = case.authenticate(user="auth", **{"pass": "right"})
-    assert identity == Identity(user="auth", account="AUTH", permissions=DENIED)
+    assert identity == Identity(user="auth", account="AUTH", denials=DENIED)
     assert case.service.requests == []
 
 
@@ -198,7 +198,7 @@ def test_reply_subject_is_one_that_the_service_may_use(
 
 def test_user_in_the_account_of_the_service_may_not_publish_requests(case: Case) -> None:
     case.service.decide = case.service.allowing(aud="AUTH")
-    assert case.authenticate().permissions == EXCLUDED
+    assert case.authenticate().permissions_in(None) == EXCLUDED
 
 
 def test_assigned_account_must_exist(case: Case) -> None:
@@ -275,7 +275,7 @@ def test_other_authenticators_may_answer_later(case: Case) -> None:
     case.others.later = []
     waiting = case.authenticate(user="auth", **{"pass": "right"})
     case.others.later.pop().callback(None)
-    assert waiting.result == Identity(user="auth", account="AUTH", permissions=DENIED)
+    assert waiting.result == Identity(user="auth", account="AUTH", denials=DENIED)
     waiting = case.authenticate(user="ann", **{"pass": "wrong"})
     case.others.later.pop().callback(None)
     assert waiting.result.account == "A"

@@ -23,7 +23,7 @@ from pubsub.errors import (
 )
 from pubsub.interfaces import Identity, Permissions
 from pubsub.process.identity import ServerIdentity
-from pubsub.values.accounts import AccountLimits
+from pubsub.values.accounts import AccountLimits, AccountOptions
 from tests.auth.callout_service import EXCLUDED, Case, Others, Request, Service
 from tests.credentials.tokens import encode
 from tests.system.fakes import NOW
@@ -99,7 +99,7 @@ def test_service_decides_about_users_of_its_account(encrypted: bool) -> None:
     identity = mode.authenticate()
     assert identity == Identity(
         user="sentinel", account=mode.name, issuer_key=mode.name,
-        permissions=EXCLUDED,
+        denials=EXCLUDED,
     )  # fmt: skip
     (request,) = mode.service.requests
     assert request.claims.subject == mode.name
@@ -117,7 +117,9 @@ def test_users_of_the_service_are_authenticated_without_it() -> None:
     mode = Operator()
     identity = mode.authenticate(user="auth")
     assert identity.nkey == mode.auth_user
-    assert identity.permissions == Permissions(publish_deny=("$SYS.REQ.USER.AUTH",))
+    pushed = AccountOptions("AUTH", default_permissions=Permissions(publish_deny=("x",)))
+    assert identity.permissions_in(None) == Permissions(publish_deny=("$SYS.REQ.USER.AUTH",))
+    assert identity.permissions_in(pushed) == Permissions(publish_deny=("x", "$SYS.REQ.USER.AUTH"))
     assert mode.service.requests == []
 
 

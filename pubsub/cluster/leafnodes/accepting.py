@@ -374,9 +374,7 @@ class AcceptedLeaf(LeafProtocol):
 
     def _permissions_in(self, account: AccountOptions | None) -> LeafPermissions:
         """Return the permissions of the link, from the user's or the account's default ones."""
-        user, connect = self.identity.permissions, self.leaf_connect
-        if user is None and account is not None:
-            user = account.default_permissions
+        user, connect = self.identity.permissions_in(account), self.leaf_connect
         denied = self.context.denied(self.account, connect.domain)
         refused = expand_denied(connect.deny_pub, connect.remote_account, self.account)
         return as_accepted(user, refused, denied, not self.spoke or connect.go == "python")
