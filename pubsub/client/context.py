@@ -135,9 +135,15 @@ class ClientContext:
             )
         self.deadlines = Deadlines(self.clock)
         self.slices = Slices(self.clock)
-        self.reauthentication = Reauthentication(self.deadlines, self.users.find, self.router.flush)
+        self.reauthentication = Reauthentication(
+            self.deadlines, self.users.find, self._has_services, self.router.flush
+        )
         self.faults = RateLimitedLog(self.clock.seconds)
         self.registry = self.create_registry(self, self.options.max_closed_clients)
+
+    def _has_services(self) -> bool:
+        block = self.options.authorization
+        return bool(block.plugin or block.plugins or block.auth_callout)
 
     @property
     def next_cid(self) -> Callable[[], int]:

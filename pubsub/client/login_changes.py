@@ -39,7 +39,7 @@ class LoginChanges:
             self._users |= {old.no_auth_user, new.no_auth_user} - {""}
         self._are_users_mapped = bool(self._users and mapped_types(new))
         self._token = old.authorization.token != new.authorization.token
-        self._defaults = differing(_default_permissions(old), _default_permissions(new))
+        self._defaults = _global_defaults(old) != _global_defaults(new)
         self._operator = _operator(old) != _operator(new)
         self._preloaded = differing(old.resolver_preload, new.resolver_preload)
 
@@ -57,15 +57,28 @@ class LoginChanges:
         # A new user may match a certificate better than the present one.
         return self._are_users_mapped and is_named_by_certificate(connection, self._users)
 
+    def replace_secret(self, connection: LoggedInConnection) -> bool:
+        """Whether a connection has logged in with the token or the single user, and that has
+        changed."""
+        user = connection.identity.user
+        if not user:
+            return self._token and bool(connection.connect.auth_token)
+        return user == self._old.authorization.user and user in self._users
+
     def concern(self, connection: LoggedInConnection) -> bool:
         """Whether anything else that has decided the login of a connection has changed."""
-        identity, connect = connection.identity, connection.connect
+        identity, connect, listed = connection.identity, connection.connect, connection.listed
         if self._methods or self.concern_keys(connection):
             return True
         if identity is ANONYMOUS or not (identity.user or connect.auth_token):
             # Credentials may have become necessary, or unnecessary.
             return self._token or bool(self._users)
-        if identity.account in self._defaults and self._has_copied_defaults(connection):
+        if (
+            self._defaults
+            and listed
+            and listed.account == GLOBAL_ACCOUNT
+            and not listed.permissions
+        ):
             return True
         return self._operator and self._has_new_issuer(connection)
 
@@ -78,14 +91,6 @@ class LoginChanges:
         # The answer of a callout is signed, too.
         is_signed = connect.sig or connect.proxy_sig or connection.identity.issuer_key
         return bool(is_signed) and old.allowed_algorithms != new.allowed_algorithms
-
-    def _has_copied_defaults(self, connection: LoggedInConnection) -> bool:
-        """Whether default permissions became part of the identity. Usually they do not."""
-        account, listed = connection.identity.account, connection.listed
-        callout = self._new.authorization.auth_callout
-        if callout is not None and callout.account == account:
-            return True
-        return account == GLOBAL_ACCOUNT and listed is not None and listed.permissions is None
 
     def _has_new_issuer(self, connection: LoggedInConnection) -> bool:
         """Whether the account of the user JWT has changed. A callout may have chosen another."""
@@ -142,10 +147,10 @@ def _users(options: Options) -> dict[str, object]:
     return {**single, **{user_key(user): user for user in options.users}}
 
 
-def _default_permissions(options: Options) -> dict[str, object]:
-    found: dict[str, object] = {each.name: each.default_permissions for each in options.accounts}
-    found[GLOBAL_ACCOUNT] = found.get(GLOBAL_ACCOUNT), options.authorization.default_permissions
-    return found
+def _global_defaults(options: Options) -> tuple[object, ...]:
+    """These become part of the identities of listed users, unlike those of other accounts."""
+    own = [each.default_permissions for each in options.accounts if each.name == GLOBAL_ACCOUNT]
+    return options.authorization.default_permissions, any(own)
 
 
 def _operator(options: Options) -> tuple[object, ...]:

@@ -3,8 +3,9 @@
 A connection keeps its identity, and is served, until there is a result. A timeout, overload or an
 unavailable service is no result: the check is retried, and ``/healthz`` warns meanwhile.
 
-New checks and retries have separate queues and limits, so that a service that is down delays the
-effect of a later change by at most one timeout. After a failure, the retries pause.
+A service that hangs must not delay other changes. So changed users that no callout has admitted,
+other new checks, and retries each have a queue and a limit of their own. Nor must it keep an old
+password in force: such a connection is closed if there is no result in time.
 """
 
 from __future__ import annotations
@@ -29,13 +30,15 @@ if TYPE_CHECKING:
     from pubsub.interfaces import Identity
     from pubsub.values.accounts import UserOptions
 
-__all__ = ["IN_FLIGHT", "RETRY_PAUSE", "Reauthentication"]
+__all__ = ["GRACE", "IN_FLIGHT", "RETRY_PAUSE", "Reauthentication"]
 
 #: Checks of one queue that wait for an answer. A service that answers one request after another in
 #: 100 ms then still has time for new logins.
 IN_FLIGHT = 4
 #: Seconds without retries after a failure. They resume at full speed with the first success.
 RETRY_PAUSE = 1.0
+#: Seconds for the check of a changed password or token: the default of ``authorization.timeout``.
+GRACE = 2.0
 #: Checks that begin in one turn: those of 16 signatures take 3 ms.
 _AT_ONCE = 16
 
@@ -44,7 +47,7 @@ _AT_ONCE = 16
 class _Check:
     connection: LoggedInConnection
     decided: Decided
-    failures: int = 0
+    has_failed: bool = False
 
 
 class _Queue:
@@ -60,6 +63,7 @@ class Reauthentication:
     """The checks of one server.
 
     :param find_user: returns the present entry of a listed user.
+    :param has_services: returns whether a plugin or a callout takes part in logins.
     :param flush: sends the output that results have caused.
     """
 
@@ -69,43 +73,56 @@ class Reauthentication:
         self,
         deadlines: Deadlines,
         find_user: Callable[[str], UserOptions | None],
+        has_services: Callable[[], bool],
         flush: Callable[[], object],
     ) -> None:
         self._deadlines, self._find_user, self._flush = deadlines, find_user, flush
+        self._has_services = has_services
         #: The latest check of each connection, waiting or in flight. Earlier answers do not count.
         self._checks: dict[LoggedInConnection, _Check] = {}
-        self._new, self._retries = _Queue(), _Queue()
+        self._queues = self._local, self._new, self._retries = _Queue(), _Queue(), _Queue()
         self._pause: Deadline | None = None
         #: whether :meth:`_proceed` is running or planned
         self._is_proceeding = False
         self._has_warned = False
 
-    def add(self, connection: LoggedInConnection, decided: Decided, is_urgent: bool) -> None:
+    def add(
+        self,
+        connection: LoggedInConnection,
+        decided: Decided,
+        is_urgent: bool,
+        has_new_secret: bool = False,
+    ) -> None:
         """Authenticate a connection again, and call ``decided`` with the result, now or later.
 
         :param is_urgent: its own user has changed, so it goes first.
+        :param has_new_secret: its token or password has changed. That of a listed user is noticed
+            without this.
         """
-        self._retries.waiting.pop(connection, None)
-        self._enqueue(_Check(connection, decided), self._new, is_urgent)
+        for queue in self._queues:
+            queue.waiting.pop(connection, None)
+        if self._has_services() and (has_new_secret or self._has_new_password(connection)):
+            self._deadlines.add(GRACE, self._close_if_unchecked, connection)
+        queue = self._local if is_urgent and not connection.identity.issuer_key else self._new
+        self._enqueue(_Check(connection, decided), queue)
+        queue.waiting.move_to_end(connection, last=not is_urgent)
         self._wake()
 
     def overdue(self) -> int:
         """The number of open connections whose check has failed and is retried."""
         checks = self._checks.values()
-        return sum(1 for each in checks if each.failures and each.connection.closed_state is None)
+        return sum(1 for each in checks if each.has_failed and not each.connection.closed_state)
 
     def stop(self) -> None:
         """Cancel all checks."""
         self._checks.clear()
-        for queue in (self._new, self._retries):
+        for queue in self._queues:
             queue.waiting.clear()
-        for outcome in (*self._new.in_flight.values(), *self._retries.in_flight.values()):
+        for outcome in [each for queue in self._queues for each in queue.in_flight.values()]:
             outcome.cancel()
 
-    def _enqueue(self, check: _Check, queue: _Queue, is_first: bool = False) -> None:
+    def _enqueue(self, check: _Check, queue: _Queue) -> None:
         self._checks[check.connection] = queue.waiting[check.connection] = check
-        if is_first:
-            queue.waiting.move_to_end(check.connection, last=False)
 
     def _wake(self) -> None:
         if not self._is_proceeding:
@@ -114,13 +131,11 @@ class Reauthentication:
     def _proceed(self) -> None:
         self._is_proceeding = True
         for _ in range(_AT_ONCE):
-            if self._new.is_ready():
-                self._begin(self._new)
-            elif self._pause is None and self._retries.is_ready():
-                self._begin(self._retries)
-            else:
+            ready = [each for each in self._queues[: 2 if self._pause else 3] if each.is_ready()]
+            if not ready:
                 self._is_proceeding = False
                 break
+            self._begin(ready[0])
         else:
             self._deadlines.add(0.0, Reauthentication._proceed, self)
         self._flush()
@@ -155,25 +170,20 @@ class Reauthentication:
             if not isinstance(answer, Failure):
                 check.decided(identity_in(answer, connection), None)
             elif (fault := reason_of(answer, connection)).is_temporary:
-                self._failed(check, answer)
+                check.has_failed = True
+                self._retry(check)
+                self._warn(answer)
             else:
                 check.decided(None, fault)
         except Exception:  # noqa: BLE001 - the checks of other connections go on
             self._log.failure("{peer} - Authentication failed", peer=connection.label())
             connection.close_after_error()
 
-    def _failed(self, check: _Check, failure: Failure) -> None:
-        check.failures += 1
-        if not self._has_new_password(check.connection):
-            self._retry(check)
-            self._warn(failure)
-        elif check.failures == 1:
-            # A hash that took too long is known by now.
-            self._enqueue(check, self._new, is_first=True)
-        else:
-            # An outage must not keep an old password in force. Without an error, the client
-            # reconnects, which succeeds if only the hash of its password was renewed.
-            check.connection.close(ClosedState.CLIENT_CLOSED)
+    def _close_if_unchecked(self, connection: LoggedInConnection) -> None:
+        """Without an error, the client reconnects, which succeeds if only its hash was renewed."""
+        if connection in self._checks and connection.closed_state is None:
+            connection.close(ClosedState.CLIENT_CLOSED)
+            self._flush()
 
     def _has_new_password(self, connection: LoggedInConnection) -> bool:
         if (before := connection.listed) is None:

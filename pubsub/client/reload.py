@@ -99,7 +99,7 @@ def _reload(changes: LoginChanges, client: ClientProtocol) -> None:
         return
     is_named = changes.name(client)
     if is_named or changes.concern(client):
-        _check(client, is_named)
+        _check(client, is_named, changes.replace_secret(client))
     if (link := client.link) is not None and client.closed_state is None:
         # New default permissions must not remove subscriptions that its user's new ones allow.
         if not is_named and client.named:
@@ -149,7 +149,7 @@ def _close_by_proxy(context: ClientContext) -> None:
             client.fault(ProxyNotTrusted())
 
 
-def _check(client: ClientProtocol, is_urgent: bool = True) -> None:
+def _check(client: ClientProtocol, is_urgent: bool = True, has_new_secret: bool = False) -> None:
     """Authenticate a client again, and close it if it is refused."""
     is_logging_in = client.authenticating is not None and not client.is_authenticated
     if client.closed_state is not None or client.link is None or is_logging_in:
@@ -164,7 +164,7 @@ def _check(client: ClientProtocol, is_urgent: bool = True) -> None:
     elif client.listed is not None and context.users.entry_of(client.identity) is None:
         client.close(ClosedState.CLIENT_CLOSED)
     else:
-        context.reauthentication.add(client, partial(_checked, client), is_urgent)
+        context.reauthentication.add(client, partial(_checked, client), is_urgent, has_new_secret)
 
 
 def _await_connect(client: ClientProtocol, required: bool) -> None:

@@ -73,6 +73,13 @@ def test_change_concerns_only_the_logins_that_it_decides(changes, expected):
     assert concerned(LOGINS, CONFIGURED, changes) == expected
 
 
+def test_new_token_replaces_only_the_secret_of_its_own_clients():
+    new = replace(CONFIGURED, authorization=replace(PLUGIN, token="new"))
+    changes = LoginChanges(CONFIGURED, new, bool)
+    assert changes.replace_secret(login(Identity(), auth_token="old"))
+    assert not changes.replace_secret(LOGINS["token"])
+
+
 def test_anonymous_login_is_concerned_by_the_first_credentials():
     logins = {"anonymous": login(ANONYMOUS, auth_token="ignored")}
     assert concerned(logins, Options(), {"accounts": (A,)}) == ""

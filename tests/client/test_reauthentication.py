@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 from twisted.internet.defer import Deferred
 
-from pubsub.client.reauthentication import IN_FLIGHT, RETRY_PAUSE
+from pubsub.client.reauthentication import GRACE, IN_FLIGHT, RETRY_PAUSE
 from pubsub.config.options import AuthorizationOptions, Options
 from pubsub.errors import AuthenticationFailed, ClosedState, temporary
 from pubsub.interfaces import Identity, Permissions, ResponsePermission
@@ -16,6 +16,7 @@ from tests.client.test_reload import reload
 
 VIOLATION = b"-ERR 'Authorization Violation'\r\n"
 ANNA = UserOptions("anna", "a")
+PLUGIN = AuthorizationOptions(plugin="service", user="99", password="p")
 
 
 class Service:
@@ -44,7 +45,7 @@ class Site:
 
     def __init__(self, server):
         self.server, self.service = server, Service()
-        server.start(Options(users=(ANNA,)), self.service)
+        server.start(Options(users=(ANNA,), authorization=PLUGIN), self.service)
         names = [*map(str, range(100)), "anna"]
         self.peers = {name: server.connect(b'{"user":"%b"}' % name.encode()) for name in names}
         for peer in self.peers.values():
@@ -59,13 +60,14 @@ class Site:
         self.wait(0.1)
 
     def change_plugin(self, value=1):
-        self.reload(authorization=AuthorizationOptions(options={"value": value}))
+        self.reload(authorization=replace(PLUGIN, options={"value": value}))
 
     def wait(self, seconds):
         self.server.clock.pump([0.01] * round(seconds * 100))
 
     def closed(self):
-        return {name: peer.received() for name, peer in self.peers.items() if peer.closing}
+        closed = {name: peer.received() for name, peer in self.peers.items() if peer.closing}
+        return {name: output.replace(b"PING\r\n", b"") for name, output in closed.items()}
 
     def overdue(self):
         return self.server.context.reauthentication.overdue()
@@ -106,13 +108,29 @@ def test_outage_keeps_the_clients_until_there_is_a_result(site, log):
     assert (site.overdue(), site.closed()) == (0, {"7": VIOLATION})
 
 
-@pytest.mark.parametrize("users", [(), (replace(ANNA, password="new"),)])
-def test_outage_does_not_keep_a_removed_user_or_a_changed_password(site, users):
-    site.service.state = "down"
+@pytest.mark.parametrize("state", ["down", "slow"])
+@pytest.mark.parametrize(
+    ("changes", "name"),
+    [
+        ({"users": ()}, "anna"),
+        ({"users": (replace(ANNA, password="new"),)}, "anna"),
+        ({"authorization": replace(PLUGIN, password="new")}, "99"),
+        ({"authorization": replace(PLUGIN, user="other")}, "99"),
+    ],
+)
+def test_outage_does_not_keep_a_removed_user_or_a_changed_password(site, state, changes, name):
+    site.service.state = state
     site.change_plugin()
-    site.reload(users=users)
-    assert site.closed() == {"anna": b""}
-    assert site.peers["anna"].protocol.closed_state is ClosedState.CLIENT_CLOSED
+    site.reload(**changes)
+    site.wait(GRACE)
+    assert site.closed() == {name: b""}
+    assert site.peers[name].protocol.closed_state is ClosedState.CLIENT_CLOSED
+
+
+def test_renewed_hash_keeps_the_client(site):
+    site.reload(users=(replace(ANNA, password="another hash of the same password"),))
+    site.wait(GRACE)
+    assert (site.service.calls, site.closed()) == (1, {})
 
 
 def test_outage_keeps_a_user_whose_permissions_have_changed(site):
@@ -122,12 +140,10 @@ def test_outage_keeps_a_user_whose_permissions_have_changed(site):
     assert (site.overdue(), site.closed()) == (1, {})
 
 
-def test_changed_user_goes_before_the_waiting_checks(site):
+def test_changed_user_does_not_wait_for_checks_that_hang(site):
     site.service.state = "slow"
     site.change_plugin()
     site.reload(users=(replace(ANNA, password="new"),))
-    user, answer = site.service.pending.pop()
-    answer.callback(Identity(user))
     assert site.service.pending[-1][0] == "anna"
 
 

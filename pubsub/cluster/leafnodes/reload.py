@@ -135,7 +135,7 @@ def check_links(table: LeafTable, old: Options) -> None:
         is_named = _is_one_of(leaf, own_users) if has_own_users else changes.name(leaf)
         concern = changes.concern_keys if has_own_users else changes.concern
         if is_named or everyone or concern(leaf):
-            reconsider(leaf, is_named)
+            reconsider(leaf, is_named, not has_own_users and changes.replace_secret(leaf))
 
     def check(leaf: LeafProtocol) -> None:
         if leaf.closed_state is not None or leaf.link is None or not leaf.check_tls():
@@ -175,7 +175,7 @@ def _admission(options: Options) -> tuple[object, ...]:
     )
 
 
-def reconsider(leaf: AcceptedLeaf, is_urgent: bool = True) -> None:
+def reconsider(leaf: AcceptedLeaf, is_urgent: bool = True, has_new_secret: bool = False) -> None:
     """Authenticate a linked leaf node again.
 
     The link is closed if it is refused, and also if its user, account or limits have changed. New
@@ -197,7 +197,7 @@ def reconsider(leaf: AcceptedLeaf, is_urgent: bool = True) -> None:
         # Its user was removed or moved, so it must not stay while a service is down.
         leaf.close(ClosedState.CLIENT_CLOSED)
     else:
-        leaf.context.client.reauthentication.add(leaf, decided, is_urgent)
+        leaf.context.client.reauthentication.add(leaf, decided, is_urgent, has_new_secret)
 
 
 def _rights(identity: Identity) -> tuple[object, ...]:
