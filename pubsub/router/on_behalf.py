@@ -11,14 +11,19 @@ empty answer on ``$JS.API.STREAM.PURGE.ORDERS`` would purge that stream. So:
 
 The protocol between servers does not say who has sent a message. So from a leaf node, only a
 request with a reply subject passes such an import or mapping, as in nats-server
-(``isJSAliasRequestOnBehalf``). ``native/on_behalf.pxd`` is the compiled twin.
+(``isJSAliasRequestOnBehalf``). A message on a user's behalf can look like one: a response may have
+a reply subject, and an import replaces that of flow control or a backup. Such a message gets the
+header ``Sent-On-Behalf`` when it leaves for another server. Unlike a mark in the reply subject, a
+header needs no import, and survives the imports of servers that do not know it.
+
+``native/on_behalf.pxd`` is the compiled twin.
 """
 
 from __future__ import annotations
 
 import re
 
-__all__ = ["is_api_request", "is_control", "is_own_request"]
+__all__ = ["is_api_request", "is_control", "is_own_request", "with_mark"]
 
 _CONTROL = re.compile(
     rb"\$JS\.(?:(ACK|FC|SNAPSHOT|EVENT)|API|[^.]+\.API)(?:\.|\Z)|\$SYS\.REQ\.",
@@ -46,4 +51,18 @@ def is_own_request(reply: bytes, headers: bytes) -> bool:
 
     :param reply: without the prefix of a gateway.
     """
-    return bool(reply) and not reply.startswith(b"$JS.") and b"\nDead-Letter-Stream:" not in headers
+    return (
+        bool(reply)
+        and not reply.startswith(b"$JS.")
+        and b"\nDead-Letter-Stream:" not in headers
+        and b"\nSent-On-Behalf:" not in headers
+    )
+
+
+def with_mark(headers: bytes) -> bytes:
+    """A header block that shows other servers that its message is no request.
+
+    The mark comes first, so that nothing in a malformed block can hide it.
+    """
+    status, _, rest = (headers or b"NATS/1.0\r\n\r\n").partition(b"\r\n")
+    return status + b"\r\nSent-On-Behalf: 1\r\n" + rest

@@ -7,15 +7,16 @@ from collections.abc import Callable
 
 import pytest
 
-from pubsub.interfaces import PeerKind, ResponsePermission, ServiceRoute
+from pubsub.interfaces import LinkOptions, PeerKind, ResponsePermission, ServiceRoute
 from tests.router.importing import Prefix, Streams
 from tests.router.recording import World
-from tests.router.serving import add_interest, gateway, leaf, route
+from tests.router.serving import add_interest, gateway, leaf, route, use
 
 ACK = b"$JS.ACK.S.C.1.1.1.1.0"
 PURGE = b"$JS.API.STREAM.PURGE.S"
 GATEWAY = b"_GR_.cccccc.ssssss."
 DEAD_LETTER = b"NATS/1.0\r\nDead-Letter-Stream: S\r\n\r\n"
+MARKED = b"NATS/1.0\r\nSent-On-Behalf: 1\r\n\r\n"
 CONTROL = [b"$JS.API.", b"$JS.hub.API.", b"$JS.ACK.", b"$JS.FC.", b"$JS.SNAPSHOT.", b"$SYS.REQ."]
 ORDINARY = [b"$JS.APIS.", b"$JS.a.b.API.", b"$JS.M.", b"$JSC.R.", b"$SYS.", b"JS.API."]
 
@@ -72,11 +73,13 @@ ON_BEHALF = {
     "event": lambda world: world.router.publish("A", b"x", b"", b"", b""),
     "delivery": internal(ACK + b"@stored"),
     "flow control": internal(b"$JS.FC.S.C.1"),
+    "backup": internal(b"$JS.SNAPSHOT.ACK.S.1"),
     "dead letter": internal(b"inbox", DEAD_LETTER),
     "answer of a leaf": from_leaf(),
     "delivery of a leaf": from_leaf(ACK),
     "delivery of a leaf with gateways": from_leaf(GATEWAY + ACK),
     "dead letter of a leaf": from_leaf(b"inbox", DEAD_LETTER),
+    "marked by a leaf": from_leaf(b"inbox", MARKED),
     "allow_responses": permitted_response,
     "allow_responses of a leaf": lambda world: permitted_response(world, True),
     "imported response": imported_response,
@@ -122,6 +125,75 @@ def test_only_requests_pass_an_import_to_a_control_subject(
         is_exported = path in SERVICES or way != "imported response"
         passes = is_exported and (way in REQUESTS or prefix in ORDINARY)
         assert bool(world.output("api")) == passes, prefix
+
+
+def cross(world: World, kind: str, imports: int, send: Callable[[World], object]) -> bytes:
+    """The frames for another server that wants ``x`` of A, behind a number of service imports."""
+    accounts = ["A", "B", "C"][: imports + 1]
+    for account, exporter in zip(accounts, [*accounts[1:], ""], strict=True):
+        onward = [ServiceRoute(b"x", exporter, export=exporter)] if exporter else []
+        world.router.set_service_imports(account, [ServiceRoute(b"help", "HELP"), *onward])
+    if kind == "leaf":
+        link = leaf(world, "far", accounts[-1])
+    else:
+        link = (route if kind == "route" else gateway)(world, "far")
+    if kind == "gateway":
+        use(world, "far")
+    add_interest(link, b"x", account=accounts[-1])
+    send(world)
+    return re.sub(rb"^(.MSG) [BC] ", rb"\1 A ", world.output("far"))
+
+
+@pytest.mark.parametrize("imports", [0, 1, 2])
+@pytest.mark.parametrize("connect", [leaf, route, gateway])
+@pytest.mark.parametrize("way", [*ON_BEHALF, *REQUESTS])
+def test_only_requests_pass_an_import_of_the_next_server(
+    world: World, way: str, connect, imports: int
+) -> None:
+    frames = cross(world, connect.__name__, imports, (ON_BEHALF | REQUESTS)[way])
+    assert way in ON_BEHALF or b"Sent-On-Behalf" not in frames
+    # In a cluster, only the first server applies service imports.
+    for path in ["import", "stream"] if connect is leaf else ["stream"]:
+        for prefix in CONTROL[0], ORDINARY[0]:
+            far = World(world.backend)
+            rename(far, path, prefix)
+            leaf(far, "near", "A") if connect is leaf else connect(far, "near")
+            far.feed("near", frames)
+            # The client's message has no reply subject, which a request of a server needs.
+            passes = prefix in ORDINARY or way in ("mirror", "leaf")
+            assert bool(far.output("api")) == passes, (path, prefix)
+
+
+@pytest.mark.parametrize(
+    ("subject", "headers", "sent"),
+    [
+        (b"x", b"", MARKED),
+        (b"x", MARKED, MARKED),
+        (b"x", b"NATS/1.0 9\r\nA: b\r\n\r\n", b"NATS/1.0 9\r\nSent-On-Behalf: 1\r\nA: b\r\n\r\n"),
+        (b"x", b"junk", b"junk\r\nSent-On-Behalf: 1\r\n"),
+        (ACK, b"", b""),
+        # With a header, an empty answer would not end a stream of answers.
+        (b"_R_.a.b", b"", b""),
+    ],
+)
+def test_mark_changes_nothing_else_and_stays_off_this_server(
+    world: World, subject: bytes, headers: bytes, sent: bytes
+) -> None:
+    def frame(verb: bytes, fields: bytes, block: bytes) -> bytes:
+        sizes = b"%d %d" % (len(block), len(block) + 2) if block else b"2"
+        return b"%b %b %b %b\r\n%bhi\r\n" % (verb, subject, fields, sizes, block)
+
+    options = LinkOptions(verbose=False, headers=True)
+    link = world.attach("responder", options)
+    link.set_permissions(lambda subject: False, None, None, ResponsePermission(1, 60.0))
+    world.feed("responder", b"SUB help 1\r\n")
+    world.router.publish("$G", b"help", subject, b"", b"")
+    world.attach("near", options)
+    world.feed("near", b"SUB %b 1\r\n" % subject)
+    add_interest(leaf(world, "far"), subject)
+    world.feed("responder", frame(b"HPUB" if headers else b"PUB", b"inbox", headers))
+    assert world.output("far") == frame(b"HMSG" if sent else b"LMSG", b"inbox", sent)
+    assert world.output("near") == frame(b"HMSG" if headers else b"MSG", b"1 inbox", headers)
 
 
 @pytest.mark.parametrize(("reply", "passes"), [(b"", False), (ACK, False), (b"inbox", True)])

@@ -29,6 +29,7 @@ from pubsub.router.native.group_names cimport (
 )
 from pubsub.router.native.index cimport members, queue_of
 from pubsub.router.native.matching cimport BRIEF, peek, state_of
+from pubsub.router.native.on_behalf cimport add_mark, needs_mark
 from pubsub.router.native.output cimport finish_frame, release_block, reserve_frame
 from pubsub.router.native.permissions cimport expect_answer
 from pubsub.router.native.prefixes cimport (
@@ -214,6 +215,8 @@ cdef int send_frame(
     cdef bytes reply
     if core.trace != NULL:
         return send_traced_frame(core, dest, account, m, start, groups, n)
+    if needs_mark(m):
+        return send_marked_frame(core, dest, account, m, start, groups, n)
     if dest.deliver_check != NULL and not server_may_receive(dest, m.subject, m.slen):
         return 0
     if dest.closed:
@@ -228,6 +231,19 @@ cdef int send_frame(
     if dest.pending > core.max_pending_server:
         report_slow_consumer(dest)
     return 1
+
+
+cdef int send_marked_frame(
+    Core* core, Conn* dest, Account* account, Message* m, bytes start, Sub** groups, size_t n
+) except -1:
+    """As :c:func:`send_frame`, with the mark of a message on a user's behalf."""
+    cdef Message changed = m[0]
+    cdef char digits[48]
+    cdef Block* block = add_mark(&changed, digits)
+    try:
+        return send_frame(core, dest, account, &changed, start, groups, n)
+    finally:
+        release_block(block)
 
 
 cdef int send_traced_frame(

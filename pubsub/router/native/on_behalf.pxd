@@ -3,9 +3,10 @@
 
 from libc.string cimport memchr
 
+from pubsub.router.native.headers cimport replace_headers
 from pubsub.router.native.prefixes cimport monotonic_of, prefix_length
 from pubsub.router.native.text cimport starts_with
-from pubsub.router.native.types cimport COUNTED, ON_BEHALF, Account, Conn, Message
+from pubsub.router.native.types cimport COUNTED, ON_BEHALF, Account, Block, Conn, Message
 
 cdef extern from "string.h" nogil:
     void* memmem(const void* text, size_t size, const void* wanted, size_t wanted_size)
@@ -68,6 +69,7 @@ cdef inline bint is_own_request(Message* m) noexcept nogil:
     return (
         m.rlen != 0 and not starts_with(m.reply + start, m.rlen - start, b"$JS.", 4)
         and (m.hdr <= 0 or memmem(m.payload, m.hdr, b"\nDead-Letter-Stream:", 20) == NULL)
+        and (m.hdr <= 0 or memmem(m.payload, m.hdr, b"\nSent-On-Behalf:", 16) == NULL)
     )
 
 
@@ -78,6 +80,24 @@ cdef inline bint is_on_behalf(Conn* origin, Message* m) noexcept:
     ):
         return False
     return control_of(m.subject, m.slen) == NO_CONTROL
+
+
+cdef inline bint needs_mark(Message* m) noexcept nogil:
+    """Whether another server would take a message on a user's behalf for a request."""
+    if m.rlen == 0 or not (m.answer or m.gateway_flags & ON_BEHALF) or not is_own_request(m):
+        return False
+    cdef int start = prefixes_length(m.subject, m.slen)
+    return (
+        control_of(m.subject + start, m.slen - start) == NO_CONTROL
+        and not starts_with(m.subject + start, m.slen - start, b"_R_.", 4)
+    )
+
+
+cdef inline Block* add_mark(Message* m, char* digits) except NULL:
+    """Give a copy of a message the mark, as :c:func:`replace_headers` does."""
+    cdef bytes headers = <bytes>m.payload[:m.hdr] if m.hdr > 0 else b"NATS/1.0\r\n\r\n"
+    status, _, rest = headers.partition(b"\r\n")
+    return replace_headers(m, status + b"\r\nSent-On-Behalf: 1\r\n" + rest, digits)
 
 
 cdef inline int report_request(Account* account, Message* m, bytes subject) except -1:

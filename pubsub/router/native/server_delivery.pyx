@@ -4,6 +4,8 @@
 A server gets each message once, however many of its subscriptions match: servers are collected
 during the delivery to local subscribers, with the queue groups chosen for them, and get the message
 at the end (nats-server: ``processMsgResults``, ``addSubToRouteTargets``).
+
+This is one file because choosing the servers and writing their frames share the list of targets.
 """
 
 from cpython.ref cimport PyObject
@@ -23,7 +25,7 @@ from pubsub.router.native.group_names cimport add_group, free_set, has_group
 from pubsub.router.native.imports cimport AccountMapping
 from pubsub.router.native.index cimport account_of, is_remote, members, origin_of, queue_of, sid_of
 from pubsub.router.native.matching cimport state_of
-from pubsub.router.native.on_behalf cimport drops_renamed
+from pubsub.router.native.on_behalf cimport add_mark, drops_renamed, needs_mark
 from pubsub.router.native.output cimport finish_frame, release_block, reserve_frame
 from pubsub.router.native.permissions cimport expect_answer, may_receive
 from pubsub.router.native.prefixes cimport import_reply, prefix_length
@@ -463,6 +465,19 @@ cdef int send_traced(
     return sent
 
 
+cdef int send_marked(
+    Core* core, Conn* origin, Targets* targets, size_t number, Message* m
+) except -1:
+    """As :c:func:`send_to_server`, with the mark of a message on a user's behalf."""
+    cdef Message changed = m[0]
+    cdef char digits[48]
+    cdef Block* block = add_mark(&changed, digits)
+    try:
+        return send_to_server(core, origin, targets, number, &changed)
+    finally:
+        release_block(block)
+
+
 cdef int send_to_server(
     Core* core, Conn* origin, Targets* targets, size_t number, Message* m
 ) except -1:
@@ -475,6 +490,8 @@ cdef int send_to_server(
     cdef int slen = m.slen
     if core.trace != NULL:
         return send_traced(core, origin, targets, number, m)
+    if needs_mark(m):
+        return send_marked(core, origin, targets, number, m)
     if target.sub.conn == NULL:
         # The link may have been freed since an earlier turn.
         return 0

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING
 from pubsub.interfaces import PeerKind
 from pubsub.router.python.index import BRIEF
 from pubsub.router.python.message_traces import send_traced
+from pubsub.router.python.on_behalf import marked
 from pubsub.router.python.prefixes import MAPPED_SECONDS, gateway_prefix_of
 from pubsub.router.python.server_delivery import (
     ANSWERS,
@@ -158,6 +159,7 @@ def _send(
     if room_in_line(link, message.subject, message.reply) < 0:
         report_long_line(link, account, message)
         return False
+    message, payload = marked(message, payload)
     sizes, payload = sizes_and_payload(link, message, payload)
     verb = b"HMSG" if len(sizes) > 1 else b"RMSG"
     fields = [verb, account.wire_name, message.subject]

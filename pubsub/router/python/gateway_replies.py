@@ -21,6 +21,7 @@ from pubsub.interfaces import PeerKind
 from pubsub.router.python.backlog import match_and_deliver
 from pubsub.router.python.gateway_delivery import send_to_gateways
 from pubsub.router.python.message_traces import send_traced
+from pubsub.router.python.on_behalf import marked
 from pubsub.router.python.prefixes import GatewayPrefix, gateway_prefix_of
 from pubsub.router.python.server_delivery import ANSWERS, Targets, send_frame, sizes_and_payload
 from pubsub.router.python.subscription import Forwarder, RemoteSubscription
@@ -77,6 +78,7 @@ def _forward(route: Link, home: Account, message: Message, payload: bytes) -> bo
     sent."""
     if route.router.trace is not None:
         return send_traced(route, message, payload, partial(_forward, route, home))
+    message, payload = marked(message, payload)
     sizes, payload = sizes_and_payload(route, message, payload)
     fields = [b"HMSG" if len(sizes) > 1 else b"RMSG"]
     if route.peer_account is None:

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pubsub.router.on_behalf import is_api_request, is_control, is_own_request
+from pubsub.router.on_behalf import is_api_request, is_control, is_own_request, with_mark
+from pubsub.router.python.message import Message
 from pubsub.router.python.prefixes import gateway_prefix_of
 from pubsub.values.links import COUNTED
 
 if TYPE_CHECKING:
     from pubsub.router.python.account import Account
-    from pubsub.router.python.message import Message
     from pubsub.router.python.state import Link, Router
 
-__all__ = ["drops_forged_reply", "drops_renamed", "is_on_behalf"]
+__all__ = ["drops_forged_reply", "drops_renamed", "is_on_behalf", "marked"]
 
 
 def _bare(subject: bytes) -> bytes:
@@ -44,6 +44,26 @@ def is_on_behalf(publisher: Link | None, message: Message, payload: bytes) -> bo
     ):
         return False
     return not is_control(message.subject)
+
+
+def marked(message: Message, payload: bytes) -> tuple[Message, bytes]:
+    """A message for another server, with the mark if that server would take it for a request.
+
+    Users cannot choose control subjects or those of imports' answers, so these need none.
+    """
+    if not (message.reply and (message.answer or message.on_behalf)):
+        return message, payload
+    subject, headers = _bare(message.subject), payload[: message.header_size]
+    if (
+        not is_own_request(_bare(message.reply), headers)
+        or is_control(subject)
+        or subject.startswith(b"_R_.")
+    ):
+        return message, payload
+    headers, body = with_mark(headers), payload[message.header_size :]
+    changed = Message.of(message.subject, message.reply, headers, body)
+    changed.copy_path_of(message)
+    return changed, headers + body
 
 
 def drops_renamed(

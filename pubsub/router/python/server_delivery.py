@@ -16,7 +16,7 @@ from pubsub.interfaces import PeerKind
 from pubsub.router.long_lines import LINE_FACTOR
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import send_traced
-from pubsub.router.python.on_behalf import drops_renamed
+from pubsub.router.python.on_behalf import drops_renamed, marked
 from pubsub.router.python.prefixes import imported_reply, without_prefix
 from pubsub.router.python.subscription import RemoteSubscription
 
@@ -198,6 +198,7 @@ class Targets:
         if room_in_line(link, subject, reply) < 0:
             report_long_line(link, account, message)
             return False
+        message, payload = marked(message, payload)
         sizes, payload = sizes_and_payload(link, message, payload)
         if 0 <= link.peer.max_payload < len(payload):
             room = min(message.header_size, link.peer.header_room) if link.peer.headers else 0

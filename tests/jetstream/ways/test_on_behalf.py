@@ -38,6 +38,7 @@ accounts {
     mappings { "door.>": "$JS.API.>" }
   }
   AGENT {
+    users: [{ user: AGENT, password: p }]
     exports: [{ service: "agent.>" }]
     imports: [{ service { account: SHOP, subject: "$JS.API.>" }, to: "agent.>" }]
   }
@@ -56,11 +57,18 @@ accounts {
 """
 EDGE = """
 jetstream { domain: edge }
-leafnodes { remotes: [{ url: "nats://TEAM:p@127.0.0.1:%(port)d", account: TEAM }] }
+leafnodes { remotes: [
+  { url: "nats://TEAM:p@127.0.0.1:%(port)d", account: TEAM }
+  { url: "nats://AGENT:p@127.0.0.1:%(port)d", account: RELAY }
+] }
 accounts {
+  RELAY { exports: [{ service: "agent.>", response_type: stream }] }
   TEAM {
     jetstream: true, users: [%(users)s]
-    imports: [{ service { account: HELP, subject: "help.far" } }]
+    imports: [
+      { service { account: HELP, subject: "help.far" } }
+      { service { account: RELAY, subject: "agent.>" }, to: "relay.>" }
+    ]
   }
   %(help)s
 }
@@ -71,6 +79,8 @@ PREFIXES = [
     *((server, "$JS.hub.API", "TEAM") for server in ("hub", "edge")),
     *((server, "own", "TEAM") for server in ("hub", "edge")),
     *((server, it, "SHOP") for server in ("hub", "edge") for it in ("shop.API", "chain", "door")),
+    # an import on each side of the link
+    ("edge", "relay", "SHOP"),
 ]
 _NUMBERS = count()
 
@@ -120,12 +130,12 @@ class Attempt:
         self._user.send(subject, self._target, body)
         return all(each.sid != "errors" for each in self._user.received)
 
-    def _respond(self, user: str, subject: str) -> bool:
+    def _respond(self, user: str, subject: str, reply: str = "") -> bool:
         responder = self._connect(user)
         responder.write(f"SUB {subject} help")
         responder.ping()
         if is_sent := self._request(subject):
-            responder.send(responder.take("help").reply, "")
+            responder.send(responder.take("help").reply, reply)
         responder.write("UNSUB help")
         responder.ping()
         return is_sent and not responder.received
@@ -157,6 +167,14 @@ class Attempt:
             deliver_subject=self._target, deliver_policy="new", idle_heartbeat=100_000_000
         )
 
+    def flow_control(self) -> bool:
+        # more than half of the first window
+        for _ in range(2):
+            self._user.ask(f"notes.{self._name}.large", {"text": "x" * 550_000})
+        return self._consumer(
+            deliver_subject=self._target, flow_control=True, idle_heartbeat=60_000_000_000
+        )
+
     def backup(self) -> bool:
         name = f"{self._name}F"
         self._user.create(name, storage="file")
@@ -184,10 +202,18 @@ class Attempt:
     def allow_responses(self) -> bool:
         return self._respond("responder", f"help.{self._name}")
 
+    def imported_service_with_reply(self) -> bool:
+        return self._respond("HELP", "help.far", "more")
+
+    def allow_responses_with_reply(self) -> bool:
+        return self._respond("responder", f"help.{self._name}", "more")
+
     def _run(self, way: str) -> None:
         """Use a way, and wait until the server has sent its message."""
         if getattr(self, way)():
             message = self._user.take("target")
+            while way == "flow_control" and message.payload:
+                message = self._user.take("target")
             # only the end of a backup has no body, as a valid request has to
             while way == "backup" and message.payload:
                 if message.reply:
@@ -210,7 +236,7 @@ def servers(
             server = found[name] = Server(tmp_path_factory.mktemp(name), config, jetstream=True)
             server.compiled = request.param == "native"
             stack.enter_context(server)
-        wait_for(lambda: found["hub"].page("leafz")["leafnodes"], "the link")
+        wait_for(lambda: found["hub"].page("leafz")["leafnodes"] == 2, "the links")
         yield found
 
 
