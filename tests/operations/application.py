@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import json
 import random
 from asyncio.subprocess import Process
 from collections.abc import AsyncIterator
@@ -90,6 +91,7 @@ class Application:
         self._alarms: dict[str, asyncio.Event] = {}
         self._tasks: list[asyncio.Task[None]] = []
         self._go_processes: list[Process] = []
+        self._streams: list[str] = []
         self._paused = False
 
     async def connect(self) -> None:
@@ -138,7 +140,15 @@ class Application:
                 for client, other in itertools.product(self.clients.values(), self.clients):
                     await client.request(f"echo.{other}", timeout=1)
                 for server in HUB:
-                    await self._deployment.read(server, "/healthz")
+                    # sessions that are unavailable are only a warning
+                    if b"mqtt" in (await self._deployment.read(server, "/healthz")).lower():
+                        return False
+                    for stream in self._streams:
+                        reply = await self.clients[server].request(
+                            f"$JS.API.STREAM.INFO.{stream}", timeout=1
+                        )
+                        if not json.loads(reply.data).get("cluster", {}).get("leader"):
+                            return False
                 await self.clients["leaf"].request("$JS.hub.API.INFO", timeout=1)
             except (nats.errors.Error, OSError):
                 return False
@@ -162,6 +172,7 @@ class Application:
             hub.create_object_store("files", replicas=3),
         )
         await self.add_mirror("COPY")
+        self._streams = [*names, "KV_state", "OBJ_files"]
 
     async def add_mirror(self, name: str) -> JetStreamContext:
         """Mirror the hub's stream LOG on the leaf node."""

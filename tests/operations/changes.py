@@ -357,13 +357,13 @@ CHANGES = [
     ),
     change(
         "limits of JetStream",
+        leaf={"jetstream": {"balance_leaders": False}},
         storing={
             "jetstream": {
                 "max_memory_store": GB,
                 "max_file_store": GB,
                 "backup_format": "2.9",
                 "unique_tag": "zone",
-                "balance_leaders": False,
                 "max_buffered_size": 64 * MB,
                 "max_outstanding_catchup": 8 * MB,
                 "max_buffered_msgs": 1000,

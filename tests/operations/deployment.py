@@ -256,7 +256,12 @@ class Deployment:
                 "auth_callout": {**callout, "allowed_accounts": ["GUESTS"]},
             },
             "tls": {"verify_and_map": server == "n3"},
-            "jetstream": {"store_dir": f"{self.directory}/{server}", "domain": "hub"},
+            "jetstream": {
+                "store_dir": f"{self.directory}/{server}",
+                "domain": "hub",
+                # A handover ends pull requests with status 409, whichever row is running.
+                "balance_leaders": False,
+            },
             "cluster": {
                 "name": "hub",
                 "routes": self.routes(),
