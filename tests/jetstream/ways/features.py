@@ -110,7 +110,8 @@ def _watch_push_consumer(v: Visit, own: str) -> None:
     # a wider one would also get the requests of the other features
     v.subscribe(f"*.{v.name}.*")
     v.settle()
-    assert v.info()["num_pending"] == 1
+    # In nats-server, the consumer's replica of the stream may not have the message yet.
+    v.until(lambda: v.info()["num_pending"], 1)
     assert v.take(v.subscribe(f"{v.to}.{own}")).payload == b"1"
     v.unsubscribe(f"{v.to}.{own}")
     v.until(lambda: v.info().get("push_bound"), None)
