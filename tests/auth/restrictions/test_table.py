@@ -101,7 +101,7 @@ def test_restrictions_hold_on_every_way_in(kind, command, tmp_path, monkeypatch)
 
 #: the names in the configuration and in the code for what the rows set
 SPELLINGS = {
-    "pub": "permissions publish publish_allow publish_deny",
+    "pub": "permissions publish publish_allow publish_deny denials",
     "sub": "subscribe subscribe_allow subscribe_deny",
     "resp": "allow_responses responses max",
     "subs": "limits max_subscriptions subscriptions omitted_limits",
