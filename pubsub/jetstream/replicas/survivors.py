@@ -170,4 +170,7 @@ def has_all_entries(group: IGroup) -> bool:
     members = group.members
     halves = [half for half in (members.voters, members.outgoing) if half]
     is_needed = any(len(half) <= 2 and group.replica in half for half in halves)
-    return is_needed and not any(entry.kind for entry in group.unapplied())
+    # Voters change only by joint consensus, so one change from a simple configuration keeps the
+    # present voters in each quorum. Only the change that leaves joint consensus can end that.
+    changes = sum(bool(entry.kind) for entry in group.unapplied())
+    return is_needed and changes <= (0 if members.outgoing else 1)

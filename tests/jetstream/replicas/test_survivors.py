@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from types import SimpleNamespace
 
 import pytest
 
@@ -11,7 +12,7 @@ from pubsub.consensus import host
 from pubsub.consensus.limits import HostLimits
 from pubsub.consensus.members import Members
 from pubsub.jetstream.replicas.pieces import Standing
-from pubsub.jetstream.replicas.survivors import Census, has_ended, most_advanced
+from pubsub.jetstream.replicas.survivors import Census, has_all_entries, has_ended, most_advanced
 from tests.consensus.kit import needs_engine
 from tests.jetstream.replicas.recovering import (
     converge,
@@ -206,3 +207,24 @@ def test_stream_in_files_goes_on_by_itself_only_if_it_loses_nothing(replicas: in
         else:
             cluster.advance(30)
             assert cluster.serving() == []
+
+
+@pytest.mark.parametrize(
+    ("voters", "outgoing", "changes", "expected"),
+    [
+        ((1, 2), (), 0, True),
+        # the other voter was lost while a third one was being added
+        ((1, 2), (), 1, True),
+        ((1, 2), (), 2, False),
+        ((1, 2, 3), (1, 2), 0, True),
+        ((1, 2, 3), (1, 2), 1, False),
+        ((1, 2, 3), (), 0, False),
+    ],
+)
+def test_one_of_two_voters_has_all_entries_until_joint_consensus_may_have_ended(
+    voters, outgoing, changes, expected
+):
+    entries = [SimpleNamespace(kind=kind) for kind in (0, *[2] * changes)]
+    members = SimpleNamespace(voters=voters, outgoing=outgoing)
+    group = SimpleNamespace(replica=1, members=members, unapplied=lambda: entries)
+    assert has_all_entries(group) is expected
