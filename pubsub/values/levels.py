@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import Final
 
-__all__ = ["LEVEL", "LEVEL_1", "LEVEL_2", "LEVEL_3"]
+__all__ = ["LEVEL", "LEVEL_1", "LEVEL_2", "LEVEL_3", "LEVEL_4"]
 
 #: The releases that announce no level.
 LEVEL_1: Final = 1
@@ -26,5 +26,9 @@ LEVEL_2: Final = 2
 #: A stream goes on without removed servers: ``copies`` can mark one as gone, and the standing of a
 #: replica has its last term.
 LEVEL_3: Final = 3
+#: Streams have epochs, and the records of mirrors and sources name them.
+#: The digests of a handover cover all headers, and its markers cross leaf connections.
+#: MQTT sessions keep their channels when the session store changes its leader.
+LEVEL_4: Final = 4
 #: That of this release.
-LEVEL: Final = LEVEL_3
+LEVEL: Final = LEVEL_4
