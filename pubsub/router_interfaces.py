@@ -43,6 +43,7 @@ __all__ = [
     "IRouter",
     "IRouterBackend",
     "IRouterExtras",
+    "ISenderReports",
     "IServiceObserver",
     "IServiceTracker",
     "IStreamImports",
@@ -167,6 +168,18 @@ class ILinkExtras(Interface):
 
         The router may do other work between two of them. The iterator yields every subscription
         that exists from its start to its end; it may yield one twice.
+        """
+
+
+class ISenderReports(Interface):
+    """A ROUTE or LEAF link that tells where its messages come from. This is optional; without it, a
+    handover of a stream behind the link can store equal messages twice."""
+
+    def report_senders(on: bool) -> None:
+        """``on``: call ``sender_changed(sender)`` of the link's handler before the next message is
+        written, and from then on before each one that has another sender. The handler only writes.
+
+        ``sender`` is the handler of the server link on which the message has arrived, or ``None``.
         """
 
 

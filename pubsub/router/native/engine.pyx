@@ -15,7 +15,7 @@ from zope.interface import classImplements
 
 from pubsub.deprecation import deprecated
 from pubsub.interfaces import IEditingRouter, ILink, ILinkExtras, IRouter, IRouterExtras
-from pubsub.interfaces import LinkCounters, LinkOptions, PeerKind, ServerPeer
+from pubsub.interfaces import ISenderReports, LinkCounters, LinkOptions, PeerKind, ServerPeer
 from pubsub.router.adapters import complete_handler
 from pubsub.router.native.accounts import link_order
 from pubsub.router.native.backlog cimport deliver_long, drop_backlog, postpone
@@ -299,6 +299,9 @@ cdef class NativeLink:
 
     def write_ready(self):
         return write_descriptor(&self.conn)
+
+    def report_senders(self, bint on):
+        self.conn.reports_senders, self.conn.has_sender = on, False
 
     def write(self, bytes data):
         # Hooks answer with -ERR, which an MQTT client cannot read. No packet begins so.
@@ -613,5 +616,5 @@ cdef class NativeRouter(NativeGateways):
 
 DEFAULT_OPTIONS = LinkOptions()
 DEFAULT_PEER = ServerPeer()
-classImplements(NativeLink, ILink, ILinkExtras)
+classImplements(NativeLink, ILink, ILinkExtras, ISenderReports)
 classImplements(NativeRouter, IRouter, IRouterExtras, IEditingRouter)

@@ -9,6 +9,7 @@ This is one file because choosing the servers and writing their frames share the
 """
 
 from cpython.ref cimport PyObject
+from libc.stdint cimport uint64_t
 from libc.stdlib cimport free, realloc
 from libc.string cimport memchr, memcmp, memcpy
 
@@ -518,6 +519,8 @@ cdef int send_to_server(
         if drop_oversized(dest, m, subject, slen):
             # as if a later server had dropped it: a consumer must not take its reader for gone
             return 1
+    if dest.reports_senders:
+        report_sender(dest, origin)
     flush_if_full(core, dest)
     target.sub.delivered += 1
     if dest.allowed_replies != NULL and m.rlen:
@@ -526,6 +529,16 @@ cdef int send_to_server(
     if dest.pending > (core.max_pending if dest.kind == LEAF_KIND else core.max_pending_server):
         report_slow_consumer(dest)
     return 1
+
+
+cdef int report_sender(Conn* dest, Conn* origin) except -1:
+    """Tell the handler if the next frame has another sender. It only writes, so no link ends."""
+    cdef bint is_relayed = origin != NULL and origin.capabilities & SERVER
+    cdef uint64_t sender = origin.cid if is_relayed else 0
+    if not dest.has_sender or dest.sender != sender:
+        dest.sender, dest.has_sender = sender, True
+        (<object>dest.handler).sender_changed(<object>origin.handler if is_relayed else None)
+    return 0
 
 
 cdef bint drop_oversized(Conn* dest, Message* m, const char* subject, int slen) except -1:

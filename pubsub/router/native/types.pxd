@@ -432,6 +432,8 @@ cdef struct Conn:
     bint leaf_origins
     bint optimistic
     bint old_replies
+    # see ISenderReports
+    bint reports_senders
     # input: ``tail`` is the beginning of a verb, or of the argument of ``verb``; or the input that
     # arrived while it was paused, or that a later turn parses. It begins at ``tail_at``.
     char* tail
@@ -493,6 +495,9 @@ cdef struct Conn:
     PyObject* mqtt
     # the copy of its output that the thread of ``sending`` has, or NULL
     void* copy
+    # the cid of the server that was last reported as the sender, 0 for this one; if ``has_sender``
+    uint64_t sender
+    bint has_sender
 
 cdef struct Core:
     # Steps of a delivery in the units above ``delivery``, which does not depend on them.

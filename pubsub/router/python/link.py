@@ -17,6 +17,7 @@ from pubsub.interfaces import (
     ILink,
     ILinkExtras,
     ILinkHandler,
+    ISenderReports,
     LinkCounters,
     LinkOptions,
     PeerKind,
@@ -57,7 +58,7 @@ _NEVER = (0, 0)
 _PIECE = 1 << 20
 
 
-@implementer(ILink, ILinkExtras)
+@implementer(ILink, ILinkExtras, ISenderReports)
 class PythonLink(Link):
     """See :class:`~pubsub.interfaces.ILink`.
 
@@ -100,6 +101,7 @@ class PythonLink(Link):
         self.home = home
         self._peer = ServerPeer()
         self.peer_account: Account | None = None
+        self.sender = None
         self._options = LinkOptions()
         self._trace = False
         self.awaiting_connect = False
@@ -336,6 +338,10 @@ class PythonLink(Link):
         return -1
 
     # --- output -------------------------------------------------------------------------
+
+    def report_senders(self, on: bool) -> None:
+        """Begin or end the calls of the handler's ``sender_changed``."""
+        self.sender = -1 if on else None
 
     def write(self, data: bytes) -> None:
         """Queue protocol bytes in order with the messages."""

@@ -19,6 +19,7 @@ from pubsub.router.python.message_traces import send_traced
 from pubsub.router.python.on_behalf import drops_renamed, marked
 from pubsub.router.python.prefixes import imported_reply, without_prefix
 from pubsub.router.python.subscription import RemoteSubscription
+from pubsub.values.links import SERVER
 
 if TYPE_CHECKING:
     from pubsub.router.python.account import Account
@@ -207,10 +208,21 @@ class Targets:
                 # as if a later server had dropped it: a consumer must not take its reader for gone
                 return True
         head = self._head(account, link, subject, reply, queues, sizes)
+        if link.sender is not None:
+            self._report_sender(link)
         entry.delivered += 1
         link.expect_answer(reply)
         send_frame(link, account, head, payload)
         return True
+
+    def _report_sender(self, link: Link) -> None:
+        """Tell the handler if the next frame has another sender."""
+        publisher, cid, handler = self._publisher, 0, None
+        if publisher is not None and publisher.capabilities & SERVER:
+            cid, handler = publisher.cid, publisher.handler
+        if link.sender != cid:
+            link.sender = cid
+            link.handler.sender_changed(handler)  # type: ignore[attr-defined]
 
     def _send_hop(
         self,

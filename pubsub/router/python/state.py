@@ -74,8 +74,8 @@ class Link(ABC):
         "deliver_check", "handler", "home", "in_bytes", "in_msgs", "kind",
         "last_activity", "last_input", "mapped_replies", "message", "message_account", "mqtt",
         "no_deliveries", "out", "out_bytes", "out_msgs", "output_paused", "peer_account",
-        "pending_bytes", "publish_check", "remote_subs", "router", "shadow_accounts", "stalled",
-        "stalls", "subs", "subscribe_check", "undelivered", "verb", "waiting",
+        "pending_bytes", "publish_check", "remote_subs", "router", "sender", "shadow_accounts",
+        "stalled", "stalls", "subs", "subscribe_check", "undelivered", "verb", "waiting",
     )  # fmt: skip
 
     router: Router
@@ -85,6 +85,8 @@ class Link(ABC):
     cid: int
     home: Account
     peer_account: Account | None
+    #: the cid of the server that was last reported as the sender; ``None`` without reports
+    sender: int | None
     announce_first_ping: bool
     closed: bool
     no_deliveries: bool
