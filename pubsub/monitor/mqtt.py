@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import islice
+from itertools import filterfalse, islice
 from typing import TYPE_CHECKING, Any, cast
 
 from pubsub.errors import BadMonitorQuery
@@ -84,11 +84,10 @@ def mqttz(
         if client_id:
             chosen = [service.state.sessions.get(client_id.encode(errors="replace"))]
         else:
-            named = service.state.named.values()
-            first = min(max(offset, 0), len(named))
-            chosen = [
-                *islice(named, first, first + min(limit if limit > 0 else _LIMIT, len(named)))
-            ]
+            named, count = service.state.named.values(), service.state.persistent
+            listed = filterfalse(service.state.members.__contains__, named)
+            first = min(max(offset, 0), count)
+            chosen = [*islice(listed, first, first + min(limit if limit > 0 else _LIMIT, count))]
         figures["session_list"] = yield from collect(map(describe_session, filter(None, chosen)))
     return {
         "server_id": state.info.server_id,

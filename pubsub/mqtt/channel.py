@@ -8,8 +8,12 @@ leader of its replicas, or on a hub. A server opens a *channel* to it, and *atta
 each client. Both ends send lists of *operations*, usually one list in a turn.
 
 The lists of a channel are numbered, and are never repeated. A missing number, silence, a failed
-commit or a new leader ends the channel. Then the server opens another one, and attaches its clients
+commit or a failover ends the channel. Then the server opens another one, and attaches its clients
 again: see :mod:`pubsub.mqtt.clients.session`.
+
+From level 4 on, a channel outlasts a handover. The successor gets each list that the old leader has
+not taken, and the state of the channel: see :mod:`pubsub.mqtt.store.checkpoint`. Its own lists take
+another route, so the server holds them back until the last one of the old leader has arrived.
 
 An operation is its name, the id of a connection, and arguments. The store ignores those of a
 connection that has lost its session to another one. It sends nothing before the changes that it
@@ -43,10 +47,14 @@ __all__ = [
     "FROM_RETAINED",
     "FROM_STORE",
     "IS_DIRECT",
+    "KEEPS_MEMBERS",
     "KNOWS_DENIED",
     "MOST_BYTES",
+    "MOVED",
+    "MOVING",
     "NEARBY",
     "NOTES",
+    "PATIENCE",
     "READING",
     "ROWS",
     "NOTHING_RETAINED",
@@ -81,13 +89,20 @@ MOST_BYTES = 256 * 1024
 #: Flags in place of the id, which earlier releases ignore. In the first ``ping``: no server with
 #: another store is on the way. In ``welcome``: the store reads the operation ``denied``.
 IS_DIRECT = KNOWS_DENIED = 1
+#: In ``welcome`` and ``committed``: clean sessions with shared subscriptions outlast the channel.
+KEEPS_MEMBERS = 2
+#: In ``pong``: a handover begins; this is the first operation of the successor.
+MOVING, MOVED = 1, 2
+#: A session waits for the next store so many times ``js_api_timeout``: the first request may go to
+#: the dead leader, and the next leader has to read the stream.
+PATIENCE = 4
 
 
 @dataclass
 class Nearby:
     """How a server and a store with the same router exchange operations without encoding them."""
 
-    receive: Callable[[list[Operation]], None]
+    receive: Callable[[int, list[Operation]], None]
     #: The server's lists by their numbers. It publishes an empty list in place of each, which keeps
     #: the order with its messages.
     lists: dict[int, list[Operation]]
@@ -95,6 +110,8 @@ class Nearby:
     unattached: Mapping[bytes, Any]
     #: set by the store: whether it has nothing to end or to commit for a client id
     is_unknown: Callable[[bytes], bool] | None = None
+    #: set by the store: a successor in another process may get the lists, so they are encoded
+    may_move: bool = False
 
 
 #: The channels that servers in this process have opened, by the ``id`` of their router and their
@@ -163,6 +180,7 @@ TO_STORE = (
             "attach": (int, (bytes, str, bool, *[int] * 6, bool, int, int, bool, bool), [WILL]),
             "denied": (int, [str]),
             "start": (int,),
+            "rejoin": (int, bytes),
             "subscribe": (int, [_FILTER]),
             "unsubscribe": (int, [(bytes, bytes)]),
             "reading": (int, *READING),

@@ -17,6 +17,8 @@ _HEAD = struct.Struct(">x8sII")
 _LONGEST = 32 * 1024
 #: Incomplete messages, and their bytes. A sender completes one message before it begins the next.
 _MOST, _MOST_BYTES = 64, 256 * 1024 * 1024
+#: The bytes of them that move to another server.
+_SAVED_BYTES = 16 * 1024 * 1024
 
 
 def cut(data: bytes, max_payload: int) -> list[bytes]:
@@ -33,6 +35,18 @@ class Pieces:
 
     def __init__(self) -> None:
         self._begun: dict[bytes, bytearray] = {}
+
+    def save(self) -> list[tuple[bytes, bytes]]:
+        """The latest incomplete messages, each as the arguments of :meth:`restore`."""
+        saved, size = [], 0
+        for key, data in reversed(self._begun.items()):
+            if (size := size + len(data)) <= _SAVED_BYTES:
+                saved.append((key, bytes(data)))
+        return saved
+
+    def restore(self, key: bytes, data: bytes) -> None:
+        """Go on with a message whose first pieces another server has received."""
+        self._begun[key] = bytearray(data)
 
     def join(self, payload: bytes) -> bytes | None:
         """Return the message that a payload completes, if it does."""

@@ -120,11 +120,11 @@ def test_records_of_each_version_are_read(tmp_path: Path, stored: Any) -> None:
 
 
 def test_records_of_a_later_version_are_refused_untouched(tmp_path: Path) -> None:
-    _write(tmp_path, [*_STORED, (b"s.n", b"", b"\x03")])
+    _write(tmp_path, [*_STORED, (b"s.n", b"", b"\x09")])
     with _running(tmp_path) as inside:
         wait_for(lambda: inside.stream().service.problem)
         (problem,) = inside.call(lambda server: server.jetstream_problems())
-        assert "has version 3, this server reads 2" in problem.text
+        assert "has version 9, this server reads 3" in problem.text
         store = inside.stream().stream.store
         assert store.messages == store.last_seq == len(_STORED) + 1
 

@@ -67,6 +67,7 @@ class HostedStream:
     :param origins: copies the messages of other streams.
     :ivar listed_consumers: the sorted names of the consumers without those of mirrors and sources.
     :ivar take_over: in a handover, the steps that subscribe the stream and its consumers instead.
+    :ivar is_handed_over: whether it has started with these steps.
     :ivar on_listening: called when all has subscribed, with the subscriptions of the service.
     """
 
@@ -99,6 +100,7 @@ class HostedStream:
         #: by consumer: the subject of each sid
         self._sids: dict[str, dict[bytes, bytes]] = {}
         self.take_over: Steps[None] | None = None
+        self.is_handed_over = False
         self.on_listening: Callable[[Sequence[Entrance]], object] = len
         self._group = queue_group(stream.context.account.domain)
         self.origins = origins
@@ -172,7 +174,7 @@ class HostedStream:
             yield from self.pullers.notify()
         else:
             yield from self.take_over
-            self.take_over = None
+            self.take_over, self.is_handed_over = None, True
             yield from self.listen()
             # a request sees what its client has sent before
             yield from self._sink.drained()
@@ -240,9 +242,13 @@ class HostedStream:
 
     def drained(self) -> Steps[None]:
         """Wait until all that has arrived at the entrances has its answer."""
+        # the service learns in this very turn that it has lost its entrances
+        return self._drain(self.service.drained() if self.service is not None else None)
+
+    def _drain(self, of_service: Steps[None] | None) -> Steps[None]:
         yield from self._sink.drained()
         yield from self._inbox.drained()
-        yield from self.service.drained() if self.service is not None else ()
+        yield from of_service or ()
         context, answered = self.stream.context, Deferred[object]()
         while self._direct.running and not context.closed:
             yield deferLater(context.clock, TURN)

@@ -28,6 +28,8 @@ def _sessions(state: IServerState) -> Iterator[tuple[_Key, _Counts]]:
     for account in [each["account"] for each in account_figures(state)]:
         service = session_service(state, account)
         for each in [*service.state.named.values()] if service and service.state else ():
+            if not each.is_persistent:
+                continue
             filters = len(each.read_filters())
             counts = len(each.waiting or ()), len(each.flights), each.dropped, filters
             yield (account, each.client_id), (*counts, each.offline_since)

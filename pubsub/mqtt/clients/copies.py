@@ -40,7 +40,7 @@ class PendingCopies:
     def tick(self) -> None:
         """Do the work of each second."""
         tickets, channel = self._tickets, self._channel
-        self._since_expiry += 1
+        self._since_expiry = 0 if channel.is_moving else self._since_expiry + 1
         if self._since_expiry >= self._context.options.mqtt.js_api_timeout:
             self._expire()
         if not self._can_wait:
@@ -48,7 +48,7 @@ class PendingCopies:
         if tickets.is_patient and not channel.is_open and not channel.patience:
             tickets.is_patient = False
             self._expire(2)
-        if channel.is_nearby:
+        if channel.is_nearby and not channel.is_moving:
             self.store_answered()
         if tickets.is_suspended(RETAINED):
             channel.relocate_retained()

@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 from functools import partial
+from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 from twisted.logger import LogLevel
@@ -36,10 +37,14 @@ __all__ = ["Deliveries"]
 _QOS, _QOS_2 = 6, 4
 #: Seconds after which nats-server repeats a message by default, which a client may be waiting for.
 _STUCK = 30.0
+_TOKEN = itemgetter(0)
 
 
 class Deliveries:
-    """The messages of the store for one connection."""
+    """The messages of the store for one connection.
+
+    :ivar tokens: those that a clean session has yet to acknowledge; ``None`` for a persistent one.
+    """
 
     __slots__ = (
         "_ack_wait",
@@ -49,11 +54,13 @@ class Deliveries:
         "_spare",
         "_unanswered",
         "_waiting",
+        "tokens",
     )
 
     def __init__(self, session: ClientSession) -> None:
         client = session.client
         self._session = session
+        self.tokens: set[int] | None = None if session.name else set()
         #: what the link's window has no room for; the store's own window bounds it
         self._waiting: deque[Any] | None = None
         may_repeat = client.version < 5 and session.name
@@ -72,6 +79,8 @@ class Deliveries:
         waiting = self._waiting or deque()
         done: list[int] = []
         waiting += run
+        if self.tokens is not None:
+            self.tokens.update(map(_TOKEN, run))
         is_persistent, has_identifiers = bool(session.name), session.has_identifiers
         if COMPILED and not self._ack_wait and not session.withheld:
             allows = None if session.client.permissions() is None else self._is_allowed
@@ -88,7 +97,7 @@ class Deliveries:
                     continue
             elif subject and session.withheld and self._withhold(subject, headers, payload):
                 continue
-            if not subject or (flags & DUP and flags & _QOS_2):
+            if is_persistent and (not subject or (flags & DUP and flags & _QOS_2)):
                 # the client may hold this id, even if it must not get the message again
                 self._release({token: mqtt.reserve(token)})
             else:
@@ -97,10 +106,15 @@ class Deliveries:
         if waiting:
             mqtt.wants_room = True
         if done:
-            session.send("acknowledged", pack_ids(done))
+            self._settle(done)
         may_expect_repeats = is_persistent and session.client.version < 5
         if may_expect_repeats and not self._ack_wait and self._deadline is None:
             self._watch_window()
+
+    def _settle(self, tokens: list[int]) -> None:
+        if self.tokens:
+            self.tokens.difference_update(tokens)
+        self._session.send("acknowledged", pack_ids(tokens))
 
     def _watch_window(self) -> None:
         session = self._session
@@ -151,7 +165,7 @@ class Deliveries:
             self._unanswered.pop(packet_id, None)
         done = [token for kind, _, token in events if kind != PUBREC]
         if done:
-            session.send("acknowledged", pack_ids(done))
+            self._settle(done)
         if len(done) < len(events):
             received = {token: packet_id for kind, packet_id, token in events if kind == PUBREC}
             session.send("received", pack_ids(received))
@@ -204,6 +218,8 @@ class Deliveries:
 
     def interrupt(self) -> None:
         """The channel has ended. The next one brings again what was not written."""
+        if self.tokens:
+            self.tokens.difference_update(map(_TOKEN, self._waiting or ()))
         self._waiting = self._spare = None
 
     def stop(self) -> None:

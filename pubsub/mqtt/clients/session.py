@@ -3,6 +3,9 @@
 A persistent session outlives its channel. The operations for which the client waits are sent again
 on the next one, which changes nothing if they were committed. The new store may lack the latest
 packet ids with QoS 1, so it starts to send only when the client has acknowledged all it has.
+
+In a cluster, a clean session with a shared subscription outlives its channel, too. Its window may
+never be empty, as other messages share it, so it tells the new store which tokens are in use.
 """
 
 from __future__ import annotations
@@ -14,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 from twisted.logger import LogLevel
 
 from pubsub.errors import ClosedState
-from pubsub.mqtt.channel import WILL_WAIT, Attach
+from pubsub.mqtt.channel import PATIENCE, WILL_WAIT, Attach
 from pubsub.mqtt.clients import connect, subscriptions
 from pubsub.mqtt.clients.deliveries import Deliveries
 from pubsub.mqtt.encoding import pack_ids, unpack_ids
@@ -40,9 +43,6 @@ _WINDOW_BYTES = 4 * 1024 * 1024
 _CONFIRMED = frozenset(
     {"subscribe", "unsubscribe", "reading", "page", "received", "released", "sync"}
 )
-#: A persistent session waits for the next store so many times ``js_api_timeout``: the first request
-#: may go to the dead leader, and the next leader has to read the stream.
-_PATIENCE = 4
 #: Two connections that begin within so many seconds have no order: the kernel's clock is coarse.
 _SIMULTANEOUS = 0.02
 #: Clean starts that are kept for the next channel: some megabytes.
@@ -119,7 +119,7 @@ class ClientSession:
         self._channel = 0
         self._deadline: Deadline | None = None
         self._syncs: list[Callable[[], object]] = []
-        #: the operations of a persistent session that the next channel has to get
+        #: the operations that the next channel has to get
         self._unconfirmed: list[Operation] = []
 
     @property
@@ -129,6 +129,12 @@ class ClientSession:
         return channel.is_open and channel.number == self._channel and not self.is_closed
 
     @property
+    def is_stored(self) -> bool:
+        """Whether the next store should know the session."""
+        is_member = self.deliveries is not None and self.account.channel.keeps_members
+        return bool(self.name or (is_member and self._epoch))
+
+    @property
     def window_bytes(self) -> int:
         """The bytes that the store sends without an acknowledgement."""
         return min(_WINDOW_BYTES, self.client.context.options.max_pending // 4)
@@ -136,7 +142,7 @@ class ClientSession:
     def send(self, name: str, *arguments: object) -> None:
         """Send an operation to the store."""
         operation, is_attached = (name, self.cid, *arguments), self.is_attached
-        if self.name and (name in _CONFIRMED or (name == "acknowledged" and not is_attached)):
+        if name in _CONFIRMED or (name == "acknowledged" and not is_attached):
             self._unconfirmed.append(operation)
         if is_attached:
             self.account.channel.send(operation)
@@ -264,11 +270,11 @@ class ClientSession:
         """Wait for the next channel if this one has ended, or close a client that cannot."""
         if self.is_closed or self.is_attached:
             return
-        if self.name and self.deliveries is not None:
+        if self.is_stored and self.deliveries is not None:
             self.deliveries.interrupt()
             if self._deadline is None:
                 context = self.client.context
-                seconds = _PATIENCE * context.options.mqtt.js_api_timeout
+                seconds = PATIENCE * context.options.mqtt.js_api_timeout
                 self._deadline = context.deadlines.add(seconds, ClientSession._give_up, self)
         elif self.name or self.deliveries is not None:
             # it was still resuming; or its groups may have ended, since no record has them
@@ -342,6 +348,8 @@ class ClientSession:
                 self._give_up()
             elif name and self._deadline is not None:
                 self._start()
+            elif self._deadline is not None:
+                self._rejoin(is_present)
             return
         client.context.deadlines.cancel(self._deadline)
         self._deadline, self.name = None, name
@@ -354,6 +362,16 @@ class ClientSession:
         if name:
             self.use_store()
         self.go_on()
+
+    def _rejoin(self, is_present: bool) -> None:
+        """Go on with the shared subscriptions of a clean session, if the store has kept them."""
+        if not is_present or self.deliveries is None:
+            self._give_up()
+            return
+        self.client.context.deadlines.cancel(self._deadline)
+        self._deadline = None
+        self.send_denied()
+        self.send("rejoin", pack_ids(self.deliveries.tokens or ()))
 
     def ended(self, reason: int) -> None:
         """The store has refused the session, or has taken it away."""
@@ -385,8 +403,7 @@ class ClientSession:
     def synced(self) -> None:
         """The oldest :meth:`sync` has ended."""
         if self._syncs:
-            if self.name:
-                del self._unconfirmed[: self._unconfirmed.index(("sync", self.cid)) + 1]
+            del self._unconfirmed[: self._unconfirmed.index(("sync", self.cid)) + 1]
             self._syncs.pop(0)()
 
     # the client
@@ -395,7 +412,7 @@ class ClientSession:
         """Process the acknowledgements for messages of the store."""
         if self.deliveries is not None:
             self.deliveries.acknowledged(events)
-            if self._deadline is not None:
+            if self.name and self._deadline is not None:
                 self._start()
 
     def released(self, packet_ids: list[int]) -> None:
@@ -415,7 +432,7 @@ class ClientSession:
         if will is not None and not (client.is_accepted and client.may_publish(will.subject)):
             will = None
         channel = self.account.channel
-        if self.name and client.context.options.has_links:
+        if self.is_stored and client.context.options.has_links:
             channel.note("left", self.client_id, self._epoch, self.expiry, will is not None)
         else:
             self.send("detach", self.expiry, will is not None)

@@ -17,8 +17,12 @@ from pubsub.mqtt import names
 from pubsub.mqtt.channel import (
     FROM_STORE,
     IS_DIRECT,
+    KEEPS_MEMBERS,
     KNOWS_DENIED,
+    MOVED,
+    MOVING,
     NEARBY,
+    PATIENCE,
     ROWS,
     WILL_GRACE,
     Nearby,
@@ -74,6 +78,8 @@ class StoreChannel:
     :ivar number: counts the channels.
     :ivar problem: why it is not open.
     :ivar is_refused: the account has no JetStream, so there is no use in waiting.
+    :ivar is_moving: the store is in a handover, which delays its answers.
+    :ivar keeps_members: whether the last store has announced ``KEEPS_MEMBERS``.
     :ivar notes: by number, those that no store has confirmed.
     :ivar retained: the subject for requests of retained messages.
     """
@@ -92,6 +98,7 @@ class StoreChannel:
         self._received = received
         self._lost = lost
         self.is_open = self.is_nearby = self.is_refused = self.knows_denied = False
+        self.is_moving = self.keeps_members = False
         self.problem, self.domain = "JetStream has not answered yet", ""
         self.retained = self._store = self._subject = b""
         self._closed_since = context.clock.seconds()
@@ -103,6 +110,8 @@ class StoreChannel:
         #: A will is among the operations only if its client is back, to precede the next CONNACK.
         self._outgoing: deque[Operation] = deque()
         self._incoming: deque[Operation] = deque()
+        #: by number, the lists of a successor that have overtaken those of the old leader
+        self._early: dict[int, list[Operation]] = {}
         self.notes: dict[int, Operation] = {}
         self._last_note = self._seconds_open = 0
         #: the connections whose wills wait for their acknowledgements
@@ -202,6 +211,8 @@ class StoreChannel:
                 self._store, encode((subject, self._sent + 1, [("bye", 0)]))
             )
         self._incoming.clear()
+        self._early.clear()
+        self.is_moving = False
         self._outgoing = deque(each for each in self._outgoing if type(each) is _Will)
         if self._is_stopped:
             return
@@ -224,9 +235,10 @@ class StoreChannel:
         self._seconds_open += 1
         if self.is_open and self._seconds_open == 2:
             self._has_lasted()
-        if self.is_open and not self.is_nearby:
+        if self.is_open and (self.is_moving or self._early or not self.is_nearby):
             self._silence += 1
-            if self._silence > max(self._context.options.mqtt.js_api_timeout, _LEAST_SILENCE):
+            limit = max(self._context.options.mqtt.js_api_timeout, _LEAST_SILENCE)
+            if self._silence > limit * (PATIENCE if self.is_moving and not self._early else 1):
                 self._end(_SILENT)
             else:
                 self.send(("ping", 0))
@@ -324,7 +336,7 @@ class StoreChannel:
 
     def _publish(self, operations: list[Operation]) -> None:
         self._sent += 1
-        if self.is_nearby and self.is_open:
+        if self.is_nearby and self.is_open and not self._nearby.may_move:
             self._nearby.lists[self._sent] = operations
             operations = []
         if not self._publisher.publish_long(
@@ -332,35 +344,48 @@ class StoreChannel:
         ):
             self._end(_NO_STORE)
 
-    def _passed(self, operations: list[Operation]) -> None:
+    def _passed(self, number: int, operations: list[Operation]) -> None:
         self.is_nearby = True
-        self._incoming += operations
+        self._incoming.append(("list", number, operations))
         self._work.plan()
 
     def _message_received(self, message: InternalMessage) -> None:
         if message.subject != self._subject:
             return
-        self._silence = 0
+        self.is_nearby = False
+        if not self._early:
+            self._silence = 0
         if (data := self._publisher.pieces.join(message.payload)) is None:
             return
         # one read can bring many lists
         self._incoming.append(("encoded", 0, data))
         self._work.plan()
 
-    def _decode(self, data: bytes) -> list[Operation]:
-        self._expected += 1
+    def _decode(self, data: bytes) -> Operation:
         try:
             number, operations = decode(data, FROM_STORE)
             for fields in operations:
                 if fields[0] in ROWS:
                     at, shape = ROWS[fields[0]]
                     fields[at] = unpack_rows(fields[at], shape)
-            if number != self._expected:
-                text = "a message of their store was lost" if number else "their store has stopped"
-                operations = [("reset", 0, text)]
         except ValueError as error:
-            operations = [("reset", 0, f"a message of their store cannot be read: {error}")]
-        return [*operations]
+            return "reset", 0, f"a message of their store cannot be read: {error}"
+        return "list", number, operations
+
+    def _take(self, number: int, operations: list[Operation]) -> None:
+        """Put the operations of a list first, if it is the next one."""
+        early = self._early
+        if number == self._expected + 1:
+            self._expected, self._silence = number, 0
+            if number + 1 in early:
+                self._incoming.appendleft(("list", number + 1, early.pop(number + 1)))
+            self._incoming.extendleft(reversed(operations))
+        elif number > self._expected and (early or ("pong", MOVED) in map(tuple, operations[:1])):
+            if not early:
+                self._silence = 0
+            early[number] = operations
+        else:
+            self._end("a message of their store was lost" if number else "their store has stopped")
 
     def _do_work(self) -> None:
         """Process and send operations. This is never called from within the router or the store."""
@@ -371,18 +396,24 @@ class StoreChannel:
             while incoming and seconds() < end:
                 operation = incoming.popleft()
                 if operation[0] == "encoded":
-                    incoming.extendleft(reversed(self._decode(operation[2])))
+                    operation = self._decode(operation[2])
+                if operation[0] == "list":
+                    self._take(*operation[1:])
                     continue
                 if operation[0] == "reset":
                     self._end(operation[2])
                     continue
                 if operation[0] == "welcome":
                     self.knows_denied = bool(operation[1] & KNOWS_DENIED)
+                    self.keeps_members = bool(operation[1] & KEEPS_MEMBERS)
                     self._opened()
+                elif operation[0] == "pong" and operation[1]:
+                    self.is_moving = operation[1] == MOVING
                 elif operation[0] == "noted":
                     self.notes.pop(operation[1], None)
                 elif operation[0] == "committed":
                     self._commits.append((seconds(), operation[2]))
+                    self.keeps_members = bool(operation[1] & KEEPS_MEMBERS)
                 self._received(operation)
             self.flush(end := seconds() + TURN / 2)
             self._publish_wills(end)

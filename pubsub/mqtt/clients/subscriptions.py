@@ -145,7 +145,7 @@ def _add(session: ClientSession, wanted: Filter, options: int, identifier: int) 
         reason = Reason.TOPIC_FILTER_INVALID
     elif is_stored and (count > MAX_FILTERS or size > _MAX_FILTER_BYTES):
         reason = Reason.QUOTA_EXCEEDED
-    elif is_stored and not (session.name or session.is_attached):
+    elif is_stored and not (session.is_stored or session.is_attached):
         reason = Reason.UNSPECIFIED_ERROR
     else:
         # the store chooses among all members of a group, also those with QoS 0

@@ -28,7 +28,7 @@ def describe_session(session: StoredSession) -> dict[str, Any]:
     return {
         "client_id": session.client_id.decode(errors="replace"),
         "connected": session.attachment is not None,
-        "persistent": bool(session.name),
+        "persistent": session.is_persistent,
         **omit_empty(
             user=session.user,
             offline_since=since and rfc3339(since),

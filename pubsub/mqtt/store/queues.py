@@ -100,7 +100,8 @@ class Queues:
         self._cache: dict[int, _Message] = {}
         self._cached = 0
         self._unstored: dict[int, _Message] = {}
-        self._unstored_room = _UNSTORED_BYTES
+        # in a cluster, the members of a group outlive this server
+        self._unstored_room = _UNSTORED_BYTES if stream.account.cluster is None else 0
         #: The record of a member that joins later may name one, so each store has its own numbers.
         self._last_unstored = UNSTORED + int.from_bytes(os.urandom(6), "big")
         self.runs: Any = None
@@ -282,7 +283,7 @@ class Queues:
                 del session.flights[packet_id]
                 if group.ended:
                     self.release(seq)
-                else:
+                elif seq:
                     heappush(group.returned, seq)
                     self.ready[group] = None
         # a dictionary does not shrink
@@ -333,15 +334,19 @@ class Queues:
             group.free[session] = self.ready[group] = None
 
     def _repeat(self, attachment: Attachment, run: list[_Delivery]) -> None:
-        """Send again what an earlier connection has not acknowledged."""
-        repeats, flights, size = attachment.repeats, attachment.session.flights, 0
+        """Send again what an earlier connection or channel has not acknowledged."""
+        session = attachment.session
+        repeats, flights, size = attachment.repeats, session.flights, 0
+        # No earlier connection has had later messages, and this one holds none of their ids.
+        since = session.since if session.is_persistent else 0
         while repeats and len(run) < _RUN and size < MOST_BYTES:
             packet_id = repeats[-1]
             seq, flags, identifier, _, _ = flights.get(packet_id, RELEASED)
             message = self._load(seq) if seq else None
             repeats.pop()
             if message is not None:
-                run.append((packet_id, flags | DUP, identifier, *message[:3]))
+                flags |= 0 if since <= seq < UNSTORED else DUP
+                run.append((packet_id, flags, identifier, *message[:3]))
                 size += len(message[2])
             elif seq and not flags & _QOS_2:
                 self.settle(attachment, (packet_id,), final=True)

@@ -8,16 +8,18 @@ subject                     content
                             subscription id: a retained one, for example
 ``s.s``                     a session: client id, user, expiry, limit, filters, delayed will
 ``p.p``                     its progress: cursor, messages in flight, held packet ids, offline since
-``g.NAME``                  the progress of a shared subscription with a persistent member
+``g.NAME``                  the progress of a shared subscription with a member that has records
 ``r.NAME``                  the filters or the position of a session's reading of retained messages
 ``w.w``                     a will that the next store may have to publish; one record for each
+``c.c``                     during a handover, a part of its :mod:`~pubsub.mqtt.store.checkpoint`
 =========================== =======================================================================
 
 ``NAME`` is random, so what a crash leaves of an earlier session belongs to no later one. All but
 messages begin with the version of their format. Sessions and progress replace earlier records.
 
 ``s.s`` and ``p.p`` have version 2: ``NAME``, a dot, and a record of version 1, whose subjects were
-``s.NAME`` and ``p.NAME``. The index of these took memory for each offline session.
+``s.NAME`` and ``p.NAME``. The index of these took memory for each offline session. Version 3, from
+level 4 on, is the same for a clean session, whose name begins with ``~``.
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.service_writer import ServiceWriter
 from pubsub.mqtt.channel import WILL, WillMessage
 from pubsub.mqtt.encoding import decode, encode, pack_ids, unpack_ids
-from pubsub.mqtt.store.state import UNSTORED, Flight, Group, Queue, StoredSession
+from pubsub.mqtt.store.state import CLEAN, UNSTORED, Flight, Group, Queue, StoredSession
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext
@@ -42,8 +44,8 @@ if TYPE_CHECKING:
 
 __all__ = ["Records", "new_name", "read_group", "read_progress", "read_session", "split_name"]
 
-#: the first byte of a record, and of one that begins with its name
-_VERSION, _NAMED = 1, 2
+#: the first byte of a record, of one that begins with its name, and of that of a clean session
+_VERSION, _NAMED, _OF_CLEAN = 1, 2, 3
 #: expiry, ``max_queued``; the sizes of the client id, the user and the will, which follow, as do
 #: the packed filters
 _SESSION = struct.Struct(">BQQIII")
@@ -65,12 +67,12 @@ def new_name() -> bytes:
 
 def _head(layout: struct.Struct, data: bytes) -> tuple[int, ...]:
     if not data or data[0] != _VERSION:
-        raise ValueError(f"its format has version {sum(data[:1])}, this server reads {_NAMED}")
+        raise ValueError(f"its format has version {sum(data[:1])}, this server reads {_OF_CLEAN}")
     return layout.unpack_from(data)
 
 
 def _named(name: bytes, data: bytes) -> bytes:
-    return b"%c%b.%b" % (_NAMED, name, data)
+    return b"%c%b.%b" % (_OF_CLEAN if name[:1] == CLEAN else _NAMED, name, data)
 
 
 def split_name(token: bytes, data: bytes) -> tuple[bytes, bytes]:
@@ -79,7 +81,7 @@ def split_name(token: bytes, data: bytes) -> tuple[bytes, bytes]:
     :param token: the end of its subject.
     :raises ValueError: it is malformed.
     """
-    if data and data[0] == _NAMED:
+    if data and data[0] in (_NAMED, _OF_CLEAN):
         token, data = data[1:].split(b".", 1)
     return token, data
 

@@ -15,13 +15,16 @@ from typing import TYPE_CHECKING, Any
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.errors import ApiError, OutcomeUnknown
 from pubsub.jetstream.interfaces import IStreamService
 from pubsub.mqtt import names
 from pubsub.mqtt.channel import (
     IS_DIRECT,
+    KEEPS_MEMBERS,
     KNOWS_DENIED,
     MOST_BYTES,
+    MOVED,
+    MOVING,
     NEARBY,
     NOTES,
     ROWS,
@@ -36,6 +39,7 @@ from pubsub.mqtt.publisher import Publisher
 from pubsub.mqtt.sparkplug import BIRTHS
 from pubsub.mqtt.store.base import StreamService
 from pubsub.mqtt.store.bridge import BRIDGES, publish_for_nats, retain_birth
+from pubsub.mqtt.store.checkpoint import Checkpoint
 from pubsub.mqtt.store.conversion import convert
 from pubsub.mqtt.store.intake import SessionIntake
 from pubsub.mqtt.store.interest import SessionInterest
@@ -47,7 +51,7 @@ from pubsub.mqtt.store.streams import StreamWatch
 from pubsub.router.internal import Entrance, MessageSink
 from pubsub.router.reserved import ALL_MESSAGES
 from pubsub.router.subjects import is_publishable
-from pubsub.steps import complete, for_each, wait_until
+from pubsub.steps import awaited, complete, for_each, wait_until
 from pubsub.store_interfaces import StoreFailed
 from pubsub.values.links import TURN
 from pubsub.wire.mqtt.headers import expires_at
@@ -81,7 +85,7 @@ class SessionService(StreamService):
     """The service of ``$MQTT_state``.
 
     :param options: returns the present options of this server.
-    :ivar state: ``None`` until the stream is read.
+    :ivar state: ``None`` until the stream is read, and from the checkpoint of a handover on.
     """
 
     #: the second since which the input waits for the disk
@@ -97,7 +101,7 @@ class SessionService(StreamService):
     ) -> None:
         super().__init__(hosted, lambda message: expires_at(message.headers))
         self.problem = ""
-        self.listens_later, self._listening = True, hosted.listening
+        self.listens_later, self._hosted = True, hosted
         self.state: SessionStore | None = None
         self._account, self._router, self._publisher = account, router, publisher
         self._options = options
@@ -108,8 +112,8 @@ class SessionService(StreamService):
         self._writing: IDelayedCall | None = None
         self._sink = MessageSink(router, account.name, account.clock, account.slices, self._receive)
         self._interest: SessionInterest | None = None
-        #: the channels whose messages may have to pass a server with another store
-        self._indirect: set[bytes] = set()
+        #: ``KEEPS_MEMBERS``, once all members have records
+        self._flags = 0
         self._space = SpaceWatch()
         self._watch = StreamWatch(account, self._publisher, self.run, self._broadcast)
 
@@ -142,9 +146,12 @@ class SessionService(StreamService):
         self.run(self._read(self._opening))
 
     def _read(self, state: SessionStore) -> Steps[None]:
+        checkpoint = Checkpoint(state, self._publisher.pieces)
+        state.wills.pause()
         try:
             streams = yield from self._watch.read_all()
             yield from recover(state)
+            yield from self._take(checkpoint)
             yield from self.taken_over()
             yield from convert(state, self._account, self._publisher, streams)
         except (ApiError, StoreFailed) as error:
@@ -156,12 +163,31 @@ class SessionService(StreamService):
             self._next_attempt += _REFRESH if isinstance(error, StoreFailed) else 0
             return
         self.state, self._intake, self.problem = state, SessionIntake(state), ""
+        self._flags = KEEPS_MEMBERS * state.has_successors
+        for server in checkpoint.servers.values():
+            server.prompt.append(("pong", MOVED))
+            self._add(server, checkpoint.streams)
+        if checkpoint.servers:
+            self._send_prompt()
+            self._flush(state)
         self._listen((*ALL_MESSAGES, self.address))
         if self._interest is not None:
             self._interest.start()
-        self._listening()
+        self._hosted.listening()
         # only now, since a will that is due needs the store
+        state.wills.resume()
         self._run_change(state.limit_offline(self._options().mqtt))
+
+    def _take(self, checkpoint: Checkpoint) -> Steps[None]:
+        """Go on from a checkpoint, if this server has buffered the traffic since."""
+        try:
+            if self._hosted.is_handed_over:
+                yield from checkpoint.read()
+        except (StoreFailed, ValueError) as error:
+            text = "Account {account}: MQTT sessions go on as after a failover: {error}"
+            self._log.warn(text, account=self._account.name, error=str(error))
+        yield from checkpoint.remove()
+        yield from checkpoint.restore()
 
     def _listen(self, subjects: Sequence[bytes]) -> None:
         complete(self._sink.listen(subjects))
@@ -172,28 +198,79 @@ class SessionService(StreamService):
         return found + (self._interest.entrances() if self._interest is not None else [])
 
     def drained(self) -> Steps[None]:
-        """Process what has arrived, and write the progress."""
+        """Process what has arrived, and write what the successor needs."""
+        if self.state is None or not self.state.has_successors:
+            return self._write_progress()
+        # at once: the successor would get the copy of a will, and publish that will again
+        self.state.wills.pause()
+        self._broadcast(("pong", MOVING))
+        return self._hand_over(self.state)
+
+    def _write_progress(self) -> Steps[None]:
         yield from self._sink.drained()
         yield wait_until(self.stream.clock, lambda: self._publisher.is_idle, _LAST_CALLS)
         if self.state is not None:
             yield from self.guarded(self.state.records.catch_up(), self.epoch)
 
-    def revert(self) -> None:
-        """Drop the state and the channels. The next :meth:`tick` reads the stream again."""
+    def _hand_over(self, state: SessionStore) -> Steps[None]:
+        yield from self._sink.drained()
+        if not self._publisher.is_idle:
+            yield from self._commit()
+            yield wait_until(self.stream.clock, lambda: self._publisher.is_idle, _LAST_CALLS)
+        if self.state is state and not self._flags:
+            yield from self.guarded(self._changing(self._keep_members(state)), self.epoch)
+        if self.state is state:
+            self._flush(state)
+            self._freeze()
+            yield from self.guarded(self._write_checkpoint(state), self.epoch)
+
+    def _write_checkpoint(self, state: SessionStore) -> Steps[None]:
+        servers, streams = [*self._servers.values()], [*self._publisher.streams.by_stream]
+        checkpoint = Checkpoint(state, self._publisher.pieces)
+        state.records.moved.update(dict.fromkeys(state.records.changed))
+        yield from state.records.catch_up()
+        yield from checkpoint.begin(servers, streams)
+        # the last operations wait for their commit
+        if not (yield from self._commit()):
+            return
+        for server in servers:
+            yield from self._encode(server)
+        checkpoint.complete(servers)
+        self._servers.clear()
+
+    def _commit(self) -> Steps[bool]:
+        try:
+            yield from awaited(self.stream.commits.outcome())
+        except (OutcomeUnknown, StoreFailed):
+            # the stream reports that, and the channels end with it
+            return False
+        return True
+
+    def _keep_members(self, state: SessionStore) -> Steps[None]:
+        """Write the records of those that have subscribed at a lower level of the cluster."""
+        yield from for_each([*state.sessions.values()], state.keep_member)
+        self._flags, self._announced = KEEPS_MEMBERS, -1
+
+    def _freeze(self) -> None:
+        """End all work that changes the state."""
         self.epoch += 1
         if self._opening is not None:
             self._opening.deadlines.stop()
             self._opening.wills.is_stopped = True
         if self._writing is not None and self._writing.active():
             self._writing.cancel()
-        self.state = self._opening = self._writing = None
+        self.state = self._writing = None
+
+    def revert(self) -> None:
+        """Drop the state and the channels. The next :meth:`tick` reads the stream again."""
+        self._freeze()
+        self._opening = None
         self._is_awake = self._is_in_use = False
         self._next_attempt = self._seconds
         self._listen(())
         if self._interest is not None:
             self._interest.close()
         self._interest = None
-        self._indirect.clear()
         while self._servers:
             self._reset(self._servers.popitem()[0])
 
@@ -229,9 +306,11 @@ class SessionService(StreamService):
         # the pings of other servers wait with all input
         if self._seconds - self._congested_since < 2:
             self._find_dead_servers(state)
+        if state.has_successors and not self._flags:
+            self._run_change(self._keep_members(state))
         if self._announced != (seq := self.stream.store.last_seq):
             self._announced = seq
-            news = {server: [("committed", 0, seq)] for server in self._servers.values()}
+            news = {server: [("committed", self._flags, seq)] for server in self._servers.values()}
             self.stream.commits.after(partial(self._send_all, news), confirmed=False)
         if state.options != self._options().mqtt:
             self._run_change(state.limit_offline(self._options().mqtt))
@@ -264,7 +343,7 @@ class SessionService(StreamService):
         return {
             "clients": sum(len(server.attachments) for server in self._servers.values())
             + sum(map(len, self._unattached())),
-            "sessions": len(self.state.named),
+            "sessions": self.state.persistent,
             "shared_subscriptions": len(self.state.groups),
             "messages": len(self.state.queues.counts),
             "dropped": self.state.queues.dropped,
@@ -379,25 +458,28 @@ class SessionService(StreamService):
     def _welcome(self, subject: bytes, epoch: int, is_direct: bool) -> None:
         if epoch != self.epoch or subject in self._servers:
             return
-        server = self._servers[subject] = ClientServer(subject)
-        if self._interest is not None and not is_direct:
-            self._indirect.add(subject)
+        self._add(server := ClientServer(subject, is_direct))
+        server.received = 1
+        server.prompt += [("in_use", 0)] * self._is_in_use
+        server.prompt.append(("welcome", KNOWS_DENIED | self._flags))
+        self._send_prompt()
+
+    def _add(self, server: ClientServer, known_streams: Sequence[str] = ()) -> None:
+        subject, streams = server.subject, self._publisher.streams.by_stream
+        self._servers[subject], self._announced = server, 0
+        if self._interest is not None and not server.is_direct:
             self._interest.count(b">", 1)
         if (nearby := NEARBY.get((id(self._router), subject))) is not None:
             server.lists, nearby.is_unknown = nearby.lists, partial(self._is_unknown, subject)
-        server.received, self._announced = 1, 0
-        server.prompt += [
-            ("stream", 0, *each) for each in self._publisher.streams.by_stream.items()
-        ]
-        server.prompt += [("in_use", 0)] * self._is_in_use + [("welcome", KNOWS_DENIED)]
-        self._send_prompt()
+            nearby.may_move = self._account.cluster is not None
+        server.prompt += [("stream", 0, name, ()) for name in known_streams if name not in streams]
+        server.prompt += [("stream", 0, *each) for each in streams.items()]
 
     def _drop(self, state: SessionStore, server: ClientServer, *, is_dead: bool) -> None:
         """End a channel. A server that is alive will attach its clients again."""
         del self._servers[server.subject]
         self._reset(server.subject)
-        if self._interest is not None and server.subject in self._indirect:
-            self._indirect.remove(server.subject)
+        if self._interest is not None and not server.is_direct:
             self._interest.count(b">", -1)
 
         def detach(cid: int) -> None:
@@ -407,7 +489,8 @@ class SessionService(StreamService):
         self._run_change(for_each([*server.attachments], detach))
 
     def _broadcast(self, operation: Operation) -> set[ClientServer]:
-        for server in self._servers.values():
+        # after a checkpoint, the successor tells them
+        for server in self._servers.values() if self.state is not None else ():
             server.prompt.append(operation)
         self._send_prompt()
         return {*self._servers.values()}
@@ -476,7 +559,8 @@ class SessionService(StreamService):
 
     def _send(self, server: ClientServer, operations: list[Operation]) -> None:
         if (nearby := NEARBY.get((id(self._router), server.subject))) is not None:
-            nearby.receive(operations)
+            server.sent += 1
+            nearby.receive(server.sent, operations)
             return
         is_sending = bool(server.unsent)
         server.unsent += operations

@@ -12,6 +12,12 @@ A session passes through these states::
 
 A clean session is here only so that a client id has one connection on all servers, and for its
 shared subscriptions. It has no name and no records, and expires at once.
+
+The exception is a *member* of a shared subscription in a cluster, from level 4 on. It has records,
+so that its groups and its messages with QoS 2 outlast the leader. It is offline only while its
+server looks for the next store, and no other connection can resume it.
+
+This is one file because it is one state machine, which each operation may advance.
 """
 
 from __future__ import annotations
@@ -38,12 +44,21 @@ from pubsub.mqtt.store.expiries import Expiries
 from pubsub.mqtt.store.queues import Queues
 from pubsub.mqtt.store.readings import Readings
 from pubsub.mqtt.store.records import Records, new_name
-from pubsub.mqtt.store.state import Attachment, ClientServer, Group, Queue, StoredSession
+from pubsub.mqtt.store.state import (
+    CLEAN,
+    RESERVED,
+    Attachment,
+    ClientServer,
+    Group,
+    Queue,
+    StoredSession,
+)
 from pubsub.mqtt.store.wills import Wills
 from pubsub.router.subjects import is_publishable, is_valid, overlaps
 from pubsub.steps import for_each
 from pubsub.values.digests import short_hash
 from pubsub.values.identity import Permissions
+from pubsub.values.levels import LEVEL_4
 from pubsub.wire.mqtt.headers import qos_of
 from pubsub.wire.mqtt.packets import RETAIN
 from pubsub.wire.mqtt.reasons import Reason
@@ -64,8 +79,11 @@ _RECORDS = 256
 
 def _is_contested(known: StoredSession, request: Attach) -> bool:
     """Whether a request would do harm if it was earlier than the session's last connection."""
-    if known.since in (request.epoch, request.replaces) or (request.epoch and known.name):
+    if known.since in (request.epoch, request.replaces) or (request.epoch and known.is_persistent):
         return False
+    if known.attachment is None and not known.is_persistent:
+        # a later connection would have ended this member before it got its epoch
+        return bool(request.epoch)
     return known.attachment is not None or request.clean or request.expiry < known.expiry
 
 
@@ -75,8 +93,9 @@ class SessionStore:
     :param run: does work in steps for as long as this object is in use.
     :param wake: called after a change that no operation has caused.
     :ivar sessions: all sessions by client id.
-    :ivar named: the persistent ones by name.
-    :ivar mark: begins their names, unlike those of other domains and accounts.
+    :ivar named: those with records, by name.
+    :ivar members: the clean ones among them.
+    :ivar mark: begins the names of the others, unlike those of other domains and accounts.
     :ivar has_links: whether this server may be connected to others.
     :ivar refused_size: that of the last message for which there was no space.
     :ivar ended: the client ids of those that have ended since :meth:`await_ends`.
@@ -94,6 +113,7 @@ class SessionStore:
         self.queues = Queues(stream, self.records, wake)
         self.sessions: dict[bytes, StoredSession] = {}
         self.named: dict[bytes, StoredSession] = {}
+        self.members: set[StoredSession] = set()
         self.ended: set[bytes] = set()
         #: earlier such sets, until their commits
         self._ending: deque[set[bytes]] = deque()
@@ -116,6 +136,17 @@ class SessionStore:
     def new_name(self) -> bytes:
         """Return a name for a persistent session."""
         return self.mark + new_name()
+
+    @property
+    def persistent(self) -> int:
+        """The number of persistent sessions."""
+        return len(self.named) - len(self.members)
+
+    @property
+    def has_successors(self) -> bool:
+        """Whether other servers can go on with its members and channels."""
+        account = self.stream.account
+        return account.cluster is not None and account.level >= LEVEL_4
 
     def _milliseconds(self) -> int:
         return self.stream.now() // 1_000_000
@@ -146,15 +177,13 @@ class SessionStore:
             other = self._opened if known.connected == -inf else known.connected
             if _is_contested(known, request):
                 age = max(int((now - other) * 1000), 0)
-                server.prompt.append(("contested", cid, known.since, age, bool(known.name)))
+                server.prompt.append(("contested", cid, known.since, age, known.is_persistent))
                 return
             connected = max(connected, other)
         session = self._take(known, request)
         session.attachment = server.attachments[cid] = Attachment(server, cid, session, request)
-        session.connected = connected
-        answer = partial(
-            self._answer, session.attachment, request, session is known, is_will_stored
-        )
+        session.connected, session.attachment.is_present = connected, session is known
+        answer = partial(self.answer, session.attachment, request, is_will_stored)
         if request.again:
             self.wills.outdate(request.client_id)
             answer()
@@ -171,9 +200,14 @@ class SessionStore:
 
     def _take(self, known: StoredSession | None, request: Attach) -> StoredSession:
         """Return the session for a new connection, with its epoch."""
+        if known is not None and known in self.members and known.since == request.epoch:
+            if known.attachment is not None:
+                self.detach(known.attachment, 0, True, SILENCE)
+            self._resume(known, request)
+            return known
         if known is not None and known.attachment is not None:
             self.expel(known.attachment, Reason.SESSION_TAKEN_OVER)
-        if known is not None and request.clean and not known.ended:
+        if known is not None and (request.clean or known in self.members) and not known.ended:
             self.end(known)
         last_seq = self.stream.store.last_seq
         if known is None or known.ended:
@@ -184,24 +218,25 @@ class SessionStore:
             session = known
         if session.name:
             self._resume(session, request)
-            earlier = known.since if known is not None and known.name else 0
+            earlier = known.since if known is not None and known.is_persistent else 0
             session.since = request.epoch or max(last_seq, earlier) + 1
         else:
             session.since = request.epoch or next(self._numbers)
         session.max_queued = request.max_queued
         return session
 
-    def _answer(
-        self, attachment: Attachment, request: Attach, is_present: bool, is_stored: bool
-    ) -> None:
+    def answer(self, attachment: Attachment, request: Attach, is_stored: bool) -> None:
+        """Send ``attached``; after the next commit if something ``is_stored`` for it."""
         session, server = attachment.session, attachment.server
         if session.attachment is not attachment:
             return
+        is_present, attachment.is_present = attachment.is_present, None
+        name = session.name if session.is_persistent else b""
         known_filters = () if request.again else session.filters.items()
         filters = [(*key, *each[:2]) for key, each in known_filters]
         numbers = pack_ids(session.held or ()), session.number, session.since
         readings = self.readings.of(session.name) if is_present and not request.again else []
-        answer = "attached", attachment.cid, is_present, session.name, filters, *numbers, readings
+        answer = "attached", attachment.cid, is_present, name, filters, *numbers, readings
         # The CONNACK of a clean session also confirms an end that an earlier attempt has begun, and
         # that no later leader has a session with this id.
         must_wait = is_stored or self.stream.commits.is_in_doubt
@@ -223,14 +258,14 @@ class SessionStore:
     def _refusal(self, known: StoredSession | None, request: Attach) -> int:
         if request.epoch and request.clean:
             # it has discarded all earlier sessions
-            return Reason.SESSION_TAKEN_OVER if known is not None and known.name else 0
+            return Reason.SESSION_TAKEN_OVER if known is not None and known.is_persistent else 0
         if request.epoch:
             if known is None:
                 # the client has to learn from a CONNACK that its session is gone
                 return Reason.SERVER_BUSY
             return Reason.SESSION_TAKEN_OVER if known.since > request.epoch else 0
-        if request.expiry and not (known is not None and known.name):
-            is_full = 0 < request.max_sessions <= len(self.named)
+        if request.expiry and not (known is not None and known.is_persistent):
+            is_full = 0 < request.max_sessions <= self.persistent
             if is_full or _RECORDS + len(request.client_id) > self.free_space():
                 return Reason.QUOTA_EXCEEDED
         return 0
@@ -252,6 +287,19 @@ class SessionStore:
         self.sessions[session.client_id] = session
         if session.name:
             self.named[session.name] = session
+            if session.name[:1] == CLEAN:
+                self.members.add(session)
+
+    def keep_member(self, session: StoredSession) -> None:
+        """Give records to a clean session that receives from the store, and to its groups."""
+        if session.name or session.ended or not (session.filters or session.flights):
+            return
+        session.name, records = CLEAN + new_name(), self.records
+        self.add(session)
+        records.changed[session] = records.moved[session] = records.urgent[session] = None
+        for key, subscription in session.filters.items():
+            if key[1]:
+                self._keep_group(self.groups[key], subscription[2])
 
     def expel(self, attachment: Attachment, reason: Reason) -> None:
         """Detach a session, and let its server close the connection."""
@@ -274,7 +322,7 @@ class SessionStore:
         is_delayed = session.will is not None and session.will.delay > 0
         if not (is_delayed and with_will):
             session.will = None
-        if not expiry or not session.name:
+        if not (grace if session in self.members else expiry and session.name):
             self.end(session)
             return
         if expiry != session.expiry or (is_delayed and not with_will):
@@ -309,14 +357,16 @@ class SessionStore:
             session.offline_since = now + grace * 1000
             self.records.moved[session] = None
         seconds = min(session.expiry, FOREVER if session.will is None else session.will.delay)
-        if seconds < FOREVER:
+        if session in self.members:
+            self._expiries.plan(session, SILENCE + self.options.js_api_timeout)
+        elif seconds < FOREVER:
             delay = seconds - (now - session.offline_since) / 1000
             self._expiries.plan(session, delay)
         session.pack()
 
     def _pass_deadline(self, session: StoredSession) -> None:
         session.deadline = None
-        if session.will is None:
+        if session.will is None or session in self.members:
             self.end(session)
         else:
             self._publish_will(session)
@@ -348,6 +398,7 @@ class SessionStore:
         self._publish_will(session)
         del self.sessions[session.client_id]
         if self.named.pop(session.name, None) is not None:
+            self.members.discard(session)
             self.ended.add(session.client_id)
             self.readings.end(session.name)
         self._discard(session, [seq for seq, *_ in session.flights.values() if seq])
@@ -384,8 +435,12 @@ class SessionStore:
         index.add(key[0], group)
         group.members += 1
         group.max_queued = session.max_queued
-        if session.name and not group.name:
-            group.name, group.floor = new_name(), subscription[2]
+        if session.name:
+            self._keep_group(group, subscription[2])
+
+    def _keep_group(self, group: Group, floor: int) -> None:
+        if not group.name:
+            group.name, group.floor = new_name(), floor
             self.records.moved[group] = self.records.urgent[group] = None
 
     def _unindex(self, session: StoredSession, key: tuple[bytes, bytes]) -> None:
@@ -425,7 +480,7 @@ class SessionStore:
     def discard(self, server: ClientServer, client_id: bytes, seq: int) -> None:
         """A clean session has come and gone without a store, after a sequence was committed."""
         session = self.sessions.get(client_id)
-        if session is not None and session.name and session.since <= seq:
+        if session is not None and session.is_persistent and session.since <= seq:
             if session.attachment is not None:
                 self.expel(session.attachment, Reason.SESSION_TAKEN_OVER)
             if not session.ended:
@@ -462,6 +517,13 @@ class SessionStore:
         if session.waiting or attachment.repeats or attachment.groups:
             self.queues.ready[session] = None
 
+    def rejoin(self, attachment: Attachment, tokens: bytes) -> None:
+        """The same for a member that has these unacknowledged messages of an earlier channel."""
+        self.start(attachment)
+        session, held = attachment.session, dict.fromkeys(unpack_ids(tokens), RESERVED)
+        attachment.repeats = [each for each in attachment.repeats if each not in held]
+        session.flights = held | session.flights
+
     def subscribe(self, attachment: Attachment, filters: Sequence[Sequence[Any]]) -> None:
         """Add or replace filters."""
         session = attachment.session
@@ -482,6 +544,8 @@ class SessionStore:
                 self._restrict(attachment, self.groups[key])
             if queue:
                 attachment.groups[self.groups[key]] = self.queues.ready[session] = None
+        if not session.name and self.has_successors:
+            self.keep_member(session)
 
     def unsubscribe(self, attachment: Attachment, filters: Sequence[Sequence[bytes]]) -> None:
         """Remove filters. Their messages that were not sent yet are left out."""

@@ -16,7 +16,9 @@ if TYPE_CHECKING:
     from pubsub.mqtt.channel import Attach, Operation, WillMessage
 
 __all__ = [
+    "CLEAN",
     "RELEASED",
+    "RESERVED",
     "UNSTORED",
     "Attachment",
     "Counts",
@@ -34,6 +36,9 @@ __all__ = [
 Flight: TypeAlias = "tuple[int, int, int, int, Group | None]"
 #: a message with QoS 2 between PUBREC and PUBCOMP
 RELEASED: Flight = (0, 0, 0, 0, None)
+
+#: Begins the name of a clean session that has records.
+CLEAN = b"~"
 
 #: The numbers of messages that are only in memory begin here, above all sequences.
 UNSTORED = 1 << 52
@@ -134,6 +139,11 @@ class StoredSession(Queue):
         self.due = 0.0
 
     @property
+    def is_persistent(self) -> bool:
+        """Whether another connection can resume it."""
+        return self.name[:1] not in (b"", CLEAN)
+
+    @property
     def filters(self) -> _Filters:
         """The filters, which stay unpacked."""
         if isinstance(self._filters, bytes):
@@ -203,11 +213,18 @@ class Group(Queue):
         self.passed: set[Callable[[bytes, bytes], bool]] = set()
 
 
+#: A packet id that a connection still uses for a message which is not its own any more. As a flight
+#: of a group, it is in no record and ends with the attachment.
+RESERVED: Flight = (0, 0, 0, 0, Group(b"", (b"", b""), 0))
+
+
 class ClientServer:
     """The other end of a channel, which may also be in this process."""
 
-    def __init__(self, subject: bytes) -> None:
+    def __init__(self, subject: bytes, is_direct: bool = True) -> None:
         self.subject = subject
+        #: false if its messages may have to pass a server with another store
+        self.is_direct = is_direct
         #: the same for all its channels
         self.name = subject.rpartition(b".")[0]
         #: the numbers of the last lists of operations, and the seconds since one was received
@@ -228,6 +245,7 @@ class Attachment:
         "cid",
         "denied",
         "groups",
+        "is_present",
         "last_id",
         "repeats",
         "room",
@@ -251,6 +269,8 @@ class Attachment:
         for packet_id, flight in session.flights.items():
             self.room, self.last_id = self.room - flight[3], packet_id
         self.started = False
+        #: until ``attach`` is answered: whether the session has existed before
+        self.is_present: bool | None = None
         #: the deny list of its user, if it has shared subscriptions
         self.denied: tuple[str, ...] = ()
         #: the packet ids of an earlier connection that were not sent again yet, the next one last

@@ -8,9 +8,9 @@ until it has been stored, so a failure can repeat it, but not lose it.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from pubsub.mqtt.channel import SILENCE, WILL, WILL_GRACE, WILL_WAIT, WillMessage
 from pubsub.mqtt.encoding import decode, encode
@@ -42,6 +42,8 @@ class _Held:
     #: see :meth:`~pubsub.mqtt.publisher.Publisher.publish_will`
     places: int = EVERYWHERE
     attempts: int = 0
+    #: the store has to publish it
+    is_due: bool = False
     #: its first attempt has ended
     is_answered: bool = False
     #: Its client is back, so it must not replace what that has retained since.
@@ -75,6 +77,35 @@ class Wills:
         self._silence: dict[bytes, float] = {}
         self._due: deque[_Held] = deque()
         self.is_stopped = False
+        #: while the store takes no messages: the wills that wait for that
+        self._paused: list[_Held] | None = None
+
+    def pause(self) -> None:
+        """Publish nothing until :meth:`resume`."""
+        self._paused = []
+
+    def resume(self) -> None:
+        """Publish the wills that have become due."""
+        paused, self._paused = self._paused, None
+        self._deadlines.spread(self._begin, paused or ())
+
+    def save(self) -> Iterator[tuple[bytes, int, bytes, WillMessage, int, bool, bool]]:
+        """The arguments of :meth:`restore` for each will whose record does not tell all."""
+        for wills in self._held.values():
+            for it in wills.values():
+                if it.is_due or it.is_outdated or not it.seq:
+                    state = it.places, it.is_due, it.is_outdated
+                    yield it.server, it.cid, it.client_id, it.will, *state
+
+    def restore(
+        self, server: bytes, cid: int, client_id: bytes, will: Sequence[Any], *state: Any
+    ) -> None:
+        """Go on with a will of the previous leader."""
+        if (held := self._find(server, cid)) is None:
+            self._add(held := _Held(server, cid, client_id, WillMessage(*will)))
+        held.places, held.is_due, held.is_outdated = state
+        if held.is_due:
+            self._begin(held)
 
     def read(self, seq: int, data: bytes) -> None:
         """Read a record.
@@ -116,6 +147,7 @@ class Wills:
         """The connection has ended, and its will has yet to reach these places."""
         if (held := self._find(server, cid)) is not None:
             held.places &= places
+            held.is_due = True
             if not held.places:
                 self._remove(held)
             elif held.then is not None:
@@ -178,7 +210,10 @@ class Wills:
             self._publish(held)
 
     def _publish(self, held: _Held) -> None:
-        if held.places:
+        held.is_due = True
+        if self._paused is not None:
+            self._paused.append(held)
+        elif held.places:
             held.attempts += 1
             places = held.places & ~TO_RETAIN if held.is_outdated else held.places
             published = self._publisher.publish_will(held.will, self._stream.now() / 1e9, places)

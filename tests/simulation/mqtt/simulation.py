@@ -11,12 +11,14 @@
 15. The will of a connection is published if, and only if, that ends without DISCONNECT.
 16. A session ends after its expiry.
 
+``continuity`` has the invariants 30 and 31, for a change of the store's leader before the faults.
 When the faults end, all devices get their answers, and the store is left without messages (8).
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from random import Random
 from typing import Any
 
 from pubsub.mqtt.channel import NEARBY
@@ -26,6 +28,7 @@ from pubsub.mqtt.store import recovery
 from tests.jetstream.store.model import messages_of
 from tests.simulation.model import require
 from tests.simulation.mqtt.connection import PORT
+from tests.simulation.mqtt.continuity import CRASHES, HANDOVERS, Continuity
 from tests.simulation.mqtt.device import Device
 from tests.simulation.mqtt.model import (
     AREAS,
@@ -75,6 +78,7 @@ class MqttSimulation(Simulation):
         super().__init__(seed, details=details)
         choice = self.chance.choice
         self._clients = [*self.workloads]
+        self.trial = Random(f"continuity {seed}").choice((*HANDOVERS, *CRASHES, *[self.trial] * 12))
         self._has_small_segments = self.chance.random() < 0.15
         self.published: dict[bytes, Message] = {}
         self.group = Inbox("the shared subscription")
@@ -143,7 +147,21 @@ class MqttSimulation(Simulation):
         for each in internal:
             each.config = self.insist(f"STREAM.INFO.{each.name}")["config"]
 
+    def _try(self) -> None:
+        if self.trial not in (*HANDOVERS, *CRASHES):
+            super()._try()
+        elif self.workloads[0].config["num_replicas"] > 1:
+            self.totals[f"continuity: {self.trial.replace('_', ' ')}"] += 1
+            self.watch.wait_until_well()
+            residents = Continuity(self.cluster, self.chance, self.run)
+            residents.start = self.faults.start
+            residents.perform(self.trial)
+            residents.end()
+            self.watch.wait_until_well()
+
     def _answering_alone(self, session: ClientSession) -> None:
+        if session.will is None:
+            return
         self.wills.unprotected.add(session.will.payload)
         for device in self.devices:
             device.lacks_store |= device.name.encode() == session.client_id

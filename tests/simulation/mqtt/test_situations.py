@@ -304,6 +304,25 @@ def nothing_is_stored_twice_in_a_handover(it: Situation) -> None:
     assert 0 < len({*arrivals}) == len(arrivals)
 
 
+def wills_become_due_in_a_handover(it: Situation) -> None:
+    """Some are delayed, and the CONNACK of a device waits for its own will."""
+    delayed = [Visitor(it, it.edge, 5, 1) for _ in range(16)]
+    prompt = [Visitor(it, it.edge) for _ in range(16)]
+    it.run(0.1)
+    for number, pair in enumerate(zip(delayed, prompt, strict=True)):
+        it.after(0.0005 * number, pair[0].vanish)
+        it.after(1 + 0.0005 * number, pair[1].vanish)
+    it.run(0.998)
+    it.device.silence = 1.0
+    it.device.move(it.leader)
+    it.run(0.002)
+    it.insist(f"STREAM.LEADER.STEPDOWN.{STATE_STREAM}")
+    it.run(0.6)
+    assert it.device.is_connected
+    it.run(20)
+    assert {it.wills.received[each.will] for each in (*delayed, *prompt)} == {1}
+
+
 def a_clean_session_connects_twice_to_a_leader_that_cannot_commit(it: Situation) -> None:
     it.move_to(it.leader)
     it.cluster.partition(it.leader)
@@ -339,6 +358,7 @@ def a_clean_session_connects_twice_to_a_leader_that_cannot_commit(it: Situation)
         a_stream_refuses_a_message_for_good,
         a_leader_dies_with_a_message_that_only_it_has,
         the_streams_hand_over_their_leads,
+        wills_become_due_in_a_handover,
         a_clean_session_connects_twice_to_a_leader_that_cannot_commit,
     ],
 )
