@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IProtocolFactory
 
     from pubsub.cluster.local_interest import LocalInterest
+    from pubsub.cluster.relay import MarkerRelay
     from pubsub.connection.deadlines import Deadlines
     from pubsub.interfaces import IRouter
 
@@ -65,6 +66,8 @@ class LinkContext:
     defer_to_thread: Callable[..., Deferred[Any]] = _no_threads
     #: called when the INFO of another server has identified it, before its first message
     identified: Callable[[], object] = lambda: None
+    #: handles signals; ``None`` ignores them
+    relay: MarkerRelay | None = None
     #: returns epoch seconds
     wall: Callable[[], float] = time.time
     #: returns seconds that are comparable with ``ILink.blocked_since``

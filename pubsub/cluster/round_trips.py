@@ -4,21 +4,32 @@ from __future__ import annotations
 
 from collections import deque
 from functools import cached_property
+from typing import Final
 
 from twisted.internet.defer import Deferred
 
 from pubsub.connection.base import Connection
 from pubsub.connection.keepalive import NEVER
+from pubsub.interfaces import PeerKind
 from pubsub.transport.tcp import input_silence, output_moves
 
-__all__ = ["SynchronizedConnection"]
+__all__ = ["SIGNAL", "SynchronizedConnection"]
+
+#: The subject of the lines of :mod:`pubsub.cluster.relay`.
+SIGNAL: Final = b"$NRG..RELAY"
 
 
 class SynchronizedConnection(Connection):
-    """A connection that matches each PONG with its PING."""
+    """A connection that matches each PONG with its PING, and carries signals."""
 
     #: ``ping_sent`` at the last call of :meth:`_count_keepalive`
     _counted = NEVER
+    #: the last PING for which a round trip has given up
+    overdue: Deferred[None] | None = None
+    #: whether the other server has confirmed a request, and the number of its own in flight
+    knows_signals, requests = False, 0
+    #: the path of the messages that arrive now, and of those that are sent
+    path = sent_path = b""
 
     @cached_property
     def unanswered(self) -> deque[Deferred[None]]:
@@ -34,6 +45,49 @@ class SynchronizedConnection(Connection):
         self.unanswered.append(Deferred())
         self.send(b"PING\r\n")
         return self.unanswered[-1]
+
+    @property
+    def is_overdue(self) -> bool:
+        """Whether round trips leave the other server out, until it has answered."""
+        return self.overdue is not None and not self.overdue.called
+
+    @property
+    def is_source(self) -> bool:
+        """Whether the other server can send one message to this server and to its peers. A leaf
+        node or a worker sends it only here."""
+        link = self.link
+        if link is None:
+            return False
+        return bool(link.peer.spoke if link.kind == PeerKind.LEAF else not link.peer.worker)
+
+    def feeds(self, other: SynchronizedConnection) -> bool:
+        """Whether this is a source whose messages can leave on another connection."""
+        if self.link is None or other.link is None or not self.is_source:
+            return False
+        if other.link.kind == PeerKind.LEAF:
+            return not other.is_source
+        return (self.link.kind, other.link.kind) == (PeerKind.GATEWAY, PeerKind.ROUTE)
+
+    def signal(self, text: bytes) -> None:
+        """Send a signal, in order with the messages."""
+        if (link := self.link) is not None and self.closed_state is None:
+            verb = b"RS-" if link.peer.account else b"RS- $G"
+            self.send(
+                b"%b %b %b\r\n" % (b"LS-" if link.kind == PeerKind.LEAF else verb, SIGNAL, text)
+            )
+
+    def path_through(self, path: bytes) -> bytes:
+        """Extend a path by this connection."""
+        return b"%b.%d" % (path, self.cid)
+
+    def sender_changed(self, sender: object) -> None:
+        """Name the path of the next messages; see :class:`~pubsub.interfaces.ISenderReports`."""
+        path = b""
+        if isinstance(sender, SynchronizedConnection) and sender.feeds(self):
+            path = sender.path_through(sender.path)
+        if path != self.sent_path:
+            self.sent_path = path
+            self.signal(b"path," + path)
 
     def is_transferring(self, seconds: float) -> bool:
         """Whether data has moved within some seconds, behind which a PING or PONG may wait."""

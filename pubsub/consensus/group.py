@@ -44,7 +44,7 @@ _STATE: Final = struct.Struct("<5Q")
 _PROGRESS: Final = struct.Struct("<QQ????B")
 #: the ticks after which a read, a handover or a call of ``catch_up`` is repeated
 _RETRY_TICKS: Final = 3
-#: the ticks that the machine on a slow disk has to finish its work before the group hands over
+#: the ticks that the machine on a hung disk has to finish its work before the group hands over
 _DRAIN_TICKS: Final = 15
 
 #: what to call when a read may be answered, and when it is refused
@@ -99,7 +99,7 @@ class RaftGroup:
         self._question, self._question_turn = host.random.getrandbits(62), 0
         #: the result, the server and the last tick of each transfer
         self._transfers: list[tuple[Deferred[bool], int, int]] = []
-        #: the tick at which a slow leader stops waiting for its machine; 0 unless it is leaving
+        #: the tick at which a leader stops waiting for its machine; 0 unless its disk hangs
         self._drain_tick = 0
 
         self._needs_review = False
@@ -355,10 +355,9 @@ class RaftGroup:
             self._host.command(Command.HAND_OVER, self.handle, self.term, successor)
         return bool(successor)
 
-    def resign(self) -> None:
-        """Ask the machine for a transfer, unless one is under way."""
-        if not self._transfers:
-            self._machine.resign()
+    def resign(self) -> bool:
+        """Ask the machine for a transfer, unless one is under way; tell whether that is so."""
+        return bool(self._transfers or self._machine.resign())
 
     def answer(self, replica: int, request: bytes) -> Deferred[bytes]:
         """Pass on the request of another replica."""
@@ -573,8 +572,12 @@ class RaftGroup:
             self._machine.lead()
 
     def _gives_way(self) -> bool:
-        """Hand over if the disk is slow, and tell whether that is under way. It helps only if the
-        fit voters are a quorum: otherwise the next leader would wait for a slow disk, too."""
+        """Hand over if the disk is slow. It helps only if the fit voters are a quorum: otherwise
+        the next leader would wait for a slow disk, too.
+
+        :return: whether the machine must not begin to lead. Unless the disk hangs, it has to: it
+            may be a successor that has buffered messages.
+        """
         host, voters, fit = self._host, self.members.voters, 0
         if host.is_slow and self.is_durable:
             fit = sum(
@@ -586,12 +589,12 @@ class RaftGroup:
             self._drain_tick = 0
             return False
         self.remind(_RETRY_TICKS)
-        if self.leads and not self._drain_tick:
-            self._drain_tick = host.ticks + _DRAIN_TICKS
-            self.resign()
-        elif host.ticks >= self._drain_tick:
+        self._drain_tick = (self._drain_tick or host.ticks + _DRAIN_TICKS) if host.is_hung else 0
+        if host.is_hung and (not self.leads or host.ticks >= self._drain_tick):
             self.hand_over()
-        return True
+        elif self.leads:
+            self.resign()
+        return host.is_hung
 
     def _review_members(self) -> None:
         if self.membership.is_dismissed(self.committed):

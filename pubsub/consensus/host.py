@@ -116,7 +116,7 @@ class RaftHost:
         self.groups: dict[int, RaftGroup] = {}
         self.problem: str | None = None
         self.failure = ""
-        self.is_slow = False
+        self.is_slow = self.is_hung = False
         self.ticks = self.turns = 0
         self.requests = ReplicaRequests(self)
         self.sync_slots = SyncSlots()
@@ -246,8 +246,9 @@ class RaftHost:
             return None
         return max(self.clock.seconds() - peer.last_time, 0.0)
 
-    def rate_disk(self, is_slow: bool, hangs: bool) -> None:
+    def rate_disk(self, is_slow: bool, is_hung: bool, hangs: bool) -> None:
         """Take the owner's verdict on the disk."""
+        self.is_hung = is_hung
         if not hangs or self._hung is None:
             self._hung = self._synced if hangs else None
         if is_slow != self.is_slow:

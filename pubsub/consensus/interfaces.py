@@ -189,9 +189,13 @@ class IStateMachine(Interface):
     def changed() -> None:
         """The leader or the members are others, or the wanted members are reached."""
 
-    def resign() -> None:
+    def resign() -> bool:
         """This replica leads, but its server is slow or not wanted: finish what is under way, and
-        call :meth:`IGroup.transfer`. After three seconds at most, the group hands over."""
+        call :meth:`IGroup.transfer`. The call is repeated until then.
+
+        The group hands over by itself only if the disk hangs, or if an unwanted leader has no
+        handover in progress after half a minute. The result tells whether one is.
+        """
 
     def sync() -> Deferred[int]:
         """Make the applied entries durable, so that the log can forget them; the result is the
@@ -329,6 +333,7 @@ class IHost(Interface):
     groups = Attribute("Mapping[int, IGroup]: the open groups by their id")
     problem = Attribute("str | None: why the log cannot be written at present")
     is_slow = Attribute("bool: as set by ``rate_disk``")
+    is_hung = Attribute("bool: as set by ``rate_disk``")
     failure = Attribute("str: the first exception after which a group may be stuck; else ``''``")
 
     def found(
@@ -379,10 +384,11 @@ class IHost(Interface):
     def silence(server: int) -> float | None:
         """Seconds since a server was heard; ``None`` if it is not reachable."""
 
-    def rate_disk(is_slow: bool, hangs: bool) -> None:
+    def rate_disk(is_slow: bool, is_hung: bool, hangs: bool) -> None:
         """Take the owner's verdict on the disk.
 
         :param is_slow: durable replicas leave the leadership to others, if those are a quorum.
+        :param is_hung: the slow disk makes no progress, so they do not wait for their machines.
         :param hangs: the machines cannot sync, so followers take only a bounded amount of entries.
         """
 

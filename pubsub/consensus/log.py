@@ -46,6 +46,8 @@ __all__ = ["LogSizes", "RaftLog"]
 #: Seconds until the head is synced. Only if the power fails before that can a lost sector of the
 #: last write pass for a torn one; syncing it each time would double the latency.
 _HEAD_DELAY = 1.0
+#: For the same reason, a slow disk waits for the time of this many syncs, up to as many seconds.
+_HEAD_SYNCS = 10
 #: The entries and bytes that one step copies or erases: each takes a few milliseconds.
 _STEP_ENTRIES = 1000
 _STEP_BYTES = 2 * 2**20
@@ -103,6 +105,8 @@ class RaftLog:
         self._erasing: deque[tuple[int, int | None, Deferred[None]]] = deque()
         self._timer: IDelayedCall | None = None
         self.syncs, self.sync_seconds, self._began = 0, 0.0, 0.0
+        #: the seconds that the last job took
+        self._duration = 0.0
         self._is_running = self._is_syncing = self._is_making = self._is_head_due = False
         #: whether the last attempt to make a file has failed; whether the files near their limit
         self._is_short = self._is_pressed = False
@@ -262,7 +266,8 @@ class RaftLog:
         # writing and erasing take turns
         if erasing and erasing[0][0] <= self._durable and (self._has_written or not must_write):
             self._erase_some()
-        elif must_write:
+        # Two slow syncs in one job would look like a disk that hangs.
+        elif must_write and not (self._is_head_due and self._duration > _HEAD_DELAY):
             if self._unwritten is None:
                 if len(self._used) > 1 and not self._is_collected and (cold := self._collect()):
                     # Writes wait for this, or they could take the last space from the copies.
@@ -351,7 +356,8 @@ class RaftLog:
         error: OSError | None,
     ) -> None:
         self.syncs += 1
-        self.sync_seconds += self._clock.seconds() - self._began
+        self._duration = self._clock.seconds() - self._began
+        self.sync_seconds += self._duration
         try:
             if error is not None and (steps[done][0] == SYNC or not error.errno):
                 self._sync_failed(error)
@@ -398,7 +404,8 @@ class RaftLog:
             stored.body = None
         self._durable, self._head = file.last, head
         if self._timer is None:
-            self._timer = self._clock.callLater(_HEAD_DELAY, self._sync_head)
+            delay = max(_HEAD_DELAY, _HEAD_SYNCS * min(self._duration, _HEAD_DELAY))
+            self._timer = self._clock.callLater(delay, self._sync_head)
         if self.problem and not self._ended:
             self.problem = ""
             self._log.info("{path} can be written again", path=self._directory)

@@ -400,9 +400,7 @@ class Membership:
         group, ticks = self._group, self._host.ticks
         if self._resigning[0] != group.term:
             self._resigning = group.term, ticks + _RESIGN_TICKS
-        if group.leads and ticks < self._resigning[1]:
-            group.resign()
-        else:
+        if not (group.leads and (group.resign() or ticks < self._resigning[1])):
             group.hand_over(self.wanted)
 
     def _send(self, server: int, kind: int, replica: int) -> None:

@@ -85,6 +85,10 @@ class DiskWatch:
         """The whole seconds for which the oldest sync has been under way."""
         return max(self._streams.age, self._raft.age)
 
+    @property
+    def _is_hung(self) -> bool:
+        return min(self.age, self.pace) >= _HANGING
+
     def problems(self) -> Sequence[StoreProblem]:
         """What is wrong with the disk."""
         if self.age >= _HANGING:
@@ -107,7 +111,7 @@ class DiskWatch:
             self._measure(meta.log)
             others = _paces_of_others(meta)
             self._compare(others)
-            meta.host.rate_disk(self.is_slow, self._streams.age >= _HANGING)
+            meta.host.rate_disk(self.is_slow, self._is_hung, self._streams.age >= _HANGING)
             is_of_interest = self.is_slow or max([self.pace, *others]) >= _HARMLESS / 2
             if is_of_interest and others and not meta.log.is_busy:
                 meta.log.probe()
@@ -150,7 +154,7 @@ class DiskWatch:
 
     def _compare(self, others: Sequence[float]) -> None:
         pace = self.pace * (2 if self.is_slow else 1)
-        hangs = min(self.age, self.pace) >= _HANGING
+        hangs = self._is_hung
         # A server that names no time even now is of a release that has none.
         faster = [each for each in others if each * _FAR <= pace and (each or hangs)]
         is_worse = bool(faster) if hangs else pace >= _HARMLESS and 2 * len(faster) > len(others)

@@ -65,6 +65,12 @@ class Markers(Protocol):
         """Let each server of the cluster write a marker to all its routes."""
 
 
+class RelayedMarkers(Protocol):
+    """See :mod:`pubsub.cluster.relay`."""
+
+    watchers: dict[bytes, Callable[[Any, bytes, bytes], object]]
+
+
 class LinkFlush(Protocol):
     """Tells when other servers know the subscriptions that this one has made, or are too slow."""
 
@@ -74,9 +80,22 @@ class LinkFlush(Protocol):
     def gateways(self) -> Deferred[Any]:
         """Wait for the servers of other clusters that have a gateway to this one."""
 
-    def everywhere(self, *, is_far: bool = False) -> Deferred[bool]:
+    def everywhere(
+        self, token: bytes = b"", *, is_far: bool = False, marks: bool = False
+    ) -> Deferred[tuple[bool, bool]]:
         """Wait longer, and for all that choose a receiver in this cluster: its servers and hubs;
-        with ``is_far``, other clusters too. The result is false after a timeout."""
+        with ``is_far``, other clusters too.
+
+        :param token: asks for its markers of the :attr:`relay`; ``marks`` has them written now.
+        :return: whether all have answered in time, and whether all can write such markers.
+        """
+
+    def hubs(self) -> Collection[object]:
+        """The connections of this server to hubs."""
+
+    @property
+    def relay(self) -> RelayedMarkers:
+        """Has the markers of hubs and other clusters."""
 
     @property
     def markers(self) -> Markers:

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, cast
-from weakref import WeakKeyDictionary, WeakSet
+from weakref import WeakSet
 
-from twisted.internet.defer import Deferred, DeferredList, ensureDeferred
-from twisted.internet.task import deferLater
+from twisted.internet.defer import Deferred, DeferredList, DeferredSemaphore, ensureDeferred
 
-from pubsub.steps import wait_until
+from pubsub.connection.kinds import LEAFNODE
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
     from pubsub.cluster.connection import ServerConnection
+    from pubsub.cluster.relay import MarkerRelay
+    from pubsub.cluster.round_trips import SynchronizedConnection
     from pubsub.cluster.routes.markers import RouteMarkers
     from pubsub.cluster.routes.members import ClusterMembers
     from pubsub.server_interfaces import IServerState
@@ -23,11 +24,8 @@ __all__ = ["InterestFlush"]
 
 #: Seconds to wait for a server. One that is slower is left out until it has answered.
 _PATIENCE = 0.5
-#: Where messages depend on it: seconds to wait for a silent server, and how many times as long for
-#: one whose answer is behind its other messages.
-_SILENCE, _ROUNDS = 2.0, 10
-#: Seconds for a hub or another cluster to reach its own servers, which this one cannot ask.
-_ONWARD = 0.1
+#: The round trips through hubs and other clusters at a time, well below what a hub accepts.
+_AT_ONCE = 256
 
 
 class InterestFlush:
@@ -37,46 +35,35 @@ class InterestFlush:
         self._state = state
         self._clock = clock
         self._slow: WeakSet[ServerConnection] = WeakSet()
-        #: the PINGs for which :meth:`everywhere` has given up
-        self._overdue: WeakKeyDictionary[ServerConnection, Deferred[None]] = WeakKeyDictionary()
+        self._far = DeferredSemaphore(_AT_ONCE)
 
     @property
     def markers(self) -> RouteMarkers:
         """Those of the routes."""
         return cast("ClusterMembers", self._state.cluster.members).markers
 
-    def everywhere(self, *, is_far: bool = False) -> Deferred[bool]:
-        """Make a round trip on all routes and links to hubs; tell whether all have answered."""
-        return ensureDeferred(self._everywhere(is_far))
+    @property
+    def relay(self) -> MarkerRelay:
+        """Has the markers of hubs and other clusters."""
+        relay = cast("ClusterMembers", self._state.cluster.members).context.relay
+        assert relay is not None
+        return relay
 
-    async def _everywhere(self, is_far: bool) -> bool:
-        state, table = self._state, self._state.gateways.table
-        far: list[Any] = [it for it in state.leafs.linked() if it.link and it.link.peer.spoke]
-        far += table.inbound.values() if is_far and table is not None else ()
-        connections = [*state.cluster.members.routes(), *far]
-        if far:
-            await self._round_trip(connections)
-            await deferLater(self._clock, _ONWARD)
-        return await self._round_trip(connections)
+    def hubs(self) -> list[SynchronizedConnection]:
+        """The connections of this server to hubs."""
+        return [each for each in self.relay.sources() if each.kind is LEAFNODE]
 
-    async def _round_trip(self, connections: list[ServerConnection]) -> bool:
-        overdue = {each for each, pong in self._overdue.items() if not pong.called}
-        pongs = {each: each.synchronize() for each in connections if each not in overdue}
+    def everywhere(
+        self, token: bytes = b"", *, is_far: bool = False, marks: bool = False
+    ) -> Deferred[tuple[bool, bool]]:
+        """Make a round trip on all routes, and to all servers that send through a hub."""
+        upstream = [*self.relay.sources()] if is_far else self.hubs()
+        near = [] if is_far else [*self._state.cluster.members.routes()]
 
-        def pending() -> list[ServerConnection]:
-            return [each for each, pong in pongs.items() if not (pong.called or each.closed_state)]
+        async def flush() -> tuple[bool, bool]:
+            return await self.relay.flush(upstream, near, token, marks=marks)
 
-        def received(each: ServerConnection) -> int:
-            return each.link.counters().in_msgs if each.link is not None else 0
-
-        for _ in range(_ROUNDS):
-            before = {each: received(each) for each in pending()}
-            if await wait_until(self._clock, lambda: not pending(), _SILENCE):
-                return len(pongs) == len(connections)
-            if all(received(each) == before[each] for each in pending()):
-                break
-        self._overdue.update({each: pongs[each] for each in pending()})
-        return False
+        return self._far.run(flush) if upstream else ensureDeferred(flush())
 
     def routes(self, account: str) -> Deferred[Any]:
         """Fires when the other servers of the cluster have the interest of an account."""

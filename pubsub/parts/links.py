@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from twisted.internet.defer import gatherResults
 
 from pubsub.cluster.local_interest import LocalInterest
+from pubsub.cluster.relay import MarkerRelay
 from pubsub.errors import ClosedState
 from pubsub.parts.gateways import Supercluster
 from pubsub.parts.leafnodes import Leafs
@@ -14,9 +15,12 @@ from pubsub.parts.part import ServerPart
 from pubsub.parts.routes import Cluster
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from twisted.internet.defer import Deferred
 
     from pubsub.client.context import ClientContext
+    from pubsub.cluster.round_trips import SynchronizedConnection
     from pubsub.config.options import Options
     from pubsub.part_interfaces import Reload
     from pubsub.parts.access import ServerAccess
@@ -77,6 +81,21 @@ class ServerLinks(ServerPart):
             options, reactor, access, clients, interest, self.gateways.table, self.leafs
         )
         self.cluster.name.listen(self._renamed)
+        table = self.gateways.table
+        relay = MarkerRelay(
+            self._sources, access.server_id, clients.clock, clients.deadlines, has_workers=shared
+        )
+        self.cluster.context.relay = relay
+        if self.leafs.context is not None:
+            self.leafs.context.relay = relay
+        if table is not None:
+            table.context.relay = relay
+
+    def _sources(self) -> Iterator[SynchronizedConnection]:
+        yield from self.cluster.members.routes()
+        if self.gateways.table is not None:
+            yield from self.gateways.table.inbound.values()
+        yield from (each for each in self.leafs.linked() if each.spoke and each.is_source)
 
     def _moved(self) -> None:
         """Update the descriptions of requesters, which contain the name of the cluster and the

@@ -84,9 +84,10 @@ def test_a_server_with_a_bad_disk_leads_nothing_until_it_has_recovered(
             cluster.client(one, "B").publish("PROBE.a")
             jobs = bad.server.jetstream.stores["file"]._group._jobs
             cluster.until(lambda: any(job.logs[0].sync for job in jobs))
-        answers = _publish_for(cluster, one, 9)
+        # a handover waits for the syncs of its last commits
+        answers = _publish_for(cluster, one, 9 + (0 if seconds == math.inf else int(4 * seconds)))
         assert _leaderships(bad) == 0
-        assert seconds > 1 or all(answers), "a disk that works finishes what is under way"
+        assert seconds == math.inf or all(answers), "a disk that works finishes what is under way"
         trial.require_progress(bad)
 
         body = {"placement": {"preferred": bad.name}}

@@ -8,6 +8,7 @@ to get over; or a *strain* on all, which is no reason for an election.
 from __future__ import annotations
 
 import json
+import math
 from collections import Counter
 from collections.abc import Callable
 from random import Random
@@ -29,6 +30,8 @@ STRAINS = ("nothing", "long_links", "equally_slow_disks", "upload", "large_messa
 
 #: Seconds after which a fault of one server must not matter any more.
 _BOUND = 10.0
+#: A leader whose disk makes progress also waits for two commits, each behind another sync.
+_HANDOVER_SYNCS = 4
 #: Seconds in which a prompt answer arrives: less than one sync of a slow disk takes.
 _PROMPT = 0.5
 #: Seconds after a hand-over in which an election counts as planned.
@@ -109,6 +112,8 @@ class Trial:
         client = self._cluster.client(self._chance.choice(self._cluster.others(faulty)), "B")
         config = {"name": "BULK", "subjects": ["BULK.>"], "num_replicas": 3}
         end, prompt, late = self._now + _BOUND, 0, 0
+        if (sync := faulty.disk_seconds("")) < math.inf:
+            end += _HANDOVER_SYNCS * sync
         while prompt < 4:
             self.meanwhile()
             began = self._now

@@ -36,6 +36,7 @@ from pubsub.cluster.gateways.info_lines import (
     command_line,
 )
 from pubsub.cluster.gateways.remote_interest import RemoteInterest
+from pubsub.cluster.round_trips import SIGNAL
 from pubsub.connection import keepalive
 from pubsub.connection.kinds import GATEWAY
 from pubsub.errors import (
@@ -340,6 +341,9 @@ class GatewayProtocol(ServerConnection):
     def interest_received(self, verb: bytes, argument: bytes) -> None:
         """Process a change of interest, which is valid only on gateways that this server has
         opened."""
+        if argument.startswith(b"$G %b " % SIGNAL) and self.context.relay is not None:
+            self.context.relay.received(self, argument.split()[-1])
+            return
         if not self.dialled:
             text = verb.decode("ascii", "replace")
             self.fault(MalformedArguments(f"Received {text} from gateway on inbound connection"))

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 
     from pubsub.cluster.leafnodes.interfaces import LeafLink
     from pubsub.cluster.local_interest import LocalInterest
+    from pubsub.cluster.relay import MarkerRelay
     from pubsub.config.options import LeafNodeOptions, Options, TlsOptions
     from pubsub.connection.deadlines import Deadlines
     from pubsub.interfaces import IAuthenticator, IRouter
@@ -111,6 +112,8 @@ class LeafContext:
     other_urls: tuple[str, ...] = ()
     #: lame duck mode: disconnected leaf nodes should connect to other servers
     lame_duck: bool = False
+    #: handles signals; ``None`` ignores them
+    relay: MarkerRelay | None = None
     local_acks: LocalAcks = field(default_factory=LocalAcks)
     members: LeafMembers = field(init=False)
     propagation: LeafPropagation = field(init=False)

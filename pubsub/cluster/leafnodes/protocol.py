@@ -26,7 +26,7 @@ from pubsub.cluster.interest_lines import interest_fields
 from pubsub.cluster.leafnodes.domains import extension_warning
 from pubsub.cluster.leafnodes.forbidden import refuse_input, reporting_deliver
 from pubsub.cluster.leafnodes.permissions import LOOP_PREFIX, LeafPermissions
-from pubsub.cluster.round_trips import SynchronizedConnection
+from pubsub.cluster.round_trips import SIGNAL, SynchronizedConnection
 from pubsub.connection.info import NO_COUNTERS, ConnectionInfo
 from pubsub.connection.kinds import LEAFNODE
 from pubsub.connection.request_info import brief_info, detailed_info
@@ -362,6 +362,8 @@ class LeafProtocol(CompressibleConnection, SynchronizedConnection):
                 return
             queue, weight = (words[1], _weight(words[2])) if len(words) == 3 else (b"", 1)
             self._add_interest(words[0], queue, weight)
+        elif words[:1] == [SIGNAL] and self.linked and self.context.relay is not None:
+            self.context.relay.received(self, words[-1])
         elif verb == b"LS-" and 1 <= len(words) <= 2 and self.link is not None:
             queue = words[1] if len(words) == 2 else b""
             self.link.remove_interest(self.account, words[0], queue, self.remote_cluster)

@@ -32,6 +32,7 @@ from pubsub.cluster.compression import CompressibleConnection
 from pubsub.cluster.connection import ServerConnection
 from pubsub.cluster.interest_lines import RemoteOrigins, parse_interest
 from pubsub.cluster.names import short_hash
+from pubsub.cluster.round_trips import SIGNAL
 from pubsub.cluster.routes.markers import MARKER
 from pubsub.config.options import RouteUrl
 from pubsub.connection import keepalive
@@ -401,6 +402,8 @@ class RouteProtocol(CompressibleConnection, ServerConnection):
             self._begin_interest(interest)
         elif interest.subject.startswith(MARKER):
             self.members.markers.received(self, interest.subject)
+        elif interest.subject == SIGNAL and self.context.relay is not None:
+            self.context.relay.received(self, interest.queue)
         else:
             if not self.lnocu:
                 interest = self._origins.end(interest)

@@ -597,10 +597,11 @@ class MetaGroup:
         """Tell the listeners."""
         self.changed()
 
-    def resign(self) -> None:
+    def resign(self) -> bool:
         """Hand the leadership over, as this server is not wanted any more."""
         if self.group is not None:
             self.group.transfer()
+        return False
 
     def follow(self) -> None:
         """Tell the listeners."""

@@ -8,6 +8,8 @@ step     the old leader                               its successor
 =======  ===========================================  =========================================
 invite   holds API requests, and opens its tap        opens its tap, and flushes its interest
 mark     sends a marker, and awaits those of all      buffers
+check    only if a sender has no marker: sets its     flushes, and sets its checkpoint
+         checkpoint, and flushes after the successor
 cut      unsubscribes the stream, which drains
 commit   records what it has taken, and the requests
          that wait; transfers the leadership
@@ -19,7 +21,8 @@ The stream runs until the cut. The record is in its log, and is deleted before a
 at most one replay lasts. If the transfer fails, the old leader replays from its own tap. A leader
 that lacks the record or the tap replays nothing: that is an ordinary failover.
 
-Below level 3, the old leader only withdraws its interest, and drains.
+Below level 3, the old leader only withdraws its interest, and drains. At level 3, the record has
+version 1: there is no checkpoint, and only the servers of the cluster send markers.
 """
 
 from __future__ import annotations
@@ -27,6 +30,7 @@ from __future__ import annotations
 import json
 import secrets
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -38,7 +42,7 @@ from pubsub.jetstream.replicas.tap import Interest, Tap
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams.direct import get_subjects
 from pubsub.steps import collect, complete, for_each, urgently, wait_until
-from pubsub.values.levels import LEVEL_3
+from pubsub.values.levels import LEVEL_3, LEVEL_4
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
@@ -51,15 +55,26 @@ if TYPE_CHECKING:
 __all__ = ["INVITATION", "Handover"]
 
 #: Begins the request to a successor. A token and one interest for each line follow; a token alone
-#: cancels. No request for a piece begins with a letter.
+#: cancels. In version 2, the token has the name of the step behind it. No request for a piece
+#: begins with a letter.
 INVITATION = b"handover "
+_INVITE, _CHECK = b" invite", b" check"
+#: To ``_INVITE``, two numbers follow: whether markers can reach the successor, and its hubs.
 _READY, _DOUBTFUL, _REFUSED = b"ready", b"doubtful", b"refused"
+#: What the old leader makes of an answer that shows fewer connections to hubs than it has itself.
+_CUT_OFF = b"cut off"
+_DOUBTS = {
+    _DOUBTFUL: "a connected server does not answer",
+    _CUT_OFF: "the successor lacks a connection to a hub",
+}
 
 #: Seconds to wait for work in flight, or for a successor that is briefly behind; and the same with
-#: a slow disk, where waiting does more harm than a failover.
+#: a hung disk, where waiting does more harm than a failover.
 _PATIENCE, _HURRY = 2.0, 0.3
 #: Seconds to wait where giving up loses messages: for the stream's backlog, and for the election.
 _BACKLOG = 10.0
+#: Seconds for either on a slow disk: some syncs that are almost long enough to count as hung.
+_SLOW = 15.0
 #: Seconds that a tap lasts: enough for all steps on overloaded servers.
 _LIFETIME = 60.0
 #: The waiting pulls that move with a stream, in one turn. If there are more, all get a status.
@@ -83,14 +98,22 @@ class Handover:
         #: of the tap: the server of the old leader, and the end of its lifetime
         self._predecessor = 0
         self._timer: IDelayedCall | None = None
-        #: of a successor's tap: the answer to the invitation, once there is one
-        self._answer = b""
+        #: of a successor's tap, by step: the answer, once there is one
+        self._answers: dict[bytes, bytes] = {}
+        self._is_resigning = False
 
     def _warn(self, text: str) -> None:
         self._replica.health.log(f"its handover may lose what is in flight, as a failover: {text}")
 
+    def _warn_of_duplicates(self) -> None:
+        self._replica.health.log(
+            "its handover may store messages twice: they cannot be told from those that the"
+            " previous leader has stored. Publish with a Nats-Msg-Id to prevent this"
+        )
+
     def _soon(self, condition: Callable[[], object], seconds: float = _PATIENCE) -> Deferred[bool]:
-        seconds = _HURRY if self._site.host.is_slow else seconds
+        if self._site.host.is_slow:
+            seconds = _HURRY if self._site.host.is_hung else _SLOW
         return wait_until(self._site.clock, condition, seconds)
 
     def _begin(self, steps: Steps[Result]) -> Deferred[Result]:
@@ -98,13 +121,21 @@ class Handover:
 
     # the tap
 
-    def _open(self, token: bytes, other: int, *, is_successor: bool) -> Tap:
+    def _open(self, token: bytes, other: int, version: int, *, is_successor: bool) -> Tap:
         site, account = self._site, self._replica.account
         assert account is not None, "the stream runs here, or can"
         self.end()
         full = partial(self.end, "its buffer exceeds max_buffered_size")
         is_far = site.taps.is_far(other)
-        self.tap = Tap(site.taps, account, token, full, is_far=is_far, is_buffering=is_successor)
+        self.tap = Tap(
+            site.taps,
+            account,
+            token,
+            full,
+            version=version,
+            is_far=is_far,
+            is_buffering=is_successor,
+        )
         self._predecessor = other if is_successor else site.host.server
         self._timer = site.clock.callLater(_LIFETIME, self.end, f"it takes over {_LIFETIME:g} s")
         account.in_handover.add(self._replica.name)
@@ -128,9 +159,10 @@ class Handover:
         return wait_until(self._site.clock, lambda: self.tap is None, _LIFETIME)
 
     def leader_changed(self) -> None:
-        """A successor gives up when a third server leads."""
+        """A successor gives up when a third server leads, as does a leader that was to replay."""
         me = self._site.host.server
-        if self._predecessor != me and self._replica.leader not in (0, me, self._predecessor):
+        is_leaving = self._predecessor == me and self._lock.locked
+        if not is_leaving and self._replica.leader not in (0, me, self._predecessor):
             self.end("another server than the successor was elected")
 
     # the old leader
@@ -138,6 +170,24 @@ class Handover:
     def step_down(self, server: int, may_begin: Callable[[], bool] | None) -> Deferred[bool]:
         """See :meth:`Replica.step_down <pubsub.jetstream.replicas.replica.Replica.step_down>`."""
         return self._lock.run(lambda: ensureDeferred(self._step_down(server, may_begin)))
+
+    def resign(self) -> bool:
+        """Step down, unless that has begun; return whether a handover is in progress."""
+        is_busy = self.tap is not None
+        if not (is_busy or self._is_resigning):
+            ensureDeferred(self._resign())
+        return is_busy
+
+    async def _resign(self) -> None:
+        self._is_resigning = True
+        try:
+            if (hosted := self._replica.hosted) is not None:
+                # The request that has moved the stream ends first, however long it takes.
+                with suppress(ApiError):
+                    await hosted.stream.context.work.run_request(lambda: None)
+            await self._replica.step_down()
+        finally:
+            self._is_resigning = False
 
     async def _step_down(self, server: int, may_begin: Callable[[], bool] | None) -> bool:
         replica, hosted = self._replica, self._replica.hosted
@@ -161,7 +211,7 @@ class Handover:
             others = [server] if server else [*replica.able_followers()]
             while replica.hosted is hosted and (successor := self._successor(others)):
                 others.remove(successor)
-                if (result := await self._try(hosted, successor, may_begin)) is not None:
+                if (result := await self._try(hosted, successor, others, may_begin)) is not None:
                     return result
             return replica.hosted is not hosted and await replica.transfer(server, conceal=True)
         finally:
@@ -172,15 +222,22 @@ class Handover:
         return server_of(group.successor(servers)) if group is not None and servers else 0
 
     async def _try(
-        self, hosted: HostedStream, successor: int, may_begin: Callable[[], bool] | None
+        self,
+        hosted: HostedStream,
+        successor: int,
+        others: Sequence[int],
+        may_begin: Callable[[], bool] | None,
     ) -> bool | None:
         """Hand over to one server. Return ``None`` if the stream has not been interrupted."""
         replica = self._replica
-        tap = self._open(secrets.token_hex(8).encode(), successor, is_successor=False)
+        version = 2 if self._site.host.level >= LEVEL_4 else 1
+        tap = self._open(secrets.token_hex(8).encode(), successor, version, is_successor=False)
         try:
             entrances = await self._begin(collect(hosted.entrances()))
             answer = await self._invite(tap, successor, entrances)
             if answer == _REFUSED or replica.hosted is not hosted:
+                return None
+            if answer == _CUT_OFF and self._successor(others):
                 return None
             is_safe = answer == _READY and not tap.is_closed
             if may_begin is not None and not (is_safe and tap.is_exact and may_begin()):
@@ -188,9 +245,9 @@ class Handover:
             if tap.is_closed:
                 return await replica.transfer(successor, conceal=True)
             if not is_safe:
-                self._warn("a connected server does not answer")
+                self._warn(_DOUBTS[answer])
             if tap.is_ambiguous:
-                self._warn("identical messages arrive from a hub, a nats-server or another cluster")
+                self._warn_of_duplicates()
             await self._drain(hosted, tap, entrances, successor)
             if await replica.transfer(successor):
                 return True
@@ -206,18 +263,31 @@ class Handover:
         plain = (each for each in interests if not each[1])
         await self._begin(for_each(plain, tap.subscribe))
         # a subscription may be new, and both servers should wait for a dead one at the same time
-        flushed = links.everywhere(is_far=tap.is_far)
+        flushed = links.everywhere(tap.token, is_far=tap.is_far)
         lines = b"".join(b"\n%b %b" % each for each in interests) or b"\n"
+        text = await self._insist(tap, successor, (_INVITE if tap.version > 1 else b"") + lines)
+        (answer, *numbers), (is_flushed, has_markers) = text.split(), await flushed
+        if answer == _REFUSED:
+            return _REFUSED
+        if numbers and not tap.is_far and int(numbers[1]) < len(links.hubs()):
+            answer = _CUT_OFF
+        links.markers.send(tap.token)
+        # The digests of a sender would differ if only one tap got its marker.
+        marks = has_markers and numbers[:1] == [b"1"]
+        is_flushed &= (await links.everywhere(tap.token, is_far=tap.is_far, marks=marks))[0]
+        if tap.version > 1 and not (marks and tap.is_exact):
+            tap.checkpoint()
+            checked = await self._insist(tap, successor, _CHECK + b"\n")
+            answer = answer if checked == _READY else checked
+            is_flushed &= (await links.everywhere(is_far=tap.is_far))[0]
+        return answer if is_flushed or answer != _READY else _DOUBTFUL
+
+    async def _insist(self, tap: Tap, successor: int, text: bytes) -> bytes:
         for _ in range(_INVITATIONS):
-            answer = await self._ask(successor, tap.token + lines)
+            answer = await self._ask(successor, tap.token + text)
             if answer or tap.is_closed or not self._successor([successor]):
                 break
-        is_flushed = await flushed
-        if answer in (b"", _REFUSED):
-            return _REFUSED
-        links.markers.send(tap.token)
-        is_flushed &= await links.everywhere(is_far=tap.is_far)
-        return answer if is_flushed else _DOUBTFUL
+        return answer or _REFUSED
 
     async def _ask(self, server: int, text: bytes) -> bytes:
         group = self._replica.group
@@ -231,7 +301,7 @@ class Handover:
     ) -> None:
         """Let the stream finish what it has taken, and write the record. It has to stop next."""
         replica, stream = self._replica, hosted.stream
-        digests = tap.cut(entrances)
+        digests, early = tap.cut(entrances)
         drained = self._site.slices.run(hosted.drained())
         await self._soon(lambda: stream.context.closed or drained.called, _BACKLOG)
         if drained.called:
@@ -240,7 +310,9 @@ class Handover:
             return
         if not drained.called:
             self._warn("the stream does not finish its work in time")
-        state = {"token": tap.token.decode(), "taken": digests.hex()}
+        state: dict[str, object] = {"token": tap.token.decode(), "taken": digests.hex()}
+        if tap.version > 1:
+            state |= {"version": tap.version, "early": early.hex()}
         senders = {name: each.sender for name, each in hosted.consumers.items()}
         clients = None
         if sum(len(each.pulls) for each in senders.values()) <= _MOST_PULLS:
@@ -282,7 +354,9 @@ class Handover:
 
     async def invited(self, leader: int, request: bytes) -> bytes:
         """Answer the request of an old leader."""
-        token, *lines = request.removeprefix(INVITATION).split(b"\n")
+        head, *lines = request.removeprefix(INVITATION).split(b"\n")
+        token = head.partition(b" ")[0]
+        step = head.removeprefix(token)
         if not lines and self.tap and self.tap.token == token and not self._replica.leads:
             self.end()
         if lines and not self._replica.can_lead:
@@ -290,17 +364,27 @@ class Handover:
             await wait_until(self._site.clock, lambda: self._replica.can_lead, _HURRY)
         if not lines or leader != self._replica.leader or not self._replica.can_lead:
             return _REFUSED
-        if (tap := self.tap) is not None and tap.token == token:
-            await wait_until(self._site.clock, lambda: self._answer or not self.tap, _LIFETIME)
-            return self._answer if self.tap is tap else _DOUBTFUL
-        tap, self._answer = self._open(token, leader, is_successor=True), b""
+        if (tap := self.tap) is None or tap.token != token:
+            if step == _CHECK:
+                return _DOUBTFUL
+            tap, self._answers = self._open(token, leader, 2 if step else 1, is_successor=True), {}
+        answers = self._answers
+        if step in answers:
+            await wait_until(self._site.clock, lambda: answers[step], _LIFETIME)
+        else:
+            answers[step] = b""
+            answers[step] = await self._prepare(tap, step, lines)
+        return _DOUBTFUL if tap.is_closed else answers[step]
+
+    async def _prepare(self, tap: Tap, step: bytes, lines: Sequence[bytes]) -> bytes:
         interests: list[Interest] = [line.partition(b" ")[::2] for line in lines if line]
         await self._begin(for_each(interests, tap.subscribe))
-        is_flushed = await self._site.taps.links.everywhere(is_far=tap.is_far)
-        if tap.is_closed:
-            return _DOUBTFUL
-        self._answer = _READY if is_flushed else _DOUBTFUL
-        return self._answer
+        links = self._site.taps.links
+        is_flushed, has_markers = await links.everywhere(tap.token, is_far=tap.is_far)
+        if step == _CHECK:
+            tap.checkpoint()
+        answer = _READY if is_flushed else _DOUBTFUL
+        return b"%b %d %d" % (answer, has_markers, len(links.hubs())) if step == _INVITE else answer
 
     def promoted(self, hosted: HostedStream) -> None:
         """Let a stream that is about to start go on from the record, if it can."""
@@ -322,7 +406,9 @@ class Handover:
         stream, clients = hosted.stream, record["clients"]
         if self._predecessor != self._site.host.server:
             yield self._site.taps.links.everywhere(is_far=tap.is_far)
-            yield from tap.skip(bytes.fromhex(record["taken"]))
+            digests = (bytes.fromhex(record.get(key, "")) for key in ("taken", "early"))
+            if not (yield from tap.skip(*digests)):
+                self._warn_of_duplicates()
         stream.fast_batches.restore(record["batches"])
         # a get that is in flight names the queue group only if the tap is in it
         complete(hosted.subscribe(alone=(get_subjects(stream.name)[0], b"") in tap.sids))

@@ -827,15 +827,9 @@ class Replica:
             self._transfers -= 1
             self._update()
 
-    def resign(self) -> None:
-        """Hand the leadership over, as this server is not wanted any more."""
-        if self._handover.tap is not None:
-            return
-        if self.hosted is not None:
-            # after the request that has moved the stream
-            self.hosted.stream.context.work.run(self.step_down)
-        elif not self._transfers:
-            self.step_down()
+    def resign(self) -> bool:
+        """Hand the leadership over, as this server is slow, or not wanted any more."""
+        return bool(self._transfers) or self._handover.resign()
 
     def retire(self) -> Deferred[bool]:
         """Step down, and do not lead again, as the server will stop."""

@@ -5,9 +5,15 @@ leader's tap notes a digest of each message that its stream has taken. The succe
 the messages, and later skips one for each digest.
 
 Equal messages have equal digests, so both taps have to begin at the same message of each sender.
-Markers (:mod:`pubsub.cluster.routes.markers`) give that place: what precedes one does not count. A
-hub, a nats-server or another cluster gives none. Their messages count from the start of each tap,
-which is exact unless two of them are equal.
+Markers give that place: what precedes one does not count. Those of the cluster come from
+:mod:`pubsub.cluster.routes.markers`, and those of hubs and other clusters from
+:mod:`pubsub.cluster.relay`.
+
+A nats-server or an earlier release gives none, so each tap sets a *checkpoint* instead, after a
+round trip. The successor also gets all that follows the old leader's checkpoint. It may lack an
+*early* message, which precedes that; otherwise it has that message before its own checkpoint, and
+the old leader takes all up to there. So the successor skips those, and no later one for an early
+digest. Nothing is lost, and only equal messages can be taken twice.
 
 A queue group delivers a message only once, so such a message is never skipped. If no stream takes
 it here, it is published again.
@@ -15,6 +21,7 @@ it here, it is published again.
 
 from __future__ import annotations
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
@@ -25,7 +32,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from twisted.internet.defer import DeferredSemaphore
 
 from pubsub.interfaces import PeerKind
-from pubsub.jetstream.streams.headers import MSG_ID
+from pubsub.jetstream.streams.headers import MSG_ID, without_prefixes
 from pubsub.router.internal import InternalClient
 from pubsub.steps import for_each
 from pubsub.wire.headers import get_header
@@ -49,8 +56,17 @@ _OBJECTS = 320
 _DIGEST = 8
 #: The streams that a stopping server hands over at a time. Each pause would grow with more.
 _AT_ONCE = 32
-#: stands for the connections that never have a marker
-_UNMARKED = object()
+#: The headers that servers add or change on the way, so that the copies of a message differ.
+_CHANGED = (
+    b"Nats-Trace-",
+    b"Nats-Request-Info:",
+    b"Sent-On-Behalf:",
+    b"Pubsub-User:",
+    b"Pubsub-Account:",
+    b"Pubsub-Client-Id:",
+)
+#: The same in a reply subject: the prefix of a gateway, and the subject that an import has chosen.
+_GATEWAY_PREFIX, _IMPORTED = re.compile(rb"^_GR_\.[^.]*\.[^.]*\."), b"_R_."
 _TRACED = f"\r\n{DEST}:".encode()
 _NO_RESPONDERS = b"NATS/1.0 503\r\n\r\n"
 
@@ -69,10 +85,24 @@ class TapSite:
     retiring: DeferredSemaphore = field(default_factory=lambda: DeferredSemaphore(_AT_ONCE))
 
 
+class _Path(NamedTuple):
+    """Messages that arrive in order with one marker."""
+
+    #: ``None`` if the two copies part on this server
+    connection: Any
+    #: the connections before that one; ``None`` if the markers of this cluster apply
+    relayed: bytes | None
+
+
+class _Marker(NamedTuple):
+    #: the number of the last message before it
+    number: int
+    server: bytes
+
+
 class _Copy(NamedTuple):
     number: int
-    #: its route; ``None`` if it has entered the cluster here
-    connection: object
+    path: _Path
     message: InternalMessage
 
 
@@ -81,6 +111,7 @@ class Tap:
 
     :param is_far: whether the other tap is in another cluster.
     :param overflowed: called when ``max_buffered_size`` is exceeded; it has to close the tap.
+    :ivar version: that of the handover's record, which determines the digests.
     :ivar opened: when it was created. Both servers count times from there.
     :ivar is_buffering: false while the stream runs on this server, and takes the messages.
     """
@@ -92,20 +123,24 @@ class Tap:
         token: bytes,
         overflowed: Callable[[], object],
         *,
+        version: int,
         is_far: bool,
         is_buffering: bool,
     ) -> None:
         self.account, self.token, self.opened = account, token, account.clock.seconds()
         self.is_far, self.is_buffering, self.is_closed = is_far, is_buffering, False
+        self.version = version
         self.sids: dict[Interest, bytes] = {}
         self._site, self._overflowed = site, overflowed
         self._client = InternalClient(site.router, account.name, account.clock)
-        self._count = self._size = 0
+        self._count = self._size = self._checkpoint = 0
         self._buffered: defaultdict[Interest, list[_Copy]] = defaultdict(list)
-        #: by connection: the digests since its marker; the number of the last message before that
-        self._taken: defaultdict[object, list[bytes]] = defaultdict(list)
-        self._markers: dict[object, int] = {}
-        site.links.markers.watchers[token] = self._marked
+        #: the digests since the marker of each path, or since the checkpoint
+        self._taken: defaultdict[_Path, list[bytes]] = defaultdict(list)
+        self._early = b""
+        self._markers: dict[_Path, _Marker] = {}
+        site.links.markers.watchers[token] = self._route_marked
+        site.links.relay.watchers[token] = self._marked
 
     def subscribe(self, interest: Interest) -> None:
         """Receive the messages of a subject."""
@@ -113,26 +148,58 @@ class Tap:
             received = partial(self._received, interest)
             self.sids[interest] = self._client.subscribe(interest[0], received, interest[1])
 
-    def _marked(self, connection: object) -> None:
-        self._markers[connection] = self._count
-        self._taken.pop(connection, None)
+    def _route_marked(self, route: Any) -> None:
+        self._marked(route, None, self._server_at(route))
 
-    def _connection(self) -> object:
-        """The connection whose marker applies to the current message."""
-        handler = self._site.router.requester()
-        link: Any = getattr(handler, "link", None)
-        kind = link and link.kind
-        if self.is_far or (kind == PeerKind.LEAF and link.peer.spoke):
-            return _UNMARKED
-        return handler if kind == PeerKind.ROUTE and not link.peer.worker else None
+    def _server_at(self, route: Any) -> bytes:
+        return (self._site.server_id if route is None else str(route.remote_id)).encode()
+
+    def _marked(self, connection: Any, relayed: bytes | None, server: bytes) -> None:
+        path = _Path(connection, relayed)
+        self._markers[path] = _Marker(self._count, server)
+        self._taken.pop(path, None)
+
+    def checkpoint(self) -> None:
+        """Note that the early messages of the senders without a marker have all arrived."""
+        self._checkpoint = self._count
+        for path, digests in self._taken.items():
+            if path not in self._markers:
+                self._early += b"".join(digests)
+                digests.clear()
+
+    def _path(self) -> _Path:
+        """That of the current message."""
+        handler: Any = self._site.router.requester()
+        if not getattr(handler, "is_source", False):
+            return _Path(None, b"" if self.is_far else None)
+        if self.is_far or handler.link.kind == PeerKind.LEAF:
+            return _Path(handler, handler.path)
+        return _Path(handler if handler.link.kind == PeerKind.ROUTE else None, None)
 
     def _digest(self, interest: Interest, copy: _Copy) -> bytes:
-        """Other headers are left out, as those of a trace differ on each route."""
-        _, connection, (subject, reply, headers, payload) = copy
-        sender = getattr(connection, "remote_id", "" if connection else self._site.server_id)
-        given = (headers and get_header(headers, MSG_ID)) or b""
-        text = b" ".join([sender.encode(), interest[0], subject, reply, given, payload])
+        """Return ``b""`` for a message that must not be skipped."""
+        _, path, (subject, reply, headers, payload) = copy
+        marker = self._markers.get(path)
+        if self.version == 1:
+            server = self._server_at(path.connection) if path.relayed is None else b""
+            headers = (headers and get_header(headers, MSG_ID)) or b""
+            # Without a checkpoint, a digest could skip a later message, and nobody would notice.
+            if not (marker or reply or headers):
+                return b""
+        else:
+            server = marker.server if marker else b""
+            headers = headers and without_prefixes(headers, _CHANGED)
+            if path.relayed is not None:
+                reply = self._common_reply(path, reply)
+        text = b" ".join([server, interest[0], subject, reply, headers, payload])
         return blake2b(text, digest_size=_DIGEST).digest()
+
+    def _common_reply(self, path: _Path, reply: bytes) -> bytes:
+        """The part of a reply subject that both taps get. Without a marker it has to tell equal
+        messages apart, so that of an import is left out only if this server has chosen it."""
+        reply, connection = _GATEWAY_PREFIX.sub(b"", reply), path.connection
+        is_own = getattr(connection, "spoke", False) and connection.account != self.account.name
+        return b"" if reply.startswith(_IMPORTED) and (is_own or path in self._markers) else reply
 
     def _received(self, interest: Interest, message: InternalMessage) -> None:
         if self.is_closed and not interest[1]:
@@ -141,7 +208,7 @@ class Tap:
             # as the stream stores it
             message = message._replace(headers=disable_trace(message.headers))
         self._count += 1
-        copy, size = _Copy(self._count, self._connection(), message), _OBJECTS
+        copy, size = _Copy(self._count, self._path(), message), _OBJECTS
         if self.is_buffering:
             size += sum(map(len, message))
         if self._site.size + size > self.account.server_limits.max_buffered_size:
@@ -153,7 +220,7 @@ class Tap:
         if self.is_buffering:
             self._buffered[interest].append(copy)
         else:
-            self._taken[copy.connection].append(self._digest(interest, copy))
+            self._taken[copy.path].append(self._digest(interest, copy))
 
     # the old leader
 
@@ -164,34 +231,40 @@ class Tap:
 
     @property
     def is_ambiguous(self) -> bool:
-        """Whether a sender without a marker is known to repeat a message."""
-        unmarked = (self._taken[each] for each in self._taken.keys() - self._markers.keys())
-        return any(len({*digests}) < len(digests) for digests in unmarked)
+        """Whether the stream has taken a message that has no digest."""
+        return any(b"" in digests for digests in self._taken.values())
 
-    def cut(self, entrances: Iterable[Entrance]) -> bytes:
-        """Take the place of a stream's subscriptions, all at once; return the digests."""
+    def cut(self, entrances: Iterable[Entrance]) -> tuple[bytes, bytes]:
+        """Take the place of a stream's subscriptions, all at once; return the digests, and the
+        early ones."""
         self.is_buffering = True
         for client, sid, subject, queue in entrances:
             self.subscribe((subject, queue))
             # the client keeps its callback, for the messages that wait in the router
             client.link.unsubscribe(sid)
-        return b"".join(map(b"".join, self._taken.values()))
+        return b"".join(map(b"".join, self._taken.values())), self._early
 
     # the next leader
 
-    def skip(self, digests: bytes) -> Steps[None]:
-        """Drop the messages that the old leader has taken, which have all arrived."""
-        taken: Counter[bytes] = Counter()
-        each = (digests[at : at + _DIGEST] for at in range(0, len(digests), _DIGEST))
-        yield from for_each(zip(each), taken.update)
+    def skip(self, digests: bytes, early_digests: bytes) -> Steps[bool]:
+        """Drop the messages that the old leader has taken, which have all arrived; return whether
+        it is certain that none of them is left."""
+        taken, early = (yield from _count(digests)), (yield from _count(early_digests))
+        is_certain = True
 
         def sift(interest: Interest, kept: list[_Copy], copy: _Copy) -> None:
-            if copy.number <= self._markers.get(copy.connection, 0):
+            nonlocal is_certain
+            marker = self._markers.get(copy.path)
+            if marker and copy.number <= marker.number:
                 return
-            if not taken or (digest := self._digest(interest, copy)) not in taken:
+            digest = self._digest(interest, copy) if taken or early else None
+            if _use(taken, digest):
+                return
+            if not marker and copy.number <= self._checkpoint:
+                _use(early, digest)
+            else:
+                is_certain &= digest != b"" and digest not in early
                 kept.append(copy)
-            elif (left := taken.pop(digest)) > 1:
-                taken[digest] = left - 1
 
         for interest, copies in [*self._buffered.items()]:
             if not interest[1]:
@@ -199,6 +272,9 @@ class Tap:
                 count = len(copies)
                 yield from for_each(copies[:count], partial(sift, interest, kept))
                 copies[:count] = kept
+        # A digest is left over if its message has changed on the way, or in version 1 if it is
+        # an early one.
+        return is_certain and (not taken or self.version == 1)
 
     def replay(self, entrances: Sequence[Entrance]) -> None:
         """Give way to subscriptions that were made in this very step, and pass them their messages
@@ -218,6 +294,7 @@ class Tap:
         """
         self.is_closed = True
         del self._site.links.markers.watchers[self.token]
+        del self._site.links.relay.watchers[self.token]
         return self._leave(refuse)
 
     def _leave(self, refuse: bool) -> Steps[None]:
@@ -243,3 +320,17 @@ class Tap:
                 yield from for_each(copies, partial(pass_on, queue))
         self._site.size -= self._size
         client.close()
+
+
+def _count(digests: bytes) -> Steps[Counter[object]]:
+    counts: Counter[object] = Counter()
+    each = (digests[at : at + _DIGEST] for at in range(0, len(digests), _DIGEST))
+    yield from for_each(zip(each), counts.update)
+    return counts
+
+
+def _use(counts: Counter[object], digest: object) -> bool:
+    """Remove a digest once; return whether it was there."""
+    if (left := counts.pop(digest, 0)) > 1:
+        counts[digest] = left - 1
+    return bool(left)

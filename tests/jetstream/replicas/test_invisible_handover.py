@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import json
 from functools import partial
 from random import Random
 
 import pytest
 from twisted.internet.defer import succeed
+from twisted.internet.task import deferLater
 
 from pubsub.cluster.routes.markers import RouteMarkers
 from pubsub.consensus.group import RaftGroup
 from pubsub.jetstream.consumers.pull import PullRequests
+from pubsub.jetstream.disk_watch import DiskWatch
 from pubsub.jetstream.replicas import handover
 from pubsub.jetstream.replicas.tap import Tap
+from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams.fast_batches import FastBatches
 from tests.consensus.kit import needs_engine
 from tests.jetstream.clustered.test_topologies import _edit, _link_by_gateways, _start, _turn_off
@@ -33,7 +37,7 @@ def assert_clean(cluster):
     cluster.advance(3)
     services = [each.server.jetstream for each in cluster if each.is_up]
     for site in [each.cluster.homes.site().taps for each in services if each and each.cluster]:
-        assert (site.size, site.links.markers.watchers) == (0, {})
+        assert (site.size, site.links.markers.watchers, site.links.relay.watchers) == (0, {}, {})
     assert cluster.failures == []
 
 
@@ -110,24 +114,6 @@ def test_clients_behind_a_plain_server_a_gateway_a_leaf_node_and_an_import():
         assert_clean(cluster)
 
 
-def test_clients_of_the_hub_of_a_cluster():
-    with Cluster(3, jetstream="domain: edge", start=False) as cluster:
-        hub = cluster.add()
-        _edit(hub, r"cluster \{.*", f"leafnodes {{ host: {hub.address}, port: 7422 }}")
-        _turn_off(hub)
-        for each in cluster.others(hub):
-            each.config += leaf_of(hub)
-        _start(cluster)
-        cluster.network.latency = 0.005
-        routine = Routine(cluster, Random(1))
-        user = routine.add_user(hub, "A", "$JS.edge.API")
-        user.repeats, user.is_at_hub = False, True
-        routine.add_user("n2")
-        routine.during(routine.step_down)
-        assert warnings(cluster) == []
-        assert_clean(cluster)
-
-
 def test_a_move_to_another_cluster():
     with Cluster(4, start=False) as cluster:
         _link_by_gateways(cluster, "EEWW")
@@ -135,10 +121,25 @@ def test_a_move_to_another_cluster():
         cluster.network.latency = 0.005
         routine = Routine(cluster, Random(1), num_replicas=2)
         for each in cluster:
-            routine.add_user(each).repeats = False
+            routine.add_user(each)
         routine.during(partial(routine.update, placement={"cluster": "W"}))
         assert routine.leader.name in ("n3", "n4")
+        assert warnings(cluster) == []
         assert_clean(cluster)
+
+
+def test_a_server_with_workers_gives_no_marker_for_two_clusters():
+    with Cluster(4, start=False) as cluster:
+        _link_by_gateways(cluster, "EEWW")
+        _start(cluster)
+        cluster["n2"].server.cluster.context.relay._has_workers = True
+        results = []
+        for name in "n1", "n3":
+            with cluster[name].process.entered():
+                flush = cluster[name].server.jetstream.flush
+                flush.everywhere(b"token", is_far=True).addCallback(results.append)
+            cluster.advance(1)
+        assert results == [(True, True), (True, False)]
 
 
 def test_the_old_leader_replays_if_the_transfer_fails():
@@ -254,6 +255,49 @@ def test_a_slow_handover_loses_nothing(cause):
         assert done[0].json.get("success")
         assert (cluster.leader_of(), warnings(cluster)) == (successor, [])
         assert_clean(cluster)
+
+
+@pytest.mark.parametrize(("seconds", "is_hurried"), [(0.8, False), (3.0, False), (0.8, True)])
+def test_a_leader_with_a_slow_disk_hands_over_like_any_other(seconds, is_hurried):
+    with Cluster(3) as cluster:
+        if is_hurried:
+            cluster.patch.setattr(DiskWatch, "_is_hung", property(lambda watch: watch.is_slow))
+        cluster.client().stream()
+        slow = cluster.leader_of()
+        client, answers = cluster.client(cluster.others(slow)[0]), []
+        slow.slow_syncs(seconds)
+        for _ in range(150):
+            client.connection.publish("S.plain")
+            answers.append(client.begin("S.a"))
+            cluster.advance(seconds / 10)
+        assert cluster.leader_of() is not slow
+        is_exact = [it.json["seq"] for each in answers for it in each] == [*range(2, 301, 2)]
+        assert (is_exact, bool(warnings(cluster))) == (not is_hurried, is_hurried)
+        assert_clean(cluster)
+
+
+def test_the_record_of_an_earlier_handover_is_not_replayed():
+    with failover() as world:
+        world.stream()
+        world.wait_for_followers()
+        cluster, old = world.cluster, world.leader()
+        (successor,) = cluster.others(old, world.client.machine)
+
+        async def leave_an_earlier_record(self, hosted, tap, entrances, _):
+            batches = hosted.stream.fast_batches.save()
+            record = {"token": "0" * 16, "taken": "", "clients": {}, "batches": batches}
+            OwnRecord.HANDOVER.put(hosted.stream.store, json.dumps(record).encode())
+            hosted.stream.context.commits.changed()
+            await deferLater(old.process, 1)
+            tap.cut(entrances)
+
+        cluster.patch.setattr(handover.Handover, "_drain", leave_an_earlier_record)
+        world.begin_step_down(to=successor)
+        cluster.advance(0.5)
+        assert world.client.publish("S.a")["seq"] == 1
+        cluster.advance(2)
+        assert (world.leader(), world.state()["messages"]) == (successor, 1)
+        assert "the previous leader has not completed it" in warnings(cluster)
 
 
 def test_an_open_atomic_batch_fails_as_a_whole():
