@@ -56,6 +56,7 @@ __all__ = [
     "NOTES",
     "PATIENCE",
     "READING",
+    "RESERVES",
     "ROWS",
     "NOTHING_RETAINED",
     "SILENCE",
@@ -91,6 +92,8 @@ MOST_BYTES = 256 * 1024
 IS_DIRECT = KNOWS_DENIED = 1
 #: In ``welcome`` and ``committed``: clean sessions with shared subscriptions outlast the channel.
 KEEPS_MEMBERS = 2
+#: In the first ``ping`` and in ``welcome``: this end knows the operation ``reserve``.
+RESERVES = 4
 #: In ``pong``: a handover begins; this is the first operation of the successor.
 MOVING, MOVED = 1, 2
 #: A session waits for the next store so many times ``js_api_timeout``: the first request may go to
@@ -187,6 +190,7 @@ TO_STORE = (
             "page": (int, int, _POSITION, (bytes, bytes), int, int),
             "acknowledged": (int, bytes),
             "received": (int, bytes),
+            "reserve": (int, bytes),
             "released": (int, bytes),
             "sync": (int,),
             "detach": (int, int, bool),
@@ -221,6 +225,7 @@ FROM_STORE = (
             "noted": (int,),
             "ended": (int, int),
             "deliver": (int, _COLUMNS),
+            "reserved": (int, bytes, [int]),
             "synced": (int,),
         }
     ],

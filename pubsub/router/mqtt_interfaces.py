@@ -18,6 +18,7 @@ __all__ = [
     "IMqttLink",
     "IMqttRouter",
     "IPatientTickets",
+    "IReservingTickets",
     "ITickets",
     "MqttSettings",
 ]
@@ -130,6 +131,14 @@ class IPatientTickets(ITickets):
         """
 
 
+class IReservingTickets(ITickets):
+    """Optional: the links that use these tickets call :meth:`IMqttHandler.reserve`.
+
+    Such a link has ``reservations``, a ``dict[int, int]``: by packet id, the number for the
+    ``Nats-Msg-Id`` of its next message. 0 stands for the running number.
+    """
+
+
 class IMqttLink(Interface):
     """The MQTT side of a link. It processes PUBLISH, its acknowledgements and PINGREQ."""
 
@@ -199,7 +208,7 @@ class IMqttLink(Interface):
         """Write PUBREL: the PUBREC of a message with a token is committed, or was before."""
 
     def complete(packet_id: int) -> None:
-        """Write PUBCOMP, and forget the id: see :meth:`IMqttHandler.released`."""
+        """Write PUBCOMP or the refusal, and forget the id: see :meth:`IMqttHandler.released`."""
 
 
 class IMqttHandler(Interface):
@@ -219,7 +228,11 @@ class IMqttHandler(Interface):
 
     def released(packet_ids: list[int]) -> None:
         """Commit the PUBRELs of one read, then call :meth:`IMqttLink.complete` for each. Only for
-        persistent sessions."""
+        persistent sessions. The id of a refused message with QoS 2 is released in the same way."""
+
+    def reserve(packet_ids: list[int]) -> None:
+        """Pause the input until the session has committed a number for each of these ids, and put
+        the numbers into the link's ``reservations``: see :class:`IReservingTickets`."""
 
     def copy_kept() -> None:
         """:attr:`IMqttLink.copies` gets an entry, and has had none."""

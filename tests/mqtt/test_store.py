@@ -59,6 +59,12 @@ _SHARED = {b"s.n": b"s.s", b"p.n": b"p.p"}
 _STORED_2 = [
     (_SHARED[each[0]], b"", b"\x02n." + each[2]) if each[0] in _SHARED else each for each in _STORED
 ]
+#: Packet 10 has a reservation with the number 77.
+_RESERVED = bytes.fromhex("04 00000001 000a 000000000000004d")
+_STORED_4 = [
+    (b"p.p", b"", b"\x02n." + _RESERVED + each[2][3:]) if each[0] == b"p.p" else each
+    for each in _STORED_2
+]
 
 
 class Inside:
@@ -103,7 +109,7 @@ def _listening(inside: Inside) -> closing[Nats]:
     return closing(nats)
 
 
-@pytest.mark.parametrize("stored", [_STORED, _STORED_2], ids=["1", "2"])
+@pytest.mark.parametrize("stored", [_STORED, _STORED_2, _STORED_4], ids=["1", "2", "4"])
 def test_records_of_each_version_are_read(tmp_path: Path, stored: Any) -> None:
     _write(tmp_path, stored)
     with (
@@ -117,6 +123,9 @@ def test_records_of_each_version_are_read(tmp_path: Path, stored: Any) -> None:
         assert device.payloads(3) == [b"queued", b"retained", b"returned"]
         device.offer("t", b"repeated", 12, 9)
         assert (device.expect(PUBREC), device.unread()) == (b"\x00\x09", 0)
+        assert "error" not in nats.request("$JS.API.STREAM.CREATE.w", {"name": "w"})
+        assert device.publish("w", qos=2, packet_id=10) == 0
+        assert (b"$MQTT.n.10.77\r" in nats.receive()[2]) == (stored is _STORED_4)
 
 
 def test_records_of_a_later_version_are_refused_untouched(tmp_path: Path) -> None:
@@ -124,7 +133,7 @@ def test_records_of_a_later_version_are_refused_untouched(tmp_path: Path) -> Non
     with _running(tmp_path) as inside:
         wait_for(lambda: inside.stream().service.problem)
         (problem,) = inside.call(lambda server: server.jetstream_problems())
-        assert "has version 9, this server reads 3" in problem.text
+        assert "has version 9, this server reads 4" in problem.text
         store = inside.stream().stream.store
         assert store.messages == store.last_seq == len(_STORED) + 1
 

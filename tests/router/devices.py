@@ -61,6 +61,14 @@ class Device(Recorder):
         for packet_id in packet_ids:
             self._call("released", packet_id)
 
+    def reserve(self, packet_ids: list[int]) -> None:
+        """Give a number at once, and only to the first id, which is the same for any division."""
+        first, *others = packet_ids
+        for each in others:
+            del self.mqtt.reservations[each]
+        self.mqtt.reservations[first] = first // 2 * 1000
+        self._call("reserve", first)
+
     def fault(self, fault: ClientFault) -> None:
         if hasattr(fault, "reason"):
             self.log.append((self.name, "reason", fault.reason, fault.detail))

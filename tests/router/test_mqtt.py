@@ -470,7 +470,7 @@ def test_a_session_holds_a_packet_id_only_after_the_stream_has_the_message(fleet
     data = b"".join(publish(b"s/1", flags=QOS2, pid=n) for n in (4, 5)) + PING
     assert device.say(data) == ack(PUBREC, 4)
     [(_, _, headers, _)] = fleet.kept
-    assert b"Nats-Msg-Id: $MQTT.K.5.11\r\n" in headers
+    assert b"Nats-Msg-Id: $MQTT.K.5.2000\r\n" in headers
     fleet.answer(0)
     assert device.say() == PONG
     assert fleet.kept[1][2] == b"NATS/1.0\r\nNmqtt-Pub:2\r\nNmqtt-Session:K 5 11\r\n\r\n"
@@ -479,6 +479,47 @@ def test_a_session_holds_a_packet_id_only_after_the_stream_has_the_message(fleet
     assert calls(fleet, "released") == [(5,)]
     device.mqtt.complete(5)
     assert device.say() == ack(PUBCOMP, 5)
+
+
+@pytest.mark.parametrize("cut", [0, 1, 2, 5, 9])
+def test_a_message_for_a_stream_waits_for_its_reservation(fleet: Fleet, cut: int) -> None:
+    """That covers the new packet ids behind it. Without a number, the running one is used."""
+    fleet.keep()
+    device, asked = fleet.device(session=b"K"), []
+    device.reserve = lambda ids: (asked.append(ids), device.link.pause_input())
+    device.mqtt.restore([4], 10)
+    data = b"".join(publish(b"s/1", flags=QOS2, pid=n) for n in (5, 4, 6, 5))
+    data += publish(b"a", flags=QOS1, pid=7) + publish(b"s/1", flags=QOS2, pid=8)[:-1]
+    assert device.say(data[:cut]) + device.say(data[cut:]) == b""
+    assert (asked, fleet.kept, device.link.counters().in_msgs) == ([[5, 6]], [], 0)
+    device.mqtt.reservations[5] = 77
+    device.link.resume_input()
+    fleet.answer(0)
+    ids = [headers.split()[-1] for subject, _, headers, _ in fleet.kept if subject == b"s.1"]
+    assert (ids, asked) == ([b"$MQTT.K.5.77", b"$MQTT.K.6.12"], [[5, 6]])
+
+
+def test_a_refusal_waits_until_its_packet_id_is_released(fleet: Fleet) -> None:
+    fleet.keep()
+    device = fleet.device(5, session=b"K")
+    device.say(publish(b"s/1", flags=QOS2, pid=5, v5=b""))
+    fleet.answer(0, b'{"error":{"code":400},"stream":"S","seq":0}')
+    assert (device.say(), calls(fleet, "released")) == (b"", [(5,)])
+    device.mqtt.complete(5)
+    assert device.say() == ack(PUBREC, 5, b"\x80")
+
+
+def test_a_repeated_pubrel_never_releases_the_next_message(fleet: Fleet) -> None:
+    fleet.keep()
+    device = fleet.device(session=b"K")
+    device.mqtt.restore([5], 1)
+    device.say(ack(PUBREL, 5) + publish(b"a", flags=QOS1) + ack(PUBREL, 5))
+    device.mqtt.complete(5)
+    assert device.say(ack(PUBREL, 5) + publish(b"a", flags=QOS2, pid=5)) == ack(PUBCOMP, 5)
+    fleet.answer(0)
+    fleet.answer(1)
+    assert device.say() == ack(PUBACK) + ack(PUBCOMP, 5) + ack(PUBREC, 5)
+    assert calls(fleet, "released") == [(5,)]
 
 
 # --- time and memory --------------------------------------------------------------------

@@ -216,6 +216,7 @@ def converse_disturbed(backend: IRouterBackend, seed: int) -> None:
 
     def prepare(device: Device) -> None:
         device.link.trace = True
+        device.on["reserve"] = disturb
         for name in ("traced", "fault", "acknowledged", "released", "packet_received", "stall"):
             device.on[name] = disturb
 

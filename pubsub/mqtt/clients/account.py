@@ -12,6 +12,7 @@ from pubsub.mqtt.clients.retained import RetainedProbe
 from pubsub.mqtt.clients.statistics import Statistics
 from pubsub.mqtt.clients.store_channel import StoreChannel
 from pubsub.mqtt.publisher import Publisher, StreamSubjects
+from pubsub.router.mqtt_interfaces import IReservingTickets
 from pubsub.transport.admission import is_overtaken
 from pubsub.wire.mqtt.headers import correlation_line, parse_reply, with_lines
 from pubsub.wire.mqtt.reasons import MqttFault, Reason
@@ -69,6 +70,9 @@ class MqttAccount:
         self.tickets.set_streams(lambda subject: True)
         self.channel = StoreChannel(context, self.publisher, self._received, self._lost)
         self._copies = PendingCopies(context, self.tickets, self.publisher, self.channel)
+        self.channel.reserves = IReservingTickets.providedBy(self.tickets)
+        #: whether the log says that the store makes no reservations
+        self.lacks_reservations = False
         self.channel.open()
 
     def has_successor(self, client: MqttProtocol) -> bool:
@@ -107,7 +111,7 @@ class MqttAccount:
 
     def _received(self, operation: Operation) -> None:
         name, cid, *arguments = operation
-        if name in ("deliver", "synced", "attached", "contested", "ended"):
+        if name in ("deliver", "synced", "reserved", "attached", "contested", "ended"):
             if cid in self.sessions:
                 getattr(self.sessions[cid], name)(*arguments)
         elif name == "stream":

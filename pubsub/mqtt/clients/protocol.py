@@ -219,6 +219,12 @@ class MqttProtocol(ClientProtocol):
         if self.session is not None:
             self.session.acknowledged(events)
 
+    def reserve(self, packet_ids: list[int]) -> None:
+        """Read nothing until the store has committed the message ids for these packet ids."""
+        if self.session is not None:
+            self.pause_input(self.WAITING)
+            self.session.reserve(packet_ids)
+
     def released(self, packet_ids: list[int]) -> None:
         """Pass PUBRELs to the store."""
         if self.session is not None:

@@ -41,7 +41,7 @@ __all__ = ["ClientSession"]
 _WINDOW_BYTES = 4 * 1024 * 1024
 #: A ``sync`` follows each of these operations.
 _CONFIRMED = frozenset(
-    {"subscribe", "unsubscribe", "reading", "page", "received", "released", "sync"}
+    {"subscribe", "unsubscribe", "reading", "page", "received", "reserve", "released", "sync"}
 )
 #: Two connections that begin within so many seconds have no order: the kernel's clock is coarse.
 _SIMULTANEOUS = 0.02
@@ -144,7 +144,7 @@ class ClientSession:
         operation, is_attached = (name, self.cid, *arguments), self.is_attached
         if name in _CONFIRMED or (name == "acknowledged" and not is_attached):
             self._unconfirmed.append(operation)
-        if is_attached:
+        if is_attached and (name != "reserve" or self.account.channel.knows_reserve):
             self.account.channel.send(operation)
 
     def sync(self, then: Callable[[], object]) -> None:
@@ -414,6 +414,22 @@ class ClientSession:
             self.deliveries.acknowledged(events)
             if self.name and self._deadline is not None:
                 self._start()
+
+    def reserve(self, packet_ids: list[int]) -> None:
+        """Go on when the store has committed a number for each packet id."""
+        self.send("reserve", pack_ids(packet_ids))
+        self.sync(partial(self._after_reserving, packet_ids[0]))
+
+    def reserved(self, packet_ids: bytes, numbers: Sequence[int]) -> None:
+        """The answer of the store to :meth:`reserve`."""
+        self.mqtt.reservations.update(zip(unpack_ids(packet_ids), numbers, strict=False))
+
+    def _after_reserving(self, packet_id: int) -> None:
+        if self.mqtt.reservations.get(packet_id) == 0 and not self.account.lacks_reservations:
+            self.account.lacks_reservations = True
+            text = "Until all servers are upgraded, a stream may store a resent QoS 2 message twice"
+            self.client.log(LogLevel.warn, text)
+        self.go_on()
 
     def released(self, packet_ids: list[int]) -> None:
         """Answer PUBRELs when they are committed."""

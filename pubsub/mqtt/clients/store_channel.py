@@ -23,6 +23,7 @@ from pubsub.mqtt.channel import (
     MOVING,
     NEARBY,
     PATIENCE,
+    RESERVES,
     ROWS,
     WILL_GRACE,
     Nearby,
@@ -99,6 +100,8 @@ class StoreChannel:
         self._lost = lost
         self.is_open = self.is_nearby = self.is_refused = self.knows_denied = False
         self.is_moving = self.keeps_members = False
+        #: whether the router makes reservations, and whether the store does
+        self.reserves = self.knows_reserve = False
         self.problem, self.domain = "JetStream has not answered yet", ""
         self.retained = self._store = self._subject = b""
         self._closed_since = context.clock.seconds()
@@ -171,7 +174,7 @@ class StoreChannel:
         own = options.jetstream
         is_own = self.domain == own.domain and (own.enabled or not options.leafnodes.remotes)
         is_direct = is_own or self._context.leads_to_sessions(publisher.link.account, self.domain)
-        self._publish([("ping", IS_DIRECT if is_direct else 0)])
+        self._publish([("ping", IS_DIRECT * is_direct | RESERVES * self.reserves)])
 
     def relocate_retained(self) -> None:
         """Look for the retained messages again: their stream may have been deleted."""
@@ -406,6 +409,7 @@ class StoreChannel:
                 if operation[0] == "welcome":
                     self.knows_denied = bool(operation[1] & KNOWS_DENIED)
                     self.keeps_members = bool(operation[1] & KEEPS_MEMBERS)
+                    self.knows_reserve = bool(operation[1] & RESERVES)
                     self._opened()
                 elif operation[0] == "pong" and operation[1]:
                     self.is_moving = operation[1] == MOVING

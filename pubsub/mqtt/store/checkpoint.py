@@ -43,8 +43,8 @@ _ENTRIES = [
         "piece": (bytes, bytes),
         # a stream that the servers know
         "stream": (str,),
-        # for each, its subject, the numbers of its last lists, and whether it is direct
-        "channels": ([(bytes, int, int, bool)],),
+        # for each, its subject, the numbers of its last lists, whether it is direct, and reserves
+        "channels": ([(bytes, int, int, bool, bool)],),
     }
 ]
 #: packet id, sequence, flags, subscription id, size, and the number of its group or 0
@@ -118,7 +118,7 @@ class Checkpoint:
 
     def complete(self, servers: Iterable[ClientServer]) -> None:
         """Write the channels. Nothing may be sent on them afterwards."""
-        rows = [(each.subject, each.received, each.sent, each.is_direct) for each in servers]
+        rows = [(it.subject, it.received, it.sent, it.is_direct, it.reserves) for it in servers]
         self._write([("channels", rows)])
 
     def _write(self, entries: Sequence[Sequence[Any]]) -> None:
@@ -156,9 +156,9 @@ class Checkpoint:
     def restore(self) -> Steps[None]:
         """Add what was read to a recovered store."""
         records, state = self._records, self._state
-        for subject, received, sent, is_direct in records.pop()[0][1] if records else ():
+        for subject, received, sent, is_direct, reserves in records.pop()[0][1] if records else ():
             server = self.servers[subject] = ClientServer(subject, is_direct)
-            server.received, server.sent = received, sent
+            server.received, server.sent, server.reserves = received, sent, reserves
         restorers: dict[str, Any] = {
             "client": self._restore_client,
             "will": state.wills.restore,

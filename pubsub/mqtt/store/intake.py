@@ -87,10 +87,9 @@ class SessionIntake:
         """Process a message. Return the work that the next one has to wait for, if any."""
         queues, outlet = self._state.queues, self._stream.outlet
         tables = queues.index.match(subject)
+        is_too_long = tables and len(subject) > LONGEST_QUEUED
         try:
-            if tables:
-                if len(subject) > LONGEST_QUEUED:
-                    raise ApiError(errors.STREAM_STORE_FAILED, "subject too long")
+            if tables and not is_too_long:
                 size = self._stream.store.size_of(subject, headers, payload) + 2
                 if size > self._space:
                     self._state.refused_size = size
@@ -100,6 +99,12 @@ class SessionIntake:
         except ApiError as error:
             if reply:
                 outlet.publish(reply, refusal(self._stream.account.domain, error))
+            return None
+        if is_too_long:
+            # A persistent session gets a PUBREC for this refusal, so it holds the packet id, too.
+            if reply:
+                cause = ApiError(errors.STREAM_STORE_FAILED, "subject too long")
+                self._answers.add(reply, refusal(self._stream.account.domain, cause))
             return None
         if not tables or is_new is False:
             if reply and is_new is None and not self._is_in_doubt:
@@ -124,7 +129,7 @@ class SessionIntake:
         whether it is new; ``None`` if it is of no persistent session here.
 
         :raises ApiError: an earlier message is missing; or this one is from an earlier connection,
-            and its repetition was released already or its session has ended.
+            or of a session that has ended.
         """
         try:
             name, *numbers = publisher_of(headers)

@@ -20,6 +20,9 @@ messages begin with the version of their format. Sessions and progress replace e
 ``s.s`` and ``p.p`` have version 2: ``NAME``, a dot, and a record of version 1, whose subjects were
 ``s.NAME`` and ``p.NAME``. The index of these took memory for each offline session. Version 3, from
 level 4 on, is the same for a clean session, whose name begins with ``~``.
+
+While a session has reservations, which needs level 4, the record after the dot of ``p.p`` has
+version 4: their count, their packet ids, their numbers, and then a record of version 1.
 """
 
 from __future__ import annotations
@@ -46,6 +49,8 @@ __all__ = ["Records", "new_name", "read_group", "read_progress", "read_session",
 
 #: the first byte of a record, of one that begins with its name, and of that of a clean session
 _VERSION, _NAMED, _OF_CLEAN = 1, 2, 3
+#: that of a progress that begins with reservations
+_RESERVED = 4
 #: expiry, ``max_queued``; the sizes of the client id, the user and the will, which follow, as do
 #: the packed filters
 _SESSION = struct.Struct(">BQQIII")
@@ -67,8 +72,12 @@ def new_name() -> bytes:
 
 def _head(layout: struct.Struct, data: bytes) -> tuple[int, ...]:
     if not data or data[0] != _VERSION:
-        raise ValueError(f"its format has version {sum(data[:1])}, this server reads {_OF_CLEAN}")
+        raise ValueError(f"its format has version {sum(data[:1])}, this server reads {_RESERVED}")
     return layout.unpack_from(data)
+
+
+def _reservations(count: int) -> struct.Struct:
+    return struct.Struct(f">BI{count}H{count}Q")
 
 
 def _named(name: bytes, data: bytes) -> bytes:
@@ -104,6 +113,12 @@ def read_session(name: bytes, data: bytes) -> StoredSession:
 
 def read_progress(session: StoredSession, data: bytes) -> None:
     """Read ``p.`` into its session."""
+    session.reserved = None
+    if data and data[0] == _RESERVED:
+        (count,) = struct.unpack_from(">I", data, 1)
+        layout = _reservations(count)
+        fields, data = layout.unpack_from(data)[2:], data[layout.size :]
+        session.reserved = dict(zip(fields[:count], fields[count:], strict=True))
     _, session.cursor, *numbers, size = _head(_PROGRESS, data)
     session.number, session.offline_since, session.since, session.dropped = numbers
     end = _PROGRESS.size + size
@@ -139,6 +154,9 @@ def _progress(session: StoredSession) -> bytes:
     flights = pack_flights(session.flights) if session.flights else b""
     numbers = session.cursor, session.number, session.offline_since, session.since, session.dropped
     head = _PROGRESS.pack(_VERSION, *numbers, len(flights))
+    if reserved := session.reserved:
+        count = len(reserved)
+        head = _reservations(count).pack(_RESERVED, count, *reserved, *reserved.values()) + head
     return b"".join((head, flights, pack_ids(session.held) if session.held else b""))
 
 

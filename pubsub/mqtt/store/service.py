@@ -27,6 +27,7 @@ from pubsub.mqtt.channel import (
     MOVING,
     NEARBY,
     NOTES,
+    RESERVES,
     ROWS,
     SILENCE,
     TO_STORE,
@@ -427,8 +428,8 @@ class SessionService(StreamService):
         if (server := self._servers.get(subject)) is None:
             # A deposed leader gets the lists for its successor, too, and must not answer them.
             if number == 1:
-                is_direct = any(each[1] & IS_DIRECT for each in operations)
-                self.stream.commits.after(partial(self._welcome, subject, self.epoch, is_direct))
+                flags = operations[0][1] if operations else 0
+                self.stream.commits.after(partial(self._welcome, subject, self.epoch, flags))
             else:
                 self.stream.commits.after(partial(self._reset, subject))
             return
@@ -455,13 +456,13 @@ class SessionService(StreamService):
             elif cid in server.attachments:
                 getattr(state, name)(server.attachments[cid], *arguments)
 
-    def _welcome(self, subject: bytes, epoch: int, is_direct: bool) -> None:
+    def _welcome(self, subject: bytes, epoch: int, flags: int) -> None:
         if epoch != self.epoch or subject in self._servers:
             return
-        self._add(server := ClientServer(subject, is_direct))
-        server.received = 1
+        self._add(server := ClientServer(subject, bool(flags & IS_DIRECT)))
+        server.received, server.reserves = 1, bool(flags & RESERVES)
         server.prompt += [("in_use", 0)] * self._is_in_use
-        server.prompt.append(("welcome", KNOWS_DENIED | self._flags))
+        server.prompt.append(("welcome", KNOWS_DENIED | RESERVES | self._flags))
         self._send_prompt()
 
     def _add(self, server: ClientServer, known_streams: Sequence[str] = ()) -> None:

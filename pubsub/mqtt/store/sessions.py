@@ -75,6 +75,8 @@ _log = Logger()
 
 #: about the bytes of the records of a new session
 _RECORDS = 256
+#: The running number of a connection is ahead of the store's by at most one for each packet id.
+_PACKET_IDS = 0xFFFF
 
 
 def _is_contested(known: StoredSession, request: Attach) -> bool:
@@ -181,6 +183,8 @@ class SessionStore:
                 return
             connected = max(connected, other)
         session = self._take(known, request)
+        if session is known and not request.epoch:
+            self._fence(server, session, request)
         session.attachment = server.attachments[cid] = Attachment(server, cid, session, request)
         session.connected, session.attachment.is_present = connected, session is known
         answer = partial(self.answer, session.attachment, request, is_will_stored)
@@ -224,6 +228,15 @@ class SessionStore:
             session.since = request.epoch or next(self._numbers)
         session.max_queued = request.max_queued
         return session
+
+    def _fence(self, server: ClientServer, session: StoredSession, request: Attach) -> None:
+        """Skip the running numbers of earlier connections, whose copies may still be on their way.
+        The client may resend in another order, so one of these could pass for its next message."""
+        if not server.reserves:
+            # That server lets the client use a refused packet id again without releasing it.
+            session.reserved = None
+        elif request.has_others and self.stream.account.level >= LEVEL_4:
+            session.number += _PACKET_IDS
 
     def answer(self, attachment: Attachment, request: Attach, is_stored: bool) -> None:
         """Send ``attached``; after the next commit if something ``is_stored`` for it."""
@@ -598,12 +611,32 @@ class SessionStore:
         """PUBREC."""
         self.queues.settle(attachment, unpack_ids(packet_ids), final=False)
 
+    def reserve(self, attachment: Attachment, packet_ids: bytes) -> None:
+        """Give each packet id a number until it is released, so that a message has the same
+        ``Nats-Msg-Id`` on each connection. A ``sync`` follows."""
+        session, wanted = attachment.session, unpack_ids(packet_ids)
+        if self.stream.account.level < LEVEL_4 and not session.reserved:
+            return
+        # a message whose packet id is held is not published again
+        held, earlier = session.held or (), session.reserved or {}
+        session.reserved = reserved = {key: earlier[key] for key in earlier if key not in held}
+        numbers = [reserved.setdefault(key, next(self._numbers)) for key in wanted]
+        self.records.moved[session] = self.records.urgent[session] = None
+        answer = "reserved", attachment.cid, packet_ids, numbers
+        self.queues.output[attachment.server].append(answer)
+
     def released(self, attachment: Attachment, packet_ids: bytes) -> None:
-        """PUBREL: the client may use these ids for new messages."""
-        session = attachment.session
+        """PUBREL or a refusal: the client may use these ids for new messages."""
+        session, released = attachment.session, unpack_ids(packet_ids)
+        if session.held or session.reserved:
+            # The next connection relies on this, even if it arrives before the ``sync``.
+            self.records.moved[session] = self.records.urgent[session] = None
+        if session.reserved:
+            for packet_id in released:
+                session.reserved.pop(packet_id, None)
+            session.reserved = session.reserved or None
         if session.held:
-            session.held = session.held.difference(unpack_ids(packet_ids)) or None
-            self.records.moved[session] = None
+            session.held = session.held.difference(released) or None
 
     def sync(self, attachment: Attachment) -> None:
         """Answer when the earlier operations of the connection are committed."""

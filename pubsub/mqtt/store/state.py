@@ -110,6 +110,7 @@ class StoredSession(Queue):
         "deadline",
         "flights",
         "held",
+        "reserved",
         "user",
         "will",
     )
@@ -132,6 +133,8 @@ class StoredSession(Queue):
         #: of the last such message
         self.held: set[int] | None = None
         self.number = 0
+        #: by packet id, the number in the ``Nats-Msg-Id`` of such a message that a stream may have
+        self.reserved: dict[int, int] | None = None
         self.will: WillMessage | None = None
         self.attachment: Attachment | None = None
         #: for the will, and then for the expiry; both belong to ``Expiries``
@@ -229,6 +232,8 @@ class ClientServer:
         self.name = subject.rpartition(b".")[0]
         #: the numbers of the last lists of operations, and the seconds since one was received
         self.received = self.sent = self.silence = 0
+        #: whether its message ids come from reservations, and not from running numbers
+        self.reserves = False
         self.attachments: dict[int, Attachment] = {}
         #: those of ``Nearby``, which still count after the server has ended the channel
         self.lists: dict[int, list[Operation]] = {}

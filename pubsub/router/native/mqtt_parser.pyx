@@ -17,6 +17,7 @@ from pubsub.errors import ClientFault, MaximumPayloadViolation
 from pubsub.router.mqtt_faults import bad_alias, check_levels
 from pubsub.router.mqtt_filters import MqttFilters
 from pubsub.router.mqtt_interfaces import IMqttLink
+from pubsub.router.mqtt_reservations import LOOKAHEAD, begin_reservation
 from pubsub.wire.mqtt import packets
 from pubsub.wire.mqtt.fields import MAX_VARINT
 from pubsub.wire.mqtt.reasons import MqttFault, Reason, malformed, protocol_error
@@ -32,7 +33,8 @@ from pubsub.router.native.mqtt_delivery cimport (
     acknowledged, seconds_of, send_to_mqtt, trace_publish,
 )
 from pubsub.router.native.mqtt_tickets cimport (
-    Incoming, MqttPublisher, NativeTickets, fail_client, publish_received, release_received, report,
+    Incoming, MqttPublisher, NativeTickets, fail_client, needs_reservation, publish_received,
+    release_received, report,
 )
 from pubsub.router.native.output cimport queue_bytes, wall_clock
 from pubsub.router.native.turns cimport slice_over, spend, spend_all, wait_for_turn
@@ -74,7 +76,7 @@ cdef class NativeMqttLink(MqttPublisher):
         self.version = 5
         self.filters = MqttFilters(link)
         self.window = {}
-        self.received = {}
+        self.received, self.reservations = {}, {}
         conn.core.parse_mqtt = parse_mqtt
         conn.core.send_to_mqtt = send_to_mqtt
         conn.mqtt = <PyObject*>self
@@ -219,9 +221,12 @@ cdef int read_publish(NativeMqttLink client, int first, Span body) except -1:
             put_reply(client, &routing, &names)
         message.subject = span(names.data, size)
         message.reply = span(names.data + size, names.size - size)
+        if first & QOS_BITS == 4 and needs_reservation(client, &message):
+            return message.packet_id
         if conn.trace:
             trace_publish(conn, "in", message.subject, first, message.packet_id)
-        return publish_received(client, &message)
+        publish_received(client, &message)
+        return 0
     finally:
         close_buffer(&names)
         close_buffer(&data)
@@ -268,14 +273,28 @@ cdef int read_other(NativeMqttLink client, int first, Span body) except -1:
 
 
 cdef inline int process(NativeMqttLink client, int first, Span body) except -1:
+    """Return 0, or the packet id of a PUBLISH that is read again after its reservation."""
     cdef int kind = 0 if client.tickets is None else first >> 4
     client.was_heard = True
     spend(client.conn.core, 2 + (body.size >> 6))
     if kind == PUBLISH:
         return read_publish(client, first, body)
     if PUBACK <= kind <= PUBCOMP:
-        return read_acknowledgement(client, first, body)
-    return read_other(client, first, body)
+        read_acknowledgement(client, first, body)
+    else:
+        read_other(client, first, body)
+    return 0
+
+
+cdef int reserve(NativeMqttLink client, int packet_id, Span* rest, size_t taken) except -1:
+    """Request a reservation, and give back the bytes that its packet has taken from ``rest``."""
+    cdef bytes following = rest.data[:min(rest.size, <size_t>LOOKAHEAD)]
+    rest[0] = span(rest.data - taken, rest.size + taken)
+    client.handler.reserve(
+        begin_reservation(client.reservations, client.received, packet_id, following)
+    )
+    spend_all(client.conn.core)
+    return 0
 
 
 cdef int collect(NativeMqttLink client, Span* rest) except -1:
@@ -289,7 +308,12 @@ cdef int collect(NativeMqttLink client, Span* rest) except -1:
     if client.missing:
         return 0
     client.partial = None
-    return process(client, client.first, span(PyByteArray_AS_STRING(body), len(body)))
+    cdef int packet_id = process(client, client.first, span(PyByteArray_AS_STRING(body), len(body)))
+    if packet_id:
+        PyByteArray_Resize(body, size)
+        client.partial, client.missing = body, piece.size
+        reserve(client, packet_id, rest, piece.size)
+    return 0
 
 
 cdef inline bint read_packet(NativeMqttLink client, Span* rest) except -1:
@@ -297,6 +321,7 @@ cdef inline bint read_packet(NativeMqttLink client, Span* rest) except -1:
     cdef const uint8_t* p = <const uint8_t*>rest.data
     cdef size_t size = 0
     cdef size_t last = 1
+    cdef int packet_id
     if client.is_new and p[0] >> 4 != CONNECT:
         raise protocol_error("the first packet is not CONNECT")
     if p[0] < 0x10:
@@ -313,7 +338,9 @@ cdef inline bint read_packet(NativeMqttLink client, Span* rest) except -1:
         raise AssertionError("the two codecs disagree about a length")
     take(rest, last + 1)
     if size <= rest.size:
-        process(client, p[0], take(rest, size))
+        packet_id = process(client, p[0], take(rest, size))
+        if packet_id:
+            reserve(client, packet_id, rest, last + 1 + size)
     else:
         client.first, client.missing, client.partial = p[0], size, bytearray()
         collect(client, rest)

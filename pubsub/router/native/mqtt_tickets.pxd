@@ -48,17 +48,22 @@ cdef class MqttPublisher(MqttOutput):
     cdef bint is_congested
     # after a fault that closes the connection
     cdef bint has_failed
-    # the ids of messages with QoS 2 until their PUBCOMP; how many an earlier connection left
+    # the ids of messages with QoS 2 until their PUBCOMP, with whether PUBREL has arrived; and
+    # how many an earlier connection left
     cdef dict received
     cdef int restored
     cdef int64_t number
     cdef list released
+    cdef readonly dict reservations
+    # the first answer of the ring, if it waits for the end of its reservation
+    cdef object refused
     # the copy that the session store gets last: the answer, the subject, headers and payload
     cdef tuple last_copy
     # the number of the last answer whose message is retained, and of that which sessions have
     cdef int64_t stored[2]
 
 
+cdef bint needs_reservation(MqttPublisher client, Incoming* message) except -1
 cdef int publish_received(MqttPublisher client, Incoming* message) except -1
 cdef int release_received(MqttPublisher client, int packet_id) except -1
 cdef int report(MqttPublisher client) except -1

@@ -18,7 +18,7 @@ from zope.interface import classImplements
 from pubsub.errors import MaximumPayloadViolation, PublishPermissionViolation
 from pubsub.interfaces import PeerKind
 from pubsub.router.mqtt_faults import not_committed, not_kept, wrong_packet
-from pubsub.router.mqtt_interfaces import IPatientTickets
+from pubsub.router.mqtt_interfaces import IPatientTickets, IReservingTickets
 from pubsub.router.mqtt_keepers import COPY_OVERHEAD, KEPT_BYTES, is_final
 from pubsub.wire.mqtt.headers import retained_headers, with_message_id
 from pubsub.wire.mqtt.reasons import MqttFault, Reason
@@ -83,6 +83,8 @@ cdef class Answer:
     cdef bytes failure
     # whether a keeper may have committed the packet id or the running number
     cdef bint is_held
+    # whether the store has ended the reservation of a refused message
+    cdef bint is_released
     # whether a stream may have the message
     cdef bint is_in_stream
     # for the log, if it is acknowledged although a keeper has refused it
@@ -180,19 +182,27 @@ cdef class NativeTickets:
         self.link.close()
 
 
-classImplements(NativeTickets, IPatientTickets)
+classImplements(NativeTickets, IPatientTickets, IReservingTickets)
 
 
 cdef class MqttPublisher(MqttOutput):
     """The members of ``IMqttLink`` for publishing."""
 
     def restore(self, received, number):
-        self.received = dict.fromkeys(received)
+        self.received = dict.fromkeys(received, False)
         self.restored = <int>len(self.received)
         self.number = number
 
     def complete(self, int packet_id):
-        complete(self, packet_id)
+        cdef Answer refused = self.refused
+        if self.reservations:
+            self.reservations.pop(packet_id, None)
+        if refused is not None and refused.packet_id == packet_id:
+            refused.is_released, self.refused = True, None
+            advance(self)
+            report(self)
+        else:
+            complete(self, packet_id)
 
 
 # --- tickets ----------------------------------------------------------------------------
@@ -326,6 +336,18 @@ cdef inline void fill(Sized* sized, Account* account, Incoming* message) noexcep
     set_data(sized, message.headers.data, message.headers.size, message.payload.size)
 
 
+cdef bint needs_reservation(MqttPublisher client, Incoming* message) except -1:
+    """Whether a message with QoS 2 has to wait. A mapping may lead any subject to a stream."""
+    cdef Decisions streams = client.tickets.streams
+    if streams is None or not client.session:
+        return False
+    if message.packet_id in client.received or message.packet_id in client.reservations:
+        return False
+    if client.conn.account.mapper != NULL:
+        return True
+    return streams.allows(message.subject.data, <int>message.subject.size)
+
+
 cdef int publish_received(MqttPublisher client, Incoming* message) except -1:
     """Process a valid PUBLISH."""
     if not message.packet_id:
@@ -436,7 +458,7 @@ cdef int distribute(
         keepers |= SESSIONS
     answer.keepers = keepers
     if answer.kind == PUBREC:
-        client.received[answer.packet_id] = None
+        client.received[answer.packet_id] = False
         client.number += 1
         answer.is_held = len(client.session) > 0
     if keepers & STREAM:
@@ -457,7 +479,8 @@ cdef int route_with_ticket(MqttPublisher client, Answer answer, Sized* sized, ui
     cdef Buffer ticket
     cdef bytes data
     if answer.kind == PUBREC and client.session:
-        own = with_message_id(m.payload[:m.hdr], client.session, answer.packet_id, client.number)
+        number = client.reservations.pop(answer.packet_id, 0) or client.number
+        own = with_message_id(m.payload[:m.hdr], client.session, answer.packet_id, number)
         data = own + m.payload[m.hdr:m.size + 2]
         set_data(sized, data, len(own), m.size - m.hdr)
     open_buffer(&ticket)
@@ -600,12 +623,41 @@ cdef inline Answer new_answer(MqttPublisher client, int kind, int packet_id):
 
 cdef int release_received(MqttPublisher client, int packet_id) except -1:
     """Process PUBREL, behind the PUBREC, for which a client might not have waited."""
-    return enqueue(client, new_answer(client, PUBCOMP, packet_id))
+    cdef object key = packet_id
+    cdef object is_repeat = client.received.get(key)
+    if is_repeat:
+        # One PUBCOMP answers both. A second release could hit the next message with this id.
+        return 0
+    cdef Answer answer = new_answer(client, PUBCOMP, packet_id)
+    if is_repeat is not None:
+        client.received[key] = answer.is_held = True
+    return enqueue(client, answer)
+
+
+cdef int release_later(MqttPublisher client, int packet_id) except -1:
+    if client.released is None:
+        client.released = []
+    client.released.append(packet_id)
+    return 0
+
+
+cdef inline bint is_due(MqttPublisher client, Answer answer) except -1:
+    """Whether the next answer may leave. For a refusal, release its packet id first."""
+    if answer.keepers:
+        return False
+    if answer.kind != PUBREC or not answer.reason or answer.is_held or answer.is_released:
+        return True
+    if not client.session or client.has_failed or client.conn.closed:
+        return True
+    if client.refused is None:
+        client.refused = answer
+        release_later(client, answer.packet_id)
+    return False
 
 
 cdef int enqueue(MqttPublisher client, Answer answer) except -1:
     if client.ring is None:
-        if not answer.keepers:
+        if is_due(client, answer):
             return write_answer(client, answer)
         # Most devices have one message in flight, and a deque takes as long as storing that.
         client.ring = answer
@@ -627,7 +679,7 @@ cdef int advance(MqttPublisher client) except -1:
         publish_last_copy(client)
     while client.ring is not None:
         answer = client.ring if type(client.ring) is Answer else client.ring[0]
-        if answer.keepers:
+        if not is_due(client, answer):
             break
         if ring_size(client) > 1:
             client.ring.popleft()
@@ -653,12 +705,9 @@ cdef int write_answer(MqttPublisher client, Answer answer) except -1:
     if client.has_failed or client.conn.closed:
         return 0
     if answer.kind == PUBCOMP:
-        if not (client.session and packet_id in client.received):
-            return complete(client, packet_id)
-        if client.released is None:
-            client.released = []
-        client.released.append(packet_id)
-        return 0
+        if not (answer.is_held and client.received.get(packet_id)):
+            return acknowledge(client, PUBCOMP, packet_id, 0)
+        return release_later(client, packet_id) if client.session else complete(client, packet_id)
     if answer.kind == PUBLISH:
         if answer.failure is None and answer.refusal is None:
             return 0

@@ -9,6 +9,7 @@ from zope.interface import implementer
 from pubsub.errors import ClientFault, MaximumPayloadViolation, SlowConsumer
 from pubsub.router.mqtt_faults import bad_alias, check_levels
 from pubsub.router.mqtt_interfaces import IMqttHandler, IMqttLink, ITickets, MqttSettings
+from pubsub.router.mqtt_reservations import LOOKAHEAD, begin_reservation
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import untraced
 from pubsub.router.python.mqtt_tickets import MqttPublisher, PythonTickets
@@ -82,19 +83,24 @@ class PythonMqttLink(MqttPublisher):
                     self._partial, self._needed = bytearray(data[pos:]), end
                     return b""
                 body, pos = data[pos + start : pos + end], pos + end
-                self._process(first, body)
+                if packet_id := self._process(first, body):
+                    following, pos = data[pos : pos + LOOKAHEAD], pos - end
+                    self.handler.reserve(
+                        begin_reservation(self.reservations, self._received, packet_id, following)
+                    )
             except ClientFault as fault:
                 self._fault(fault)
         return data[pos:]
 
-    def _process(self, first: int, body: bytes) -> None:
+    def _process(self, first: int, body: bytes) -> int:
+        """Return 0, or the packet id of a PUBLISH that is read again after its reservation."""
         link, kind = self.link, first >> 4 if self._is_started else 0
         self._is_new = False
         link.last_input = link.router.clock()
         packets.check_first_byte(first, body, self.settings.version)
         if kind == packets.PUBLISH:
-            self._publish_received(first, body)
-        elif packets.PUBACK <= kind <= packets.PUBCOMP:
+            return self._publish_received(first, body)
+        if packets.PUBACK <= kind <= packets.PUBCOMP:
             packet_id, reason = packets.parse_acknowledgement(kind, body, self.settings.version)
             if link.trace:
                 link.handler.traced("in", packets.name_of(kind), b"pi=%d" % packet_id)
@@ -112,8 +118,9 @@ class PythonMqttLink(MqttPublisher):
         else:
             self._report()
             self.handler.packet_received(first, body)
+        return 0
 
-    def _publish_received(self, first: int, body: bytes) -> None:
+    def _publish_received(self, first: int, body: bytes) -> int:
         link, qos, retain = self.link, first >> 1 & 3, bool(first & packets.RETAIN)
         packet = packets.parse_publish(first, body, self.settings.version)
         subject = self._subject_of(packet)
@@ -126,9 +133,12 @@ class PythonMqttLink(MqttPublisher):
         message = Message.of(subject, reply, headers, packet.payload)
         if message.size > link.options.max_payload != -1:
             raise MaximumPayloadViolation(f"{message.size} vs {link.options.max_payload}")
+        if qos == 2 and self._needs_reservation(packet.packet_id, subject):
+            return packet.packet_id
         if link.trace:
             self._trace_publish("in", subject, first, packet.packet_id)
         self._publish(first, packet.packet_id, message, headers + packet.payload)
+        return 0
 
     def _subject_of(self, packet: packets.Publish) -> bytes:
         subject = to_subject(packet.topic) if packet.topic else b""

@@ -9,9 +9,14 @@ The session store commits the packet id of a persistent session's message with Q
 on a repetition is answered without being published. So the store gets such a message last, when the
 other keepers have answered. The input pauses meanwhile, which keeps later messages behind it.
 
-These messages have running numbers without gaps, so a repetition on the next connection gets the
-same one. By that, a stream knows a duplicate, and the store a copy that is late or follows a lost
-one. So a failure ends the connection, unless the stream can never have stored the message.
+These messages have running numbers without gaps, by which the store knows a copy that is late or
+follows a lost one. So a failure ends the connection, unless the stream has refused the message.
+
+A stream may thus have a message whose packet id the store does not hold, and has to know its
+repetition by ``Nats-Msg-Id``. The running number depends on the order in which the client resends,
+and the packet id is used again. So the PUBLISH stays in the input until the store has committed a
+*reservation*: a unique number for the packet id, which each later connection gets, too. It ends in
+a commit before the client may use the id again, that is before PUBCOMP or a PUBREC that refuses.
 
 A client that can get no reason code repeats a failed message on each connection. So a keeper that
 refuses it *for good* counts as answered, and that is logged.
@@ -34,7 +39,7 @@ from zope.interface import implementer
 from pubsub.errors import ClientFault, MaximumPayloadViolation, PublishPermissionViolation
 from pubsub.interfaces import ILinkHandler, IRouter, PeerKind
 from pubsub.router.mqtt_faults import not_committed, not_kept, wrong_packet
-from pubsub.router.mqtt_interfaces import IMqttHandler, IPatientTickets
+from pubsub.router.mqtt_interfaces import IMqttHandler, IPatientTickets, IReservingTickets
 from pubsub.router.mqtt_keepers import (
     COPY_OVERHEAD,
     KEPT_BYTES,
@@ -80,6 +85,8 @@ class _Answer:
     failure: bytes = b""
     #: whether a keeper may have committed the packet id or the running number
     is_held: bool = False
+    #: whether the store has ended the reservation of a refused message
+    is_released: bool = False
     #: whether a stream may have the message
     is_in_stream: bool = False
     #: for the log, if it is acknowledged although a keeper has refused it
@@ -90,7 +97,7 @@ def _may_repeat(answer: _Answer, keeper: int) -> bool:
     return keeper == RETAINED or answer.kind == PUBACK or answer.is_held
 
 
-@implementer(IPatientTickets)
+@implementer(IPatientTickets, IReservingTickets)
 class PythonTickets:
     """See :class:`~pubsub.router.mqtt_interfaces.ITickets`. It is the handler of a SINK link."""
 
@@ -269,11 +276,15 @@ class MqttPublisher(MqttOutput):
         self._is_congested = False
         #: after a fault that closes the connection
         self._has_failed = False
-        #: the ids of messages with QoS 2 until their PUBCOMP; how many an earlier connection left
-        self._received: set[int] = set()
+        #: the ids of messages with QoS 2 until their PUBCOMP, with whether PUBREL has arrived; and
+        #: how many an earlier connection left
+        self._received: dict[int, bool] = {}
         self._restored = 0
         self._number = 0
         self._released: list[int] = []
+        self.reservations: dict[int, int] = {}
+        #: the first answer of the ring, if it waits for the end of its reservation
+        self._refused: _Answer | None = None
         #: the copy that the session store gets last
         self._last_copy: tuple[_Answer, bytes, bytes, bytes] | None = None
         #: by keeper, the number of the last answer whose message it has stored
@@ -281,14 +292,28 @@ class MqttPublisher(MqttOutput):
 
     def restore(self, received: Sequence[int], number: int) -> None:
         """Continue a session."""
-        self._received = set(received)
+        self._received = dict.fromkeys(received, False)
         self._restored = len(self._received)
         self._number = number
 
     def complete(self, packet_id: int) -> None:
-        """Write PUBCOMP, and forget the id."""
-        self._received.discard(packet_id)
-        self._acknowledge(PUBCOMP, packet_id)
+        """Write PUBCOMP or the refusal, and forget the id."""
+        self.reservations.pop(packet_id, None)
+        if self._refused is not None and self._refused.packet_id == packet_id:
+            self._refused.is_released, self._refused = True, None
+            self.keepers_answered()
+        else:
+            self._received.pop(packet_id, None)
+            self._acknowledge(PUBCOMP, packet_id)
+
+    def _needs_reservation(self, packet_id: int, subject: bytes) -> bool:
+        """Whether a message with QoS 2 has to wait. A mapping may lead any subject to a stream."""
+        streams = self._tickets.streams
+        if streams is None or not self.settings.session:
+            return False
+        if packet_id in self._received or packet_id in self.reservations:
+            return False
+        return self.link.home.mapping is not None or streams(subject)
 
     def _publish(self, flags: int, packet_id: int, message: Message, data: bytes) -> None:
         """Process a valid PUBLISH; ``data`` is its headers and payload."""
@@ -336,13 +361,14 @@ class MqttPublisher(MqttOutput):
             keepers |= SESSIONS if tickets.sessions else 0
         answer.keepers = keepers
         if qos == 2:
-            self._received.add(answer.packet_id)
+            self._received[answer.packet_id] = False
             self._number += 1
         answer.is_held = is_held = qos == 2 and bool(session)
         if keepers & STREAM:
             own, answer.is_in_stream = headers, True
             if is_held:
-                own = with_message_id(headers, session, answer.packet_id, self._number)
+                number = self.reservations.pop(answer.packet_id, 0) or self._number
+                own = with_message_id(headers, session, answer.packet_id, number)
             admitted = message
             message = Message.of(subject, tickets.ticket(answer, STREAM), own, payload)
             message.copy_path_of(admitted)
@@ -366,7 +392,12 @@ class MqttPublisher(MqttOutput):
 
     def _release_received(self, packet_id: int) -> None:
         """Process PUBREL, behind the PUBREC, for which a client might not have waited."""
-        self._ring.append(_Answer(self, PUBCOMP, packet_id))
+        if self._received.get(packet_id):
+            # One PUBCOMP answers both. A second release could hit the next message with this id.
+            return
+        if is_held := packet_id in self._received:
+            self._received[packet_id] = True
+        self._ring.append(_Answer(self, PUBCOMP, packet_id, is_held=is_held))
         self._advance()
 
     def keepers_answered(self) -> None:
@@ -381,7 +412,7 @@ class MqttPublisher(MqttOutput):
             (answer, *fields), self._last_copy = self._last_copy, None
             if answer.keepers and not self.link.closed:
                 self._tickets.copy(answer, SESSIONS, *fields)
-        while ring and not ring[0].keepers:
+        while ring and self._is_due(ring[0]):
             self._answer(ring.popleft())
         most = self.settings.receive_maximum
         is_full = len(ring) > most // 2 if self._is_congested else len(ring) > most
@@ -390,12 +421,27 @@ class MqttPublisher(MqttOutput):
             self._is_congested = congested
             self.handler.congested(congested)
 
+    def _is_due(self, answer: _Answer) -> bool:
+        """Whether the next answer may leave. For a refusal, release its packet id first."""
+        if answer.keepers:
+            return False
+        if answer.kind != PUBREC or not answer.reason or answer.is_held or answer.is_released:
+            return True
+        if not self.settings.session or self._has_failed or self.link.closed:
+            return True
+        if self._refused is None:
+            self._refused = answer
+            self._released.append(answer.packet_id)
+        return False
+
     def _answer(self, answer: _Answer) -> None:
         packet_id, reason = answer.packet_id, answer.reason
         if self._has_failed or self.link.closed:
             return
         if answer.kind == PUBCOMP:
-            if self.settings.session and packet_id in self._received:
+            if not (answer.is_held and self._received.get(packet_id)):
+                self._acknowledge(PUBCOMP, packet_id)
+            elif self.settings.session:
                 self._released.append(packet_id)
             else:
                 self.complete(packet_id)
@@ -408,7 +454,7 @@ class MqttPublisher(MqttOutput):
             # After a reason code, the client would use the id again while a keeper may hold it.
             self._fault(not_committed(answer.failure, self.settings.version < 5 or answer.is_held))
             if answer.kind == PUBREC:
-                self._received.discard(packet_id)
+                self._received.pop(packet_id, None)
         elif answer.kind == PUBREC and not reason and packet_id not in self._received:
             # the repetition of a message that has failed
             reason = Reason.UNSPECIFIED_ERROR

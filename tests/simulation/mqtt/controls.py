@@ -104,6 +104,10 @@ def forget_held_packet_ids(simulation: MqttSimulation) -> None:
     )
 
 
+def reserve_nothing(simulation: MqttSimulation) -> None:
+    _roaming(simulation).around(SessionStore, "reserve", lambda *_: None)
+
+
 def resume_with_new_packet_ids(simulation: MqttSimulation) -> None:
     def renumber(_: SessionStore, session: StoredSession, *grace: int) -> None:
         session.flights = {key + 100 * bool(each[0]): each for key, each in session.flights.items()}
@@ -164,6 +168,7 @@ MQTT_CONTROLS: dict[str, Callable[[Any], None]] = {
         unsuback_without_a_record,
         pubcomp_without_a_record,
         forget_held_packet_ids,
+        reserve_nothing,
         resume_with_new_packet_ids,
         resume_in_reverse,
         send_a_backlog_in_reverse,

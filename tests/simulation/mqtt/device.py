@@ -175,12 +175,28 @@ class Device:
                 return
         self._is_accepted = self._has_session = True
         self._due = [*self._unanswered]
-        for packet_id, message in self._open.items():
-            if message is None:
-                self._acknowledge(PUBREL, packet_id)
-            else:
-                self._offer(packet_id, message)
+        self.resend([*self._open])
         self._request_change()
+
+    def resend(self, packet_ids: list[int]) -> None:
+        """Repeat the unanswered packets in any order, among new messages, and some of them late."""
+        chance, simulation = self._chance, self._simulation
+        for packet_id in chance.sample(packet_ids, len(packet_ids)):
+            if simulation.faults.is_active and chance.random() < 0.15:
+                simulation.totals["new messages before repeats"] += bool(self.publish())
+            if chance.random() < 0.2:
+                simulation.after(0.2 * chance.random(), self.repeat, packet_id, self._connection)
+            else:
+                self.repeat(packet_id)
+
+    def repeat(self, packet_id: int, connection: MqttConnection | None = None) -> None:
+        """Send a PUBLISH or PUBREL again, unless it was planned for an earlier connection."""
+        if connection not in (None, self._connection):
+            return
+        if (message := self._open[packet_id]) is None:
+            self._acknowledge(PUBREL, packet_id)
+        else:
+            self._offer(packet_id, message)
 
     def _got(self, first: int, body: bytes) -> None:
         kind, packet_id = first >> 4, int.from_bytes(body[:2], "big")

@@ -5,6 +5,7 @@
 11. A session exists from its CONNACK until it is discarded. A filter stays away after UNSUBACK, and
     after the CONNACK that discards its session.
 12. A message with QoS 2 arrives once in each of them, and keeps its packet id until PUBREL.
+    Its publisher may resend in any order.
 13. Messages arrive in order, except for those that their publisher had to repeat. A resumed session
     gets its unacknowledged ones first.
 14. The servers keep to the protocol: packet ids, QoS, Receive Maximum.

@@ -27,6 +27,7 @@ _SEEDS = (3, 26, 38, 45)
 _PATHS = (
     *("acks", "wills", "UNSUBACKs", "retained messages", "sessions resumed", "sessions discarded"),
     *("messages repeated by devices", "messages repeated by servers", "sessions recovered"),
+    "new messages before repeats",
 )
 
 
@@ -72,6 +73,7 @@ def _slow(control: str, finding: str) -> object:
         _slow("unsuback-without-a-record", "11: .* without a subscription"),
         _slow("pubcomp-without-a-record", r"10: d\d lacks"),
         ("forget-held-packet-ids", "12: .* twice"),
+        _slow("reserve-nothing", "12: the stream .* twice"),
         _slow("resume-with-new-packet-ids", "12: .* twice"),
         ("resume-in-reverse", "13: .* resumes with"),
         _slow("send-a-backlog-in-reverse", "13: .* after"),

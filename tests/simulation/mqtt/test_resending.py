@@ -1,0 +1,118 @@
+"""A message with QoS 2 is stored once, whatever its publisher sends first after a reconnect.
+
+Each situation also runs without the rule that it needs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+import pytest
+
+from pubsub.mqtt.clients.session import ClientSession
+from pubsub.mqtt.store import recovery, sessions
+from pubsub.mqtt.store.sessions import SessionStore
+from tests.consensus.kit import needs_engine
+from tests.simulation.machine import Machine
+from tests.simulation.mqtt.model import STREAMED
+from tests.simulation.mqtt.test_situations import Situation
+from tests.simulation.search import is_exposed
+
+pytestmark = needs_engine
+
+
+def _resume_without_repeats(it: Situation, machine: Machine) -> None:
+    it.device.resend = lambda packet_ids: None
+    it.device.move(machine)
+    it.wait(lambda: it.device.is_connected, it.device.trouble)
+    del it.device.resend
+
+
+def _leave_a_message_only_in_the_stream(it: Situation) -> None:
+    store = it.leader_store(STREAMED)
+    before, message = store.last_seq, it.device.publish(STREAMED)
+    it.run(1, lambda: store.last_seq > before)
+    it.cluster.partition(it.edge)
+    _resume_without_repeats(it, it.leader)
+    assert (store.last_seq, message.acknowledged) == (before + 1, 0)
+
+
+def new_messages_and_a_power_cut_precede_a_repeat(it: Situation) -> None:
+    _leave_a_message_only_in_the_stream(it)
+    for _ in range(3):
+        it.device.publish(STREAMED)
+        it.run(0.1)
+    for machine in it.cluster:
+        machine.power_cut()
+    for machine in it.cluster:
+        it.faults.start(machine)
+
+
+def a_repeat_is_refused_and_its_packet_id_used_again(it: Situation) -> None:
+    _leave_a_message_only_in_the_stream(it)
+    it.cluster.heal()
+    config = it.workloads[0].config
+    it.insist(f"STREAM.UPDATE.{STREAMED}", config | {"max_msg_size": 1})
+    it.device.repeat(1)
+    it.settle()
+    assert it.totals["refusals"] == 1
+    it.insist(f"STREAM.UPDATE.{STREAMED}", config)
+
+
+def copies_arrive_after_the_last_of_them_was_repeated(it: Situation) -> None:
+    it.cluster.partition(it.edge)
+    it.device.publish("a")
+    it.device.publish("a")
+    it.run(0.05)
+    _resume_without_repeats(it, it.leader)
+    it.device.repeat(2)
+    it.run(0.1)
+    it.cluster.heal()
+    it.run(1)
+    it.device.repeat(1)
+
+
+def _forget_reservations(it: Situation) -> None:
+    it.watch.hooks.after(recovery, "read_progress", lambda s, _: setattr(s, "reserved", None))
+
+
+def _release_only_held_ids(it: Situation) -> None:
+    def released(release: Any, store: SessionStore, attachment: Any, packet_ids: bytes) -> None:
+        if attachment.session.held:
+            release(store, attachment, packet_ids)
+
+    it.watch.hooks.around(SessionStore, "released", released)
+
+
+def _take_late_copies(it: Situation) -> None:
+    it.watch.hooks.around(SessionStore, "_fence", lambda *_: None)
+
+
+@pytest.mark.parametrize(
+    ("script", "control", "finding"),
+    [
+        (new_messages_and_a_power_cut_precede_a_repeat, _forget_reservations, "12: the stream"),
+        (a_repeat_is_refused_and_its_packet_id_used_again, _release_only_held_ids, "10: the str"),
+        (copies_arrive_after_the_last_of_them_was_repeated, _take_late_copies, "12: d. .* twice"),
+    ],
+)
+def test_a_message_is_stored_once_if(
+    script: Callable[[Situation], None], control: Callable[[Any], None], finding: str
+) -> None:
+    Situation(script).live()
+    assert is_exposed(control, f"invariant {finding}", partial(Situation, script), [1])
+
+
+def test_below_level_4_repeats_in_order_are_stored_once_without_new_records() -> None:
+    def script(it: Situation) -> None:
+        it.cluster.patch.setattr(sessions, "LEVEL_4", 1000)
+        it.watch.hooks.count(ClientSession, "reserved", "reservations")
+        _leave_a_message_only_in_the_stream(it)
+        it.device.repeat(1)
+
+    situation = Situation(script)
+    situation.live()
+    assert not situation.totals["reservations"]
+    assert any("Until all servers are upgraded" in line for line in situation.cluster.log)
