@@ -11,6 +11,7 @@ from pubsub.mqtt.clients.copies import PendingCopies
 from pubsub.mqtt.clients.retained import RetainedProbe
 from pubsub.mqtt.clients.statistics import Statistics
 from pubsub.mqtt.clients.store_channel import StoreChannel
+from pubsub.mqtt.clients.takeovers import Takeovers
 from pubsub.mqtt.publisher import Publisher, StreamSubjects
 from pubsub.router.mqtt_interfaces import IReservingTickets
 from pubsub.transport.admission import is_overtaken
@@ -50,6 +51,7 @@ class MqttAccount:
         self.statistics = Statistics(context, self.sessions, started)
         self.probe = RetainedProbe(context.clock)
         self._by_client_id: dict[bytes, ClientSession] = {}
+        self.takeovers = Takeovers(context.deadlines, self._by_client_id)
         self._by_inbox: dict[bytes, ClientSession] = {}
         self._inboxes = b""
         self._is_in_use = False
@@ -92,6 +94,7 @@ class MqttAccount:
         del self.sessions[session.cid], self._by_client_id[session.client_id]
         self._by_inbox.pop(session.inbox, None)
         self.statistics.remove(session)
+        self.takeovers.finished(session)
 
     def tick(self) -> None:
         """Do the work of each second."""

@@ -213,6 +213,8 @@ class MqttProtocol(ClientProtocol):
             self.pause_input(self.CONGESTED)
         else:
             self.resume_input(self.CONGESTED)
+            if self.session is not None:
+                self.session.account.takeovers.finished(self.session)
 
     def acknowledged(self, events: list[tuple[int, int, int]]) -> None:
         """Pass acknowledgements to the store."""
@@ -289,13 +291,19 @@ class MqttProtocol(ClientProtocol):
         if self.closed_state is not None:
             return
         account = self.broker.account(identity.account)
-        if account.has_successor(self):
+        self.pause_input(self.WAITING)
+        session = ClientSession(self, account, request, will)
+        account.takeovers.begin(session.client_id, lambda: self._request_session(session))
+
+    def _request_session(self, session: ClientSession) -> None:
+        if self.closed_state is not None:
+            return
+        if session.account.has_successor(self):
             self.log(LogLevel.warn, "CONNECT is late: its client id has been used since")
             self.close(ClosedState.SESSION_UNAVAILABLE, Reason.SERVER_BUSY)
             return
-        self.pause_input(self.WAITING)
-        self.session = ClientSession(self, account, request, will)
-        self.session.begin()
+        self.session = session
+        session.begin()
 
     def may_publish(self, subject: bytes) -> bool:
         """Whether the permissions allow a will."""

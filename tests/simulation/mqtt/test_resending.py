@@ -12,10 +12,12 @@ from typing import Any
 import pytest
 
 from pubsub.mqtt.clients.session import ClientSession
+from pubsub.mqtt.clients.takeovers import Takeovers
 from pubsub.mqtt.store import recovery, sessions
 from pubsub.mqtt.store.sessions import SessionStore
 from tests.consensus.kit import needs_engine
 from tests.simulation.machine import Machine
+from tests.simulation.model import require
 from tests.simulation.mqtt.model import STREAMED
 from tests.simulation.mqtt.test_situations import Situation
 from tests.simulation.search import is_exposed
@@ -74,6 +76,26 @@ def copies_arrive_after_the_last_of_them_was_repeated(it: Situation) -> None:
     it.device.repeat(1)
 
 
+def a_device_returns_to_its_server_during_a_commit(it: Situation) -> None:
+    """Each publication on the subject reaches the subscribers without a stored session, too."""
+    seen: list[object] = []
+    publisher = it.edge.server.mqtt.broker.accounts["A"].publisher
+    it.edge.process.arrive(publisher.subscribe, f"{STREAMED}.*".encode(), seen.append)
+    it.run(0.05)
+    message = it.device.publish(STREAMED)
+    it.run(1, lambda: seen)
+    it.cluster.partition(it.edge)
+    it.after(0.1, it.cluster.heal)
+    it.device.silence = 1.0
+    it.move_to(it.edge)
+    assert message.attempts == 2
+    require(len(seen) == 1, 12, f"a subscriber gets {message} twice")
+
+
+def _take_over_at_once(it: Situation) -> None:
+    it.watch.hooks.around(Takeovers, "begin", lambda *given: given[-1]())
+
+
 def _forget_reservations(it: Situation) -> None:
     it.watch.hooks.after(recovery, "read_progress", lambda s, _: setattr(s, "reserved", None))
 
@@ -96,6 +118,7 @@ def _take_late_copies(it: Situation) -> None:
         (new_messages_and_a_power_cut_precede_a_repeat, _forget_reservations, "12: the stream"),
         (a_repeat_is_refused_and_its_packet_id_used_again, _release_only_held_ids, "10: the str"),
         (copies_arrive_after_the_last_of_them_was_repeated, _take_late_copies, "12: d. .* twice"),
+        (a_device_returns_to_its_server_during_a_commit, _take_over_at_once, "12: a subscriber"),
     ],
 )
 def test_a_message_is_stored_once_if(
