@@ -18,11 +18,11 @@ from pathlib import Path
 from typing import Final
 
 from pubsub.consensus.interfaces import ConsensusError
+from pubsub.extensions import advice_for_build
 
 #: ``version`` in ``engine/main.go``
 _VERSION: Final = 5
 _PATH: Final = Path(__file__).parent / "engine" / "libraft.so"
-_ADVICE: Final = "install Go (https://go.dev/dl/) and a C compiler, then install pubsub again"
 #: operations of ``prctl``, and nanoseconds: about the time from one entry to the next
 _SET_TIMER_SLACK: Final = 29
 _GET_TIMER_SLACK: Final = 30
@@ -150,7 +150,8 @@ def missing() -> str | None:
     except OSError:
         reason = ""
     detail = f" ({reason})" if reason else ""
-    return f"replication needs the Raft engine {_PATH}, which was not built{detail}: {_ADVICE}"
+    advice = advice_for_build()
+    return f"replication needs the Raft engine {_PATH}, which was not built{detail}: {advice}"
 
 
 @contextmanager
@@ -185,10 +186,12 @@ def _load() -> tuple[ctypes.PyDLL, int]:
             library = ctypes.PyDLL(str(_PATH))
         library.raft_version.restype = size
     except (OSError, AttributeError) as error:
-        raise EngineUnavailable(f"the Raft engine cannot be loaded ({error}): {_ADVICE}") from None
+        raise EngineUnavailable(
+            f"the Raft engine cannot be loaded ({error}): {advice_for_build()}"
+        ) from None
     if (version := library.raft_version()) != _VERSION:
         raise EngineUnavailable(
-            f"the Raft engine {_PATH} has version {version}, not {_VERSION}: {_ADVICE}"
+            f"the Raft engine {_PATH} has version {version}, not {_VERSION}: {advice_for_build()}"
         )
     library.raft_new.argtypes = ctypes.c_uint64, size
     library.raft_call.argtypes = size, ctypes.c_char_p, size, size

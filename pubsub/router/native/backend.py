@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from zope.interface import implementer
 
 from pubsub.errors import BackendUnavailable
-from pubsub.extensions import are_enabled
+from pubsub.extensions import advice_for_build, are_enabled
 from pubsub.interfaces import IRouterBackend
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ class NativeBackend:
                 return "the compiled router was not built"
             return (
                 f"the compiled router could not be built when pubsub was installed: {reason}; "
-                "install a C compiler, then install pubsub again"
+                f"{advice_for_build()}"
             )
         except ImportError as error:
             return f"the compiled router cannot be imported: {error}"

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from pubsub.errors import BackendUnavailable
+from pubsub.extensions import advice_for_build
 from pubsub.interfaces import RouterSettings
 from pubsub.router.native import backend
 from pubsub.router.native.backend import NativeBackend
@@ -64,7 +65,7 @@ def test_failed_build_is_reported_with_its_reason(
     assert _without(monkeypatch, _not_found(ENGINE)) == (
         "the compiled router could not be built when pubsub was installed: "
         "command 'gcc' failed: No such file or directory; "
-        "install a C compiler, then install pubsub again"
+        f"{advice_for_build()}"
     )
 
 
