@@ -22,7 +22,7 @@ from typing import Any
 from zlib import crc32
 
 from pubsub.jetstream.consumers import key_progress, progress
-from pubsub.jetstream.origins import positions, reader
+from pubsub.jetstream.origins import liveness, positions, retries
 from pubsub.jetstream.origins import stream as origins
 from pubsub.jetstream.store.files import (
     checkpoint,
@@ -335,7 +335,7 @@ def main() -> int:
         blocking.guard_process()
     FAULTS[sys.argv.pop(1)]()
     # mirrors and sources continue soon after a crash
-    reader._SILENCE, reader._PAUSE, reader._ANSWER, reader._MORE = 2.0, 0.2, 5.0, 1.0
+    liveness._SILENCE, retries._PAUSE, retries._ANSWER, retries._MORE = 2.0, 0.2, 5.0, 1.0
     if "PUBSUB_DISK" in os.environ:
         store.Disk = ForgetfulDisk  # type: ignore[misc]
     else:

@@ -17,9 +17,8 @@ The subject of the requests has subscribers while the origin's server is connect
 through other servers. When they return after an interruption, the reader creates the consumer
 again at once: the origin may have been started again, and then has no consumer.
 
-On a narrow link, silence may be a long transfer, also of other traffic or to another server of this
-cluster. So the reader first sends a *probe*: an invalid request, whose refusal queues behind the
-deliveries. The consumer is gone only if the refusal arrives before any of them.
+:mod:`~pubsub.jetstream.origins.liveness` decides when a consumer is silent, and
+:mod:`~pubsub.jetstream.origins.retries` when the next request is due.
 
 While the stream refuses a message of an external origin, the reader is HOLDING what arrives, flow
 control requests included, so that the origin stops and nothing crosses the link twice.
@@ -39,7 +38,6 @@ This is one file because it is one state machine.
 from __future__ import annotations
 
 import enum
-import random
 from collections import deque
 from collections.abc import Callable
 from functools import partial
@@ -53,8 +51,10 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.limits import MAX_SEQ
 from pubsub.jetstream.origins.held import BlockedOrigins, HeldMessages
 from pubsub.jetstream.origins.identity import SHARED
+from pubsub.jetstream.origins.liveness import Liveness
 from pubsub.jetstream.origins.names import Delivered, read_delivered
 from pubsub.jetstream.origins.requests import LEVELS, ConsumerAnswer, OriginStart
+from pubsub.jetstream.origins.retries import RetryPolicy
 from pubsub.jetstream.status import LAST_CONSUMER, LAST_STREAM
 from pubsub.jetstream.streams.fetching import NotCached, arrival
 from pubsub.jetstream.streams.headers import add_headers, read_number
@@ -79,30 +79,12 @@ if TYPE_CHECKING:
 
 __all__ = ["OriginReader"]
 
-#: Seconds without any message after which the consumer is created again, and the number of missing
-#: heartbeats if these take longer.
-_SILENCE, _MISSING = 10.0, 3
-#: Seconds to wait for an answer: for a new consumer, and for an existing one.
-_ANSWER, _RESET = 30.0, 5.0
-#: The same for the first attempt in a cluster, where an origin is silent while it elects a leader.
-#: It doubles with each attempt.
-_ELECTION = 2.0
-#: Minimum seconds between two requests; more for each failure in a row, up to a maximum.
-_PAUSE, _MORE, _LONGEST = 2.0, 10.0, 120.0
-#: The longest pause while a message does not arrive, if each attempt costs a window of traffic.
-_LONGEST_COSTLY = 900.0
-#: How often the silence doubles for consumers that have sent nothing.
-_DOUBLINGS = 4
+#: Seconds in which the reader works off the deliveries that were ahead of a probe's answer.
+_BACKLOG = 2.0
 #: Seconds between two attempts to store a held message.
 _ROOM = 0.5
 #: Minimum seconds between two log lines about removed messages, which are usual in a bucket.
 _REMINDER = 60.0
-#: Each delay is longer by a random time in this range, so that many streams do not begin together.
-_JITTER = 0.1, 0.2
-#: The number of heartbeats after which a missing flow control answer is an error.
-_STALLED = 3
-#: Seconds within which heartbeats count as one.
-_BURST = 0.5
 #: The number of missing messages up to which an origin counts as copied: nats-server's
 #: dgetCaughtUpThresh.
 _FEW = 10
@@ -178,22 +160,7 @@ class OriginReader:
         self._inbox = self._probe_reply = b""
         self._requested_name = ""
         self._level = LEVELS[0]
-        self._failures = 0
-        #: the requests in a row that were repeated early
-        self._repeated = 0
-        self._requested: float | None = None
-        #: whether the origin's server has disconnected since the last request
-        self._interrupted = False
-        #: whether the open request has only reached tools that watch the traffic
-        self._is_unheard = False
-        self._heard: float | None = None
-        #: seconds without any message after which the consumer is created again
-        self._silence = _SILENCE
-        #: since when a message is due in spite of rare heartbeats, and since when it is probed
-        self._doubted: float | None = None
-        self._probed: float | None = None
-        #: the consumers in a row that were silent; those that were given up, and at which position
-        self._timeouts, self._setbacks, self._stuck_at = 0, 0, -1
+        self._retries, self._liveness = RetryPolicy(), Liveness()
         #: whether the origin checks positions, and so also knows rare heartbeats
         self._is_checked = False
         #: whether messages after the held ones were dropped, and whether a mirror has passed some
@@ -204,8 +171,6 @@ class OriginReader:
         self._consumer = b""
         #: the last delivery of the consumer: consumer sequence, and stream sequence
         self._delivered = (0, 0)
-        #: a flow control request that was answered, and in how many heartbeats it came again
-        self._stalled, self._stalled_at = (b"", 0), 0.0
         self.lag = 0
         self.error: ApiError | None = None
         #: whether the error outlasts the creation of a consumer, and its text if it was logged
@@ -219,9 +184,9 @@ class OriginReader:
     @property
     def active(self) -> int:
         """Nanoseconds since the last message of the origin; -1 if there was none."""
-        if self._heard is None:
+        if (heard := self._liveness.heard) is None:
             return -1
-        return round((self._seconds() - self._heard) * 1_000_000_000)
+        return round((self._seconds() - heard) * 1_000_000_000)
 
     def _report(self, error: ApiError | None, lasting: bool = False, blocks: bool = False) -> None:
         """Set or end the error, and log a change.
@@ -262,10 +227,7 @@ class OriginReader:
 
     def _wait(self, pause: float = 0.0) -> None:
         """Schedule the next request."""
-        delay = pause + random.uniform(*_JITTER)
-        if self._requested is not None:
-            delay += max(0.0, self._requested + _PAUSE - self._seconds())
-            delay += min(_MORE * self._failures, _LONGEST)
+        delay = pause + self._retries.delay(self._seconds())
         self._enter(_State.WAITING, delay, partial(self._in_turn, self._request))
 
     def _enter(self, state: _State, seconds: float, then: Callable[[], object]) -> None:
@@ -282,19 +244,11 @@ class OriginReader:
             self._leave()
             self._wait()
 
-    def _back_off(self, longest: float = _LONGEST) -> None:
-        """Give up a consumer. The next one sends its window again, so the pauses grow."""
-        pause = min(_PAUSE * (2 ** min(self._setbacks, 16) - 1), longest)
-        self._setbacks += 1
+    def _back_off(self, *, is_costly: bool = False) -> None:
+        """Give up a consumer."""
+        pause = self._retries.back_off(is_costly=is_costly)
         self._leave()
         self._wait(pause if self._is_external else 0.0)
-
-    def _is_stuck(self) -> bool:
-        """Whether nothing was copied since the last call."""
-        before, self._stuck_at = self._stuck_at, self._copier.seq
-        if before != self._stuck_at:
-            self._setbacks = 0
-        return before == self._stuck_at
 
     def restart(self) -> None:
         """Read again, as the store has lost changes."""
@@ -303,12 +257,12 @@ class OriginReader:
             self._end_inbox()
         elif self._state != _State.CLOSED:
             self._report(self._requests.error("the store cannot write"), lasting=True)
-            self._is_stuck()
+            self._retries.stopped_at(self._copier.seq)
             self._back_off()
 
     def configured(self, heartbeat: float) -> None:
         """The stream was updated, which also lets an operator end a pause."""
-        if self._state == _State.WAITING and self._setbacks:
+        if self._state == _State.WAITING and self._retries.setbacks:
             self._wait()
         if heartbeat != self._requests.heartbeat:
             self._requests.heartbeat = heartbeat
@@ -324,22 +278,16 @@ class OriginReader:
         """
         if self._state == _State.CLOSED:
             return
-        if change and self._requests.heartbeat and self._doubted is None:
+        if change and self._requests.heartbeat:
             # a new connection may come before the end of the old one
-            self._doubted = self._seconds()
-            if self._state == _State.READING:
+            is_new = self._liveness.doubt(self._seconds())
+            if is_new and self._state == _State.READING:
                 self._check_silence()
         if change < 0:
-            self._interrupted = True
-        elif self._interrupted and self._state == _State.HOLDING:
+            self._retries.is_interrupted = True
+        elif self._retries.is_interrupted and self._state == _State.HOLDING:
             self._cut()
-        elif (
-            self._interrupted
-            or (change and self._is_unheard)
-            or (self._failures and self._state == _State.WAITING)
-        ):
-            self._interrupted = self._is_unheard = False
-            self._failures = 0
+        elif self._retries.reconnected(is_new=change > 0, is_waiting=self._state == _State.WAITING):
             self._leave()
             self._wait()
 
@@ -377,17 +325,16 @@ class OriginReader:
     def _request(self, first: ConsumerAnswer | None = None) -> None:
         """Request a consumer; after a ``first`` one, that which begins after the landmark."""
         self._leave()
-        self._requested = self._seconds()
-        self._interrupted = False
         has_interest = self._stream.outlet.has_interest
         if self._is_external and not has_interest(self._requests.subject.encode()):
             # the inbox of each attempt would be announced to all leaf nodes
             self._not_sent()
             return
         account, landmark = self._stream.account, self._copier.landmark
-        self._is_unheard = self._is_external and account.subscribers.are_watching(
+        is_unheard = self._is_external and account.subscribers.are_watching(
             account.name, self._requests.subject.encode()
         )
+        self._retries.sent(self._seconds(), is_unheard=is_unheard)
         start = self._copier.start() if first is None else OriginStart(time=landmark.time + 1)
         subject, headers, payload, consumer = self._requests.next(
             self._level, start, self._copier.identity, b"%d %d %d" % (self._position(), *landmark)
@@ -395,12 +342,10 @@ class OriginReader:
         self._requested_name = consumer
         reply = self._requests.reply_subject(self._stream.account, consumer)
         self._inbox = self._client.subscribe(reply, partial(self._answered, first))
-        wait = _RESET if self._requests.is_given else _ANSWER
-        early = _ELECTION * 2**self._repeated
-        if self._stream.account.cluster is not None and early < wait:
-            self._enter(_State.REQUESTING, early, self._repeat)
-        else:
-            self._enter(_State.REQUESTING, wait, self._unanswered)
+        wait, is_final = self._retries.timeout(
+            is_reset=self._requests.is_given, may_elect=account.cluster is not None
+        )
+        self._enter(_State.REQUESTING, wait, self._unanswered if is_final else self._repeat)
         if not self._client.publish(subject, payload, reply, headers):
             self._not_sent()
         elif self._requests.names_domain(self._stream.account.domain):
@@ -408,10 +353,9 @@ class OriginReader:
             self._report(self._unreached("no responders for"))
 
     def _not_sent(self) -> None:
-        """The origin's server may connect at any time, and the next request needs no pause then."""
         self._leave()
-        self._wait()
-        self._requested, self._interrupted = None, True
+        delay = self._retries.not_sent(self._seconds())
+        self._enter(_State.WAITING, delay, partial(self._in_turn, self._request))
         self._report(self._unreached("no responders for"))
 
     def _unreached(self, what: str) -> ApiError:
@@ -424,16 +368,15 @@ class OriginReader:
         )
 
     def _repeat(self) -> None:
-        if self._repeated:
+        if self._retries.repeat():
             self._report(self._unreached("no answer to"))
-        self._repeated += 1
         self._wait()
 
     def _unanswered(self) -> None:
         self._failed(self._unreached("no answer to"))
 
     def _failed(self, error: ApiError) -> None:
-        self._failures += 1
+        self._retries.failed()
         self._report(error)
         self._level = LEVELS[0]
         self._wait()
@@ -443,9 +386,8 @@ class OriginReader:
         if self._state not in (_State.REQUESTING, _State.WAITING):
             return
         self._end_inbox()
-        self._repeated, self._is_unheard = 0, False
-        self._requests.latency = self._seconds() - (self._requested or self._seconds())
-        self._enter(_State.REQUESTING, _ANSWER, self._unanswered)
+        self._requests.latency = self._retries.answered(self._seconds())
+        self._enter(_State.REQUESTING, self._retries.timeout()[0], self._unanswered)
         # the origin answers all requests at once that have waited for the same commit
         self._in_turn(partial(self._take_answer, message, first))
 
@@ -522,16 +464,13 @@ class OriginReader:
         self._is_cut = self._has_gap = self._has_passed = False
         self._consumer = answer.consumer
         self._delivered = 0, answer.delivered
-        self._stalled = b"", 0
-        self._failures = 0
+        self._retries.succeeded()
         self._deliver_subject = subject.decode()
         if not self._is_lasting:
             self._report(None)
-        elif self._is_external and self._setbacks:
+        elif self._is_external and self._retries.setbacks:
             self.lag = answer.pending
-        self._heard = self._doubted = self._seconds()
-        self._probed = None
-        self._silence = max(_SILENCE, _MISSING * answer.heartbeat)
+        self._liveness.begin(self._seconds(), answer.heartbeat)
         self._check_silence()
         if answer.pending < _FEW and not self._copier.obstacle:
             self._caught_up()
@@ -541,11 +480,8 @@ class OriginReader:
     # silence
 
     def _check_silence(self) -> None:
-        since = self._doubted
-        if since is None:
-            is_rare = self._is_checked and not self._requests.is_given
-            since = (self._heard or 0.0) + (2 * self._requests.heartbeat if is_rare else 0)
-        left = since + self._silence * 2**self._timeouts - self._seconds()
+        is_rare = self._is_checked and not self._requests.is_given
+        left = self._liveness.deadline(self._requests.heartbeat * is_rare) - self._seconds()
         if left > 0:
             self._enter(_State.READING, left, self._check_silence)
         elif self._is_external:
@@ -556,29 +492,28 @@ class OriginReader:
     def _probe(self) -> None:
         """Find out whether deliveries are in flight. The probe needs no further permission."""
         now = self._seconds()
-        if self._probed is None:
+        if not self._liveness.is_probing:
             # the answer to an earlier probe is ahead of later deliveries
             self._end_inbox()
-            self._probed = now
             self._probe_reply = self._requests.reply_subject(
                 self._stream.account, self._requested_name
             )
             self._inbox = self._client.subscribe(self._probe_reply, self._probe_answered)
-        elif now - self._probed >= _ANSWER:
+        elif self._liveness.is_congested(now):
             text = "no message, heartbeat or answer: the link is congested or down"
             self._report(self._requests.error(text), lasting=True)
         self._enter(
-            _State.READING, min(max(now - self._probed, _ELECTION), _SILENCE), self._check_silence
+            _State.READING, self._liveness.probe(now), self._check_silence
         )
         if not self._client.publish(self._requests.subject.encode(), _PROBE, self._probe_reply):
             self._give_up()
 
     def _probe_answered(self, message: InternalMessage) -> None:
         def conclude() -> None:
-            if self._probed is not None and not self._sink.has_backlog:
+            if self._liveness.is_probing and not self._sink.has_backlog:
                 self._give_up()
             else:
-                self._enter(_State.READING, _PAUSE, self._check_silence)
+                self._enter(_State.READING, _BACKLOG, self._check_silence)
 
         if self._state == _State.READING:
             # earlier deliveries reach the reader at the end of the turn
@@ -586,10 +521,7 @@ class OriginReader:
 
     def _give_up(self) -> None:
         """Replace a consumer that has fallen silent."""
-        has_sent = self._doubted != self._heard
-        self._timeouts = 0 if has_sent else min(self._timeouts + 1, _DOUBLINGS)
-        # otherwise, the next rare heartbeat is not due yet
-        if self._doubted is None or not has_sent:
+        if self._liveness.give_up():
             # without the random end, so that the text stays the same
             subject = (
                 self._requests.deliver_subject or f"{self._deliver_subject.rpartition('.')[0]}.*"
@@ -616,7 +548,7 @@ class OriginReader:
             while batch and self._seconds() < end:
                 batch.popleft()
             return None
-        self._heard, self._doubted, self._probed, self._timeouts = self._seconds(), None, None, 0
+        self._liveness.received(self._seconds())
         needs_ids = stream.ids.is_unprepared and (stream.config.sources or stream.ids.are_due)
         if needs_ids and (reading := stream.ids.prepare_soon()) is not None:
             return reading
@@ -698,8 +630,8 @@ class OriginReader:
                 self._held.put_back((subject, reply, headers, payload))
                 self._enter(_State.HOLDING, _ROOM, partial(self._in_turn, self._store_held))
             else:
-                self._is_stuck()
-                self._back_off(_LONGEST_COSTLY)
+                self._retries.stopped_at(self._copier.seq)
+                self._back_off(is_costly=True)
             return
         self._delivered = delivered.consumer_seq, delivered.seq
         self._copied(delivered.pending, seq and delivered.seq - seq - 1)
@@ -736,12 +668,13 @@ class OriginReader:
 
     def _lost(self, confirmed: bool = False) -> None:
         """A delivery is missing. If it is the same one again, a server on the way drops it."""
-        is_again = self._stuck_at == self._copier.seq and self._is_checked and self._is_external
+        is_same = self._retries.stuck_at == self._copier.seq
+        is_again = is_same and self._is_checked and self._is_external
         if is_again and self._acknowledges and self._delivered[0] and not confirmed:
             # wait for a flow control request, or each attempt would repeat the messages before it
             self._has_gap = True
             return
-        if self._is_stuck():
+        if self._retries.stopped_at(self._copier.seq):
             text = (
                 f"the message after sequence {self._copier.seq} does not arrive: the servers on"
                 " the way log it if it exceeds their max_payload; otherwise check permissions, and"
@@ -750,7 +683,7 @@ class OriginReader:
             self._report(self._requests.error(text), lasting=True, blocks=True)
             # the rate limit of nats-server lets no large message pass
             self._requests.trickles = is_again and not self._requests.is_given
-        self._back_off(_LONGEST if self._requests.trickles else _LONGEST_COSTLY)
+        self._back_off(is_costly=not self._requests.trickles)
 
     # while the stream is full
 
@@ -760,7 +693,8 @@ class OriginReader:
         return is_full and not 0 < self._stream.config.max_bytes < size
 
     def _hold(self, batch: Batch, end: float) -> None:
-        self._heard, self._doubted, reply = self._seconds(), None, b""
+        self._liveness.received(self._seconds())
+        reply = b""
         while batch:
             message = batch.popleft()[1:]
             # heartbeats have no reply subject
@@ -819,7 +753,7 @@ class OriginReader:
         elif stalled is not None and _is_flow_control(stalled):
             self._stall(stalled)
         else:
-            self._setbacks = 0
+            self._retries.setbacks = 0
             self._flows()
 
     def _confirm(self, request: bytes) -> None:
@@ -836,14 +770,9 @@ class OriginReader:
 
     def _stall(self, request: bytes) -> None:
         """The origin still waits for the answer to a flow control request: send another one."""
-        known, count = self._stalled
-        now = self._seconds()
-        if request == known and now < self._stalled_at + max(_BURST, self._requests.latency):
-            # sent before the last answer could arrive: heartbeats queue up on a narrow link
+        if not self._liveness.stall(request, self._seconds(), self._requests.latency):
             return
-        self._stalled_at = now
-        self._stalled = request, count + 1 if request == known else 1
-        if self._stalled[1] == _STALLED:
+        if self._liveness.is_stalled:
             self._report(ApiError(errors.SOURCE_CONSUMER_FLOW_CONTROL_STALLED))
         self._confirm(request)
 
@@ -851,7 +780,7 @@ class OriginReader:
         """Nothing is missing, and the origin does not wait for an answer."""
         if self.error is not None:
             self._report(None)
-        self._stalled = b"", 0
+        self._liveness.flows()
         if self.missed > self._missed_logged and self._seconds() >= self._reminded + _REMINDER:
             count, self._missed_logged = self.missed - self._missed_logged, self.missed
             self._reminded = self._seconds()

@@ -12,7 +12,7 @@ from twisted.internet import reactor
 
 from pubsub.config.build import configure
 from pubsub.interfaces import IInternalClient
-from pubsub.jetstream.origins import reader
+from pubsub.jetstream.origins import liveness, retries
 from pubsub.server import PubSubServer
 from pubsub.testing.child import ChildServer
 from tests.cluster.processes import command_of
@@ -70,8 +70,8 @@ async def test_a_mirror_continues_after_a_crash_of_the_other_server(
     hub: ChildServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # only the connection can tell the mirror to continue
-    monkeypatch.setattr(reader, "_SILENCE", 1e6)
-    monkeypatch.setattr(reader, "_ANSWER", 1e6)
+    monkeypatch.setattr(liveness, "_SILENCE", 1e6)
+    monkeypatch.setattr(retries, "_ANSWER", 1e6)
     leaf = _leaf(hub, tmp_path)
     await leaf.open()
     client = leaf.security.access.internal_client("$G")
