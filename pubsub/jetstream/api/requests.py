@@ -272,6 +272,7 @@ class ApiRequest:
         if found is None:
             return None
         position, shared = found
+        shared = shared if shared == position else 0
         self.answer_headers = add_headers(self.answer_headers, [(AGREED, b"%d" % shared)])
         return shared if shared < position else None
 

@@ -412,7 +412,8 @@ class OriginReader:
                 self._replace_origin(shared)
             elif answer.agreed is not None:
                 if answer.agreed < self._position():
-                    self._replace_origin(answer.agreed, rolled_back=True)
+                    self._start_over()
+                    return
             elif first is not None:
                 answer = answer if answer.delivered < self._copier.landmark.seq else first
             elif self._is_external and self._copier.landmark.seq and answer.ack_policy == ACK_NONE:
@@ -422,9 +423,16 @@ class OriginReader:
         except ApiError as error:
             self._refused(error, shared)
 
+    def _start_over(self) -> None:
+        """Copy all that remains: times show that the origin was restored, but not to where."""
+        self._replace_origin(0, rolled_back=True)
+        self._copier.end_batch()
+        self._request()
+
     def _replace_origin(self, shared: int, rolled_back: bool = False) -> None:
         """The origin has another identity, or uses sequences again."""
-        how = f"restored up to sequence {shared}" if shared or rolled_back else "created again"
+        how = "restored, so all its messages count as new" if rolled_back else "created again"
+        how = f"restored up to sequence {shared}" if shared else how
         self._log_line(
             f"was {how}; it had been copied up to sequence {self._copier.seq}", always=True
         )
@@ -611,7 +619,10 @@ class OriginReader:
             # of an earlier consumer
             return
         consumer_seq, seq = self._delivered
-        if delivered.seq <= self._copier.seq and not self._is_reused(delivered):
+        if delivered.seq <= self._copier.seq:
+            if self._is_reused(delivered):
+                self._start_over()
+                return
             self._has_passed = bool(self._copier.obstacle)
             # a consumer with acknowledgements begins with the first message that has none
             if delivered.consumer_seq == consumer_seq + 1 and delivered.seq > seq:
@@ -637,15 +648,9 @@ class OriginReader:
         self._copied(delivered.pending, seq and delivered.seq - seq - 1)
 
     def _is_reused(self, delivered: Delivered) -> bool:
-        """Whether a delivery shows that its sequence has a new message, which can be copied."""
-        copier = self._copier
-        landmark, identity = copier.landmark, copier.identity
-        if delivered.seq <= landmark.seq and delivered.time > landmark.time:
-            # not the sequence before this one: its delivery may have been lost
-            shared = min(self._delivered[1], delivered.seq - 1)
-            self._replace_origin(shared, rolled_back=True)
-            copier.begin(shared, identity)
-        return bool(delivered.seq > copier.seq)
+        """Whether the time of a delivery shows that its sequence has a new message."""
+        landmark = self._copier.landmark
+        return bool(delivered.seq <= landmark.seq and delivered.time > landmark.time)
 
     def _copied(self, pending: int, missing: int) -> None:
         """Messages were copied.

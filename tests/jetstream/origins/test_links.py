@@ -210,8 +210,9 @@ def test_source_copies_the_new_messages_of_a_restored_site(
     assert not pair.logged("was restored")
     pair.store(5)
     pair.restore(image, later, -8 if site == "without a clock" else 0)
-    assert (pair.copies, pair.error) == (pair.sent, "")
-    assert pair.logged("O at $JS.site.API was restored up to sequence 3") == 1
+    again = pair.sent[:3] * (retention == "limits")
+    assert (pair.copies, pair.error) == (pair.sent[:8] + again + pair.sent[8:], "")
+    assert pair.logged("O at $JS.site.API was restored") == 1
 
 
 @pytest.mark.parametrize("is_restored", [True, False])
@@ -234,6 +235,7 @@ def test_clock_that_went_back_long_ago_hides_no_restore(pair: Pair, is_restored:
     pair.ask(pair.site, "MSG.DELETE.O", seq=8)
     if is_restored:
         del pair.sent[12]
+        pair.sent[8:8] = pair.sent[:3]
     pair.hub.start()
     pair.advance(8)
     assert (pair.copies, pair.logged("was restored")) == (pair.sent, is_restored)
