@@ -4,6 +4,7 @@ release, as the hub and as sites."""
 from __future__ import annotations
 
 import base64
+import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing
 from itertools import product
@@ -163,6 +164,43 @@ def test_a_hub_is_upgraded_and_serves_sites_of_all_kinds(
     fleet.update_hub()
     for site in leaving:
         site.wait_for("QUEUE", consumer_count=0)
+
+
+@pytest.mark.parametrize("release", ["41a81a87"])
+@pytest.mark.parametrize("older", ["hub", "site", "image", "nats-server"])
+def test_a_restore_without_epochs_repeats_messages_and_loses_none(
+    fleet: MixedFleet,
+    previous: Sequence[str],  # noqa: F811
+    followed_server: str,  # noqa: F811
+    older: str,
+    tmp_path: Path,
+) -> None:
+    at_hub = previous if older == "hub" else OWN_COMMAND
+    at_site = {"site": previous, "nats-server": [followed_server]}.get(older, OWN_COMMAND)
+    fleet.found(at_hub)
+    fleet.join("a", previous if older == "image" else at_site)
+    fleet.update_hub()
+    fleet.publish()
+    fleet.check()
+    (site,) = fleet.sites
+    site.server.stop()
+    shutil.copytree(tmp_path / "a", tmp_path / "image")
+    site.start(at_site)
+    fleet.publish()
+    for name in UP:
+        fleet.hub.wait_for(name, messages=4)
+    for node in (fleet.hub, site):
+        node.server.stop()
+    shutil.rmtree(tmp_path / "a")
+    (tmp_path / "image").rename(tmp_path / "a")
+    site.start(at_site)
+    fleet.publish()
+    fleet.hub.start(at_hub)
+    for name in UP:
+        expected = [f"a00{number}" for number in ("01230145" if name == "LOG" else "012345")]
+        fleet.hub.wait_for(name, messages=len(expected))
+        assert [fleet.hub.payload(name, seq + 1) for seq in range(len(expected))] == expected
+    assert "was restored" in fleet.hub.server.log_path.read_text()
 
 
 def test_nats_server_is_the_hub(fleet: MixedFleet, followed_server: str) -> None:  # noqa: F811

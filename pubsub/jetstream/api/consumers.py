@@ -101,7 +101,9 @@ def _make(
     if known is not None:
         # only CONSUMER.PAUSE pauses and resumes an existing consumer
         config = config.changed(pause_until=known.config.pause_until)
+    epoch = None
     if config.direct or config.sourcing:
+        epoch = hosted.stream.context.epochs.current
         request.check_identity(hosted)
         config = _for_sources(config, hosted)
         shared = yield from request.check_position(hosted)
@@ -118,6 +120,9 @@ def _make(
     consumer = yield from request.account.consumers.create(
         hosted, _with_level(config), action=body.action, pedantic=body.pedantic
     )
+    if epoch is not None and consumer.sender.push is not None:
+        # The answer has this epoch. A mirror may have got a later one in the meantime.
+        consumer.sender.push.known_epoch = epoch
     warn_of_unknown_keys(hosted.stream.context, config.metadata, consumer.name)
     if is_continued:
         # the mirror may have lost messages that it has not acknowledged

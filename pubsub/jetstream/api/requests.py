@@ -17,8 +17,9 @@ from pubsub.jetstream.advisories import describe_client
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField, JsonFields, is_empty
 from pubsub.jetstream.limits import API_LEVEL
-from pubsub.jetstream.origins.identity import IDENTITY, SHARED, identity_at, shared_with
+from pubsub.jetstream.origins.identity import IDENTITY, SHARED, identity_at
 from pubsub.jetstream.origins.rollback import AGREED, POSITION
+from pubsub.jetstream.streams.epochs import EPOCHS, read_epochs
 from pubsub.jetstream.streams.fetching import retrying
 from pubsub.jetstream.streams.headers import REQUIRED_API_LEVEL, add_headers
 from pubsub.wire.headers import get_header
@@ -257,7 +258,12 @@ class ApiRequest:
         identity = identity_at(store.created)
         fields = [(IDENTITY, identity)]
         is_other = bool(expected) and expected != identity
-        shared = shared_with(store, expected) if expected and is_other else None
+        shared = None
+        if expected and is_other:
+            known = read_epochs(get_header(self.headers, EPOCHS))
+            shared = hosted.origins.rollbacks.restored_from(expected, known)
+        if get_header(self.headers, POSITION) is not None:
+            fields += hosted.stream.context.epochs.announce()
         if shared is not None:
             fields.append((SHARED, b"%d" % shared))
             self.error_headers = add_headers(b"", fields)
@@ -268,11 +274,11 @@ class ApiRequest:
         """Add to the answer up to where the requester's copies agree with a stream. Return that
         sequence if the stream was rolled back to it."""
         header = get_header(self.headers, POSITION) or b""
-        found = yield from retrying(hosted.origins.rollbacks.compare, header)
+        known = read_epochs(get_header(self.headers, EPOCHS))
+        found = yield from retrying(hosted.origins.rollbacks.locate, header, known)
         if found is None:
             return None
         position, shared = found
-        shared = shared if shared == position else 0
         self.answer_headers = add_headers(self.answer_headers, [(AGREED, b"%d" % shared)])
         return shared if shared < position else None
 

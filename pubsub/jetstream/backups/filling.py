@@ -283,6 +283,8 @@ class StreamFiller:
             return
         if kind.is_json:
             decode_bounded(f"record {name}", data)
+        if reason := kind.refusal(name, data):
+            raise InvalidArchive(reason)
         if kind is not OwnRecord.SOURCE and number > MAX_SEQ:
             raise InvalidArchive(f"record {name} has an invalid progress")
         kept = kind.add(store, data, name.removeprefix(kind.prefix))

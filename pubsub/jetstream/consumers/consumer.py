@@ -165,6 +165,8 @@ class Consumer:
     def resume(self) -> Steps[None]:
         """Complete the start of a stored consumer, in steps."""
         self._removed.resume()
+        if self.sender.push is not None:
+            self.sender.push.known_epoch = ""
         if self._progress.pending or self._progress.counts or self._progress.marks:
             # a crash or a backup can come between a removal and its notice to the consumer
             yield from self.purged()

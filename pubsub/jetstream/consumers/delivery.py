@@ -119,7 +119,7 @@ class Sender:
         self.push: PushSubject | None = None
         if config.is_push:
             self.push = PushSubject(
-                config, outlet, stream.account, self._seconds, progress.last, answers
+                config, outlet, stream.account, self._seconds, progress.last, answers, stream.epochs
             )
         self._compiled = compiled_delivery(config, stream, answers)
         self._backlog = BacklogPace(stream.outlet)

@@ -1,4 +1,9 @@
-"""Push consumers: they deliver messages to a subject while it has subscriptions."""
+"""Push consumers: they deliver messages to a subject while it has subscriptions.
+
+A mirror or source has to know an epoch before it copies from it, but its consumer may outlast a
+restart, a restore or a leader. Such a consumer first sends a flow control request with the epochs,
+and delivers after the answer. A reader whose history differs requests a new consumer instead.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +20,7 @@ from pubsub.wire.headers import get_header
 if TYPE_CHECKING:
     from pubsub.jetstream.consumers.subjects import AnswerSubjects
     from pubsub.jetstream.interfaces import IStreamAccount
+    from pubsub.jetstream.streams.epochs import StreamEpochs
     from pubsub.router_interfaces import IOutlet
 
 __all__ = ["PushSubject", "read_last"]
@@ -50,6 +56,7 @@ class PushSubject:
     :param last: returns the consumer sequence and stream sequence of the last delivery.
     :param answers: the subjects for the answers to flow control requests.
     :ivar active: whether the subject has a subscriber, in ``deliver_group`` if that is set.
+    :ivar known_epoch: the id of the latest epoch that the subscriber has learned.
     """
 
     def __init__(
@@ -60,7 +67,14 @@ class PushSubject:
         seconds: Callable[[], float],
         last: Callable[[], tuple[int, int]],
         answers: AnswerSubjects,
+        epochs: StreamEpochs,
     ) -> None:
+        is_copied = config.is_for_copies or config.ack_policy == ACK_FLOW_CONTROL
+        self._epochs = epochs if is_copied and config.flow_control else None
+        self.known_epoch = epochs.current if self._epochs else ""
+        #: the epoch that the last flow control request announces, and the header for that
+        self._announced = ""
+        self._announcement: list[tuple[bytes, bytes]] = []
         self._outlet = outlet
         self._account = account
         self._seconds = seconds
@@ -117,15 +131,21 @@ class PushSubject:
 
     # delivering
 
+    def _has_new_epoch(self) -> bool:
+        return self._epochs is not None and self._epochs.current not in ("", self.known_epoch)
+
     def choose(self, size: int) -> bytes:
         """The subject for the next message; ``b""`` if the message has to wait."""
         if not self.active or (self.config.flow_control and self._unanswered > self._window):
+            return b""
+        if self._has_new_epoch():
+            self.request_flow_control()
             return b""
         return b"" if self.delay() else self._subject
 
     def next_run(self) -> Run | None:
         """The target of the next batch; ``None`` if each message needs a call of :meth:`choose`."""
-        if self.config.rate_limit_bps:
+        if self.config.rate_limit_bps or self._has_new_epoch():
             return None
         if not self.config.flow_control:
             return Run([self._subject])
@@ -169,13 +189,19 @@ class PushSubject:
             return
         self._control_reply = self._answers.new_control()
         self._covered, self._asked = self._unanswered, self._seconds()
-        headers = status(100, "FlowControl Request")
+        self._announced, self._announcement = "", []
+        if self._epochs is not None and self._has_new_epoch():
+            self._announced, self._announcement = self._epochs.current, self._epochs.announce()
+            # a heartbeat repeats a lost request, and must not be a rare one
+            self._beat, self._is_idle = self._asked, False
+        headers = status(100, "FlowControl Request", *self._announcement)
         self._outlet.publish(self._subject, b"", self._control_reply, headers)
 
     def answered(self, subject: bytes) -> bool:
         """Handle a flow control answer; return whether it answers the last request."""
         if subject != self._control_reply:
             return False
+        self.known_epoch = self._announced or self.known_epoch
         if self.config.is_for_copies and self._seconds() - self._asked > _SLOW:
             self._window = max(self._window // 2, _SMALLEST_WINDOW)
         elif not self.config.is_for_copies or self._covered > self._window // 4:
@@ -229,5 +255,5 @@ class PushSubject:
         consumer_seq, stream_seq = self._last()
         fields = [(LAST_CONSUMER, b"%d" % consumer_seq), (LAST_STREAM, b"%d" % stream_seq)]
         if self._control_reply:
-            fields.append((b"Nats-Consumer-Stalled", self._control_reply))
+            fields += [(b"Nats-Consumer-Stalled", self._control_reply), *self._announcement]
         self._outlet.publish(self._subject, b"", headers=status(100, "Idle Heartbeat", *fields))

@@ -19,7 +19,7 @@ from pubsub.values.digests import short_hash
 if TYPE_CHECKING:
     from pubsub.store_interfaces import IStreamStore
 
-__all__ = ["IDENTITY", "SHARED", "add_ancestor", "identity_at", "shared_with"]
+__all__ = ["IDENTITY", "SHARED", "add_ancestor", "identity_at", "is_as_restored", "shared_with"]
 
 #: the header with the identity of a stream
 IDENTITY = b"Nats-Stream-Identity"
@@ -57,6 +57,11 @@ def add_ancestor(store: IStreamStore, created: int | None) -> None:
     ancestors = {name: min(seq, last) for name, seq in _ancestors(store).items()}
     ancestors[_ANY if created is None else identity_at(created).decode()] = last
     OwnRecord.ANCESTORS.put(store, go_json(dict([*ancestors.items()][-_MOST:])))
+
+
+def is_as_restored(store: IStreamStore) -> bool:
+    """Whether all sequences of a stream are those of an ancestor."""
+    return store.last_seq in _ancestors(store).values()
 
 
 def shared_with(store: IStreamStore, identity: bytes) -> int | None:

@@ -10,6 +10,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.origins.names import Delivered
     from pubsub.jetstream.origins.requests import OriginStart
     from pubsub.jetstream.origins.runs import CopiedRun
+    from pubsub.jetstream.streams.epochs import Epochs
     from pubsub.router_interfaces import Batch
 
 __all__ = ["ICopier"]
@@ -21,6 +22,7 @@ class ICopier(Interface):
     seq = Attribute("int: the origin's sequence up to which everything is copied")
     identity = Attribute("str: the last known identity of the origin, '' if it is unknown")
     landmark = Attribute("Landmark: a copied message, after whose time no earlier one was stored")
+    epochs = Attribute("Epochs: the latest ones of the history that the copies belong to")
     source = Attribute("StreamSource: the configuration")
     obstacle = Attribute("str: why messages of the origin are passed over, '' if none are")
 
@@ -32,6 +34,9 @@ class ICopier(Interface):
 
         :raises pubsub.jetstream.errors.ApiError: the stream cannot continue there.
         """
+
+    def learn(epochs: Epochs) -> None:
+        """Store the epochs of an origin that agrees with all copies up to ``seq``."""
 
     def copy(delivered: Delivered, subject: bytes, headers: bytes, payload: bytes) -> None:
         """Store the next message.

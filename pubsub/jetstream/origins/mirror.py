@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.config import StreamSource
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.jetstream.streams.copies import Copies
+    from pubsub.jetstream.streams.epochs import Epochs
     from pubsub.router_interfaces import Batch
 
 __all__ = ["MirrorCopier", "divergence"]
@@ -80,6 +81,17 @@ class MirrorCopier:
         """Why the mirror differs from its origin. Later messages do not change that."""
         return divergence(self._position.seq)
 
+    @property
+    def epochs(self) -> Epochs:
+        """The latest known epochs of the origin."""
+        return self._position.epochs
+
+    def learn(self, epochs: Epochs) -> None:
+        """Store the epochs of the origin, ahead of their messages."""
+        self._position.epochs = epochs
+        self._position.commit(self._stream.commits)
+        self._stream.epochs.follow(epochs, has_diverged=bool(self.obstacle))
+
     def start(self) -> OriginStart:
         """The next sequence; for a new stream as the configuration says."""
         if not self.seq:
@@ -118,7 +130,9 @@ class MirrorCopier:
         return self._runs.copy(batch, consumer, consumer_seq, self.seq, end)
 
     def end_batch(self) -> None:
-        """Remove the messages that have arrived too late. The position needs no record."""
+        """Remove the messages that have arrived too late."""
+        if self._position.is_outdated:
+            self.learn(self.epochs)
         self._copies.expiry.catch_up_if_late()
 
     def forget_origin(self, shared: int = 0) -> None:

@@ -8,22 +8,27 @@ position of a silent source is stored again from time to time, so that these are
 
 The position of a removed source stays, so that the source continues there if it is added again.
 
-A mirror has such a record for the identity of its origin.
+A mirror has such a record for the identity and the epochs of its origin.
+
+Version 1 of the record has ``source`` and ``identity``, and from some releases ``since``,
+``landmark`` and ``qualifiers``. Version 2, from cluster level 4 on, adds ``epochs``.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.gojson import decode_object, go_json
 from pubsub.jetstream.origins.names import read_source, source_keys
 from pubsub.jetstream.store.server_records import KeptRecord, OwnRecord
+from pubsub.jetstream.streams.epochs import Epochs, read_epochs, write_epochs
 from pubsub.jetstream.streams.headers import SOURCE
 from pubsub.jetstream.streams.stored_headers import HeaderValues, each_part
 from pubsub.values.digests import short_hash
+from pubsub.values.levels import LEVEL, LEVEL_4
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.commits import Commits
@@ -39,6 +44,9 @@ _MIRROR = short_hash("", _LENGTH).decode()
 _MOST, _TOGETHER = 1_000_000, 4096
 #: The number of removed sources whose positions stay: the sites of a large fleet.
 _FORMER = 1024
+#: Nanoseconds by which the stored landmark may lag if there are epochs. These make it less
+#: important, and the record too long to write with each batch.
+_LAG = 1_000_000_000
 
 
 class CopiedMessage(NamedTuple):
@@ -54,6 +62,8 @@ class StoredPosition:
 
     :param index: the name of the source, see :func:`~pubsub.jetstream.origins.names.index_name`.
     :param records: the result of ``OwnRecord.SOURCE.each(store)``, if the caller has it.
+    :param level: returns the level of the cluster.
+    :ivar epochs: the latest ones of the origin, whose history includes all up to ``seq``.
     :ivar seq: the last sequence of the origin; 0 if nothing was copied yet.
     :ivar identity: the identity of the origin, ``""`` if it is unknown.
     :ivar since: the time before which messages of the origin are not copied, as they may have been
@@ -70,7 +80,10 @@ class StoredPosition:
         index: str,
         store: IStreamStore,
         records: Mapping[str, KeptRecord] | None = None,
+        level: Callable[[], int] = lambda: LEVEL,
     ) -> None:
+        self._level, self._has_version = level, False
+        self.epochs: Epochs = ()
         self.index = index
         self._store = store
         self._key = short_hash(index, _LENGTH).decode()
@@ -87,6 +100,7 @@ class StoredPosition:
             fields = decode_object(record)
             self.identity, since = str(fields.get("identity", "")), fields.get("since")
             self.since = since if type(since) is int and 0 < since < 2**63 else 0
+            self._has_version, self.epochs = "version" in fields, read_epochs(fields.get("epochs"))
             match fields.get("landmark"):
                 case [int(seq), int(time)] if 0 < seq < 2**63 and 0 < time < 2**63:
                     self.landmark = seq, time
@@ -94,10 +108,16 @@ class StoredPosition:
                 case [str(qualifier), str() | None as stale]:
                     self.qualifier, self.stale_qualifier = qualifier, stale
             self.seq, self.last = self._record.progress().delivered
+        self._stored_time = self.landmark[1]
         #: the last stored position, and the last durable one
-        self._stored = self._durable = self.seq, self.identity
+        self._stored = self._durable = self.seq, self.identity, self.epochs
         #: the positions in between, each after the number of its commit
-        self._under_way: deque[tuple[int, int, str]] = deque()
+        self._under_way: deque[tuple[int, int, str, Epochs]] = deque()
+
+    @property
+    def is_outdated(self) -> bool:
+        """Whether the record lacks the epochs, although the level of the cluster allows them."""
+        return not self._has_version and bool(self.epochs) and self._level() >= LEVEL_4
 
     def qualify(self, qualifier: str | None, stale: str | None) -> None:
         """Set both qualifiers. They are stored with the next position."""
@@ -109,17 +129,16 @@ class StoredPosition:
 
         :param last: the last sequence of this stream.
         """
-        before, self._stored = self._stored, (self.seq, self.identity)
-        is_renamed, self._is_renamed = self._is_renamed, False
-        if self._record is not None and before == self._stored and not is_renamed:
+        before, self._stored = self._stored, (self.seq, self.identity, self.epochs)
+        is_changed = self._is_renamed or before[1:] != self._stored[1:] or self.is_outdated
+        if self._record is not None and before[0] == self.seq and not is_changed:
             return False
-        if self._record is None or before[1] != self.identity or self.stores_landmark or is_renamed:
-            fields = {"source": self.index, "identity": self.identity, "since": self.since}
-            if self.stores_landmark:
-                fields["landmark"] = [*self.landmark]
-            if self.qualifier is not None:
-                fields["qualifiers"] = [self.qualifier, self.stale_qualifier]
-            description = go_json(fields)
+        may_lag = self._has_version and self.epochs
+        is_recent = may_lag and 0 <= self.landmark[1] - self._stored_time < _LAG
+        if self._record is None or is_changed or (self.stores_landmark and not is_recent):
+            self._is_renamed, self._stored_time = False, self.landmark[1]
+            self._has_version |= self._level() >= LEVEL_4
+            description = self._describe()
             if self._record is None:
                 self._record = OwnRecord.SOURCE.add(self._store, description, self._key)
             else:
@@ -127,6 +146,16 @@ class StoredPosition:
         self._record.passed(self.seq, last)
         self.last = last
         return True
+
+    def _describe(self) -> bytes:
+        fields = {"source": self.index, "identity": self.identity, "since": self.since}
+        if self.stores_landmark:
+            fields["landmark"] = [*self.landmark]
+        if self.qualifier is not None:
+            fields["qualifiers"] = [self.qualifier, self.stale_qualifier]
+        if self._has_version:
+            fields.update(version=OwnRecord.SOURCE.version, epochs=write_epochs(self.epochs))
+        return go_json(fields)
 
     def renew(self, commits: Commits, visible: int) -> None:
         """Store that the source has had no further messages, so that a start need not search them.
@@ -145,7 +174,7 @@ class StoredPosition:
         if self.store(self._store.last_seq):
             commits.changed()
             self.settle(commits)
-            self._under_way.append((commits.begun + 1, self.seq, self.identity))
+            self._under_way.append((commits.begun + 1, *self._stored))
 
     def settle(self, commits: Commits) -> None:
         """Confirm the positions whose commits have succeeded. A callback of the commit would not
@@ -153,18 +182,18 @@ class StoredPosition:
         while self._under_way and self._under_way[0][0] <= commits.durable:
             self.confirm(*self._under_way.popleft()[1:])
 
-    def confirm(self, seq: int, identity: str) -> None:
+    def confirm(self, seq: int, identity: str, epochs: Epochs = ()) -> None:
         """A stored position is durable, and so are the messages up to it."""
-        self._durable = seq, identity
+        self._durable = seq, identity, epochs
 
     def revert(self) -> None:
         """Return to the last durable position, as the store has lost the messages after it.
 
         The store may have kept the later position, so the next commit has to replace it.
         """
-        if (self.seq, self.identity) != self._durable:
+        if (self.seq, self.identity) != self._durable[:2]:
             self.landmark = 0, 0
-        self.seq, self.identity = self._durable
+        self.seq, self.identity, self.epochs = self._durable
         self._under_way.clear()
         if not OwnRecord.SOURCE.get(self._store, self._key):
             self._record = None

@@ -56,6 +56,7 @@ from pubsub.jetstream.origins.names import Delivered, read_delivered
 from pubsub.jetstream.origins.requests import LEVELS, ConsumerAnswer, OriginStart
 from pubsub.jetstream.origins.retries import RetryPolicy
 from pubsub.jetstream.status import LAST_CONSUMER, LAST_STREAM
+from pubsub.jetstream.streams.epochs import EPOCHS, Epochs, agreement, read_epochs
 from pubsub.jetstream.streams.fetching import NotCached, arrival
 from pubsub.jetstream.streams.headers import add_headers, read_number
 from pubsub.router.subjects import is_publishable
@@ -317,9 +318,11 @@ class OriginReader:
     def _position(self) -> int:
         """The sequence that the origin must have reached; 0 if that is unknown."""
         copier = self._copier
-        is_reached = copier.identity and copier.seq >= copier.source.opt_start_seq
-        # a migration lets a stream be ahead of its local origin for a moment
-        seq: int = copier.seq if self._is_external else copier.landmark.seq
+        is_reached = (
+            copier.identity or copier.epochs
+        ) and copier.seq >= copier.source.opt_start_seq
+        # a migration lets a stream be ahead of its local origin, which has no epochs then
+        seq: int = copier.seq if self._is_external or copier.epochs else copier.landmark.seq
         return seq if is_reached and not copier.obstacle else 0
 
     def _request(self, first: ConsumerAnswer | None = None) -> None:
@@ -337,7 +340,11 @@ class OriginReader:
         self._retries.sent(self._seconds(), is_unheard=is_unheard)
         start = self._copier.start() if first is None else OriginStart(time=landmark.time + 1)
         subject, headers, payload, consumer = self._requests.next(
-            self._level, start, self._copier.identity, b"%d %d %d" % (self._position(), *landmark)
+            self._level,
+            start,
+            self._copier.identity,
+            b"%d %d %d" % (self._position(), *landmark),
+            self._copier.epochs,
         )
         self._requested_name = consumer
         reply = self._requests.reply_subject(self._stream.account, consumer)
@@ -408,29 +415,44 @@ class OriginReader:
                 if answer.is_used:
                     self._request()
                     return
+            read = partial(self._read, answer)
             if answer.identity and self._copier.identity not in ("", answer.identity):
-                self._replace_origin(shared)
+                self._replace_origin(shared, read)
+            elif answer.agreed is not None and answer.agreed >= self._position():
+                read()
+            elif answer.agreed is not None and answer.epochs:
+                self._replace_origin(answer.agreed, read, rolled_back=True)
             elif answer.agreed is not None:
-                if answer.agreed < self._position():
-                    self._start_over()
-                    return
+                self._start_over()
             elif first is not None:
-                answer = answer if answer.delivered < self._copier.landmark.seq else first
+                self._read(answer if answer.delivered < self._copier.landmark.seq else first)
             elif self._is_external and self._copier.landmark.seq and answer.ack_policy == ACK_NONE:
                 self._request(answer)
-                return
-            self._read(answer)
+            else:
+                read()
         except ApiError as error:
-            self._refused(error, shared)
+            self._refused(error, shared, read_epochs(get_header(message.headers, EPOCHS)))
 
     def _start_over(self) -> None:
         """Copy all that remains: times show that the origin was restored, but not to where."""
-        self._replace_origin(0, rolled_back=True)
-        self._copier.end_batch()
-        self._request()
+        self._replace_origin(0, self._wait, rolled_back=True)
 
-    def _replace_origin(self, shared: int, rolled_back: bool = False) -> None:
-        """The origin has another identity, or uses sequences again."""
+    def _replace_origin(
+        self, shared: int, then: Callable[[], object], rolled_back: bool = False
+    ) -> None:
+        """The origin has another identity, or uses sequences again.
+
+        :param then: called when the position is durable. With one commit for both, a crash could
+            leave the old position with the new epochs.
+        """
+
+        def proceed() -> None:
+            try:
+                if self._state == _State.REQUESTING and self._timer is timer:
+                    then()
+            except ApiError as error:
+                self._failed(error)
+
         how = "restored, so all its messages count as new" if rolled_back else "created again"
         how = f"restored up to sequence {shared}" if shared else how
         self._log_line(
@@ -441,12 +463,19 @@ class OriginReader:
             self._log_line(f"cannot be copied: {obstacle}")
             self._block(obstacle)
             self._diverged()
+        self._copier.end_batch()
+        self._leave()
+        self._enter(_State.REQUESTING, self._retries.timeout()[0], self._wait)
+        timer = self._timer
+        self._stream.commits.after(proceed)
 
-    def _refused(self, error: ApiError, shared: int) -> None:
-        if error.problem.number == errors.CONSUMER_STREAM_IDENTITY_MISMATCH.number:
-            self._replace_origin(shared)
-            self._leave()
+    def _refused(self, error: ApiError, shared: int, epochs: Epochs) -> None:
+        def request_again() -> None:
+            self._copier.learn(epochs)
             self._wait()
+
+        if error.problem.number == errors.CONSUMER_STREAM_IDENTITY_MISMATCH.number:
+            self._replace_origin(shared, request_again)
         elif error.problem.number in _OLDER and self._level:
             self._level = LEVELS[LEVELS.index(self._level) + 1]
             self._request()
@@ -459,6 +488,9 @@ class OriginReader:
         if not is_publishable(subject):
             raise ApiError(errors.INVALID_JSON, "invalid consumer create response")
         copied = self._copier.seq
+        if copied and self._copier.epochs and not answer.epochs:
+            self._log_line("has no epochs any more: only timestamps can reveal a restore")
+        self._copier.learn(answer.epochs)
         self._copier.begin(answer.delivered, answer.identity)
         if 0 < copied < answer.delivered:
             # the origin has removed them, or its consumer is ahead of a stream that was restored
@@ -510,9 +542,7 @@ class OriginReader:
         elif self._liveness.is_congested(now):
             text = "no message, heartbeat or answer: the link is congested or down"
             self._report(self._requests.error(text), lasting=True)
-        self._enter(
-            _State.READING, self._liveness.probe(now), self._check_silence
-        )
+        self._enter(_State.READING, self._liveness.probe(now), self._check_silence)
         if not self._client.publish(self._requests.subject.encode(), _PROBE, self._probe_reply):
             self._give_up()
 
@@ -623,6 +653,11 @@ class OriginReader:
             if self._is_reused(delivered):
                 self._start_over()
                 return
+            is_repeated = delivered.consumer_seq <= consumer_seq
+            if is_repeated and self._requests.is_given and self._copier.epochs:
+                # its owner may have created the consumer again, and then it announces no epoch
+                self._back_off()
+                return
             self._has_passed = bool(self._copier.obstacle)
             # a consumer with acknowledgements begins with the first message that has none
             if delivered.consumer_seq == consumer_seq + 1 and delivered.seq > seq:
@@ -649,8 +684,8 @@ class OriginReader:
 
     def _is_reused(self, delivered: Delivered) -> bool:
         """Whether the time of a delivery shows that its sequence has a new message."""
-        landmark = self._copier.landmark
-        return bool(delivered.seq <= landmark.seq and delivered.time > landmark.time)
+        seq, time = self._copier.landmark
+        return not self._copier.epochs and delivered.seq <= seq and delivered.time > time
 
     def _copied(self, pending: int, missing: int) -> None:
         """Messages were copied.
@@ -744,7 +779,22 @@ class OriginReader:
 
     # heartbeats and flow control
 
+    def _follows(self, epochs: Epochs) -> bool:
+        """Learn the epochs that a consumer announces, if they continue the known ones. Those of a
+        restored origin may not, nor the late ones of an earlier leader."""
+        latest, position = self._copier.epochs[-1:], self._position()
+        if is_continued := agreement(latest, epochs, position) == position:
+            self._copier.learn(epochs)
+        return is_continued
+
     def _control(self, reply: bytes, headers: bytes) -> None:
+        announced = get_header(headers, EPOCHS)
+        if announced is not None and not self._follows(read_epochs(announced)):
+            # only the newest form of a request is answered with epochs
+            self._level = LEVELS[0]
+            self._leave()
+            self._wait()
+            return
         if reply:
             if _is_flow_control(reply):
                 self._confirm(reply)

@@ -24,6 +24,7 @@ from pubsub.jetstream.names import random_name
 from pubsub.jetstream.origins.heartbeats import PASSED_HEARTBEAT
 from pubsub.jetstream.origins.identity import IDENTITY
 from pubsub.jetstream.origins.rollback import AGREED, POSITION
+from pubsub.jetstream.streams.epochs import EPOCHS, Epochs, read_epochs, write_epochs
 from pubsub.jetstream.streams.headers import add_headers, read_number
 from pubsub.wire.headers import get_header
 
@@ -104,6 +105,8 @@ class ConsumerAnswer(NamedTuple):
     identity: str
     #: the sequence up to which the origin has what was copied; ``None`` if it does not check that
     agreed: int | None = None
+    #: the latest ones of the origin, if it has any
+    epochs: Epochs = ()
 
     @classmethod
     def read(cls, message: InternalMessage) -> ConsumerAnswer:
@@ -138,6 +141,7 @@ class ConsumerAnswer(NamedTuple):
             config.get("sourcing") is True,
             (get_header(message.headers, IDENTITY) or b"").decode(errors="replace"),
             None if agreed is None else max(read_number(agreed), 0),
+            read_epochs(get_header(message.headers, EPOCHS)),
         )
 
 
@@ -246,18 +250,24 @@ class OriginRequests:
         return f"{random_name()}@{tokens[1]}" if is_domain else random_name()
 
     def next(
-        self, level: int, start: OriginStart, identity: str, position: bytes = b""
+        self,
+        level: int,
+        start: OriginStart,
+        identity: str,
+        position: bytes = b"",
+        epochs: Epochs = (),
     ) -> OriginRequest:
         """The request for a new consumer, or to reset the existing one.
 
         :param level: one of :data:`LEVELS`.
         :param identity: the last known identity of the origin.
-        :param position: see :mod:`~pubsub.jetstream.origins.rollback`.
+        :param position: see :mod:`~pubsub.jetstream.origins.rollback`; likewise ``epochs``.
         """
         fields = [(_REQUIRED_LEVEL, b"%d" % level)] if level else []
         if level >= LEVELS[0]:
             fields.append((IDENTITY, identity.encode()))
             fields += [(POSITION, position)] if position else ()
+            fields += [(EPOCHS, write_epochs(epochs).encode())] if epochs else ()
         headers = add_headers(b"", fields) if fields else b""
         if self._source.consumer is not None:
             return OriginRequest(self._subject(""), headers, b"", self._source.consumer.name)

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.config import StreamSource
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.jetstream.streams.copies import Copies
+    from pubsub.jetstream.streams.epochs import Epochs
     from pubsub.router_interfaces import Batch
 
 __all__ = ["SourceCopier"]
@@ -69,7 +70,7 @@ class SourceCopier:
         # Earlier copies may have been among removed messages. nats-server does the same.
         may_have_copies = not is_new and (store.first_seq > 1 or bool(source.opt_start_time))
         if may_have_copies and not position.seq and not source.opt_start_seq:
-            position.since = min(store.last_time, self._stream.stamp())
+            position.since = min(store.last_time, self._stream.present())
         if position.since > source.opt_start_time:
             self._log.warn(
                 "Stream {account} > {stream}: the new source {origin} begins at {time}, the time of"
@@ -98,6 +99,16 @@ class SourceCopier:
         """The copied message with the latest time."""
         found = Landmark(*self._position.landmark)
         return found if found.seq <= self.seq else NO_LANDMARK
+
+    @property
+    def epochs(self) -> Epochs:
+        """The latest known epochs of the origin."""
+        return self._position.epochs
+
+    def learn(self, epochs: Epochs) -> None:
+        """Store the epochs of the origin, ahead of their messages."""
+        self._position.epochs = epochs
+        self._position.commit(self._stream.commits)
 
     def start(self) -> OriginStart:
         """The next message; at first the one that the configuration says."""

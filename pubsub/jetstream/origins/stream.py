@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from pubsub.jetstream import errors
 from pubsub.jetstream.origins.deletions import ConsumerDeletions
 from pubsub.jetstream.origins.heartbeats import idle_heartbeat
+from pubsub.jetstream.origins.identity import is_as_restored
 from pubsub.jetstream.origins.mirror import MirrorCopier, divergence
 from pubsub.jetstream.origins.names import consumer_id, index_name
 from pubsub.jetstream.origins.positions import (
@@ -25,6 +26,7 @@ from pubsub.jetstream.origins.rollback import RollbackCheck
 from pubsub.jetstream.origins.source import SourceCopier
 from pubsub.jetstream.store.server_records import KeptRecord, OwnRecord
 from pubsub.steps import for_each
+from pubsub.values.marks import MOVE_MARK
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
@@ -80,6 +82,8 @@ class StreamOrigins:
         self._interest = interest
         self._blocked = blocked
         self.rollbacks = RollbackCheck(stream.context)
+        if MOVE_MARK in stream.config.metadata and is_as_restored(stream.store):
+            stream.context.epochs.suspend()
         self._is_configured = False
         self._undeleted = ConsumerDeletions(stream.context, client, interest)
         #: by index name; the mirror has the name ``""``
@@ -176,11 +180,11 @@ class StreamOrigins:
         positions: dict[str, StoredPosition] = {}
         for index, source in wanted.items():
             if index not in self._origins:
-                positions[index] = position = StoredPosition(index, store, records)
+                positions[index] = position = StoredPosition(index, store, records, self._level)
                 if is_update and index and position.is_known and source != _without_start(source):
                     # a source that returns with a start of its own
                     position.remove()
-                    positions[index] = StoredPosition(index, store, {})
+                    positions[index] = StoredPosition(index, store, {}, self._level)
                 yield
         # A replica has all of a commit or nothing, so its positions are never behind its messages.
         # Nor are those of removed sources.
@@ -188,6 +192,9 @@ class StreamOrigins:
         behind = [p for index, p in positions.items() if index and not (is_exact and p.is_known)]
         yield from recall_positions(store, behind)
         return positions
+
+    def _level(self) -> int:
+        return int(self._stream.context.account.level)
 
     def _add(
         self,
@@ -284,6 +291,10 @@ class StreamOrigins:
 
     def advance(self, positions: Iterable[tuple[str, int]]) -> None:
         """Set positions by index name, since the messages have come another way; 0 keeps one."""
+        for each in self._origins.values():
+            if each.position.epochs:
+                # the messages may be of later ones
+                each.copier.learn(())
         for index, seq in dict(positions).items():
             if seq and index and (origin := self._origins.get(index)):
                 origin.position.seq = seq

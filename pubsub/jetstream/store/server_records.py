@@ -16,6 +16,7 @@ from base64 import b64decode, b64encode
 from enum import Enum, auto
 from typing import TYPE_CHECKING, NamedTuple
 
+from pubsub.gojson import decode_object
 from pubsub.jetstream.store.capabilities import capabilities
 from pubsub.store_interfaces import StoreFailed
 
@@ -30,6 +31,7 @@ __all__ = [
     "client_consumers",
     "find_stored",
     "is_record",
+    "newer_record",
 ]
 
 #: The member of an envelope with the data. No subject has spaces, so none looks like an envelope.
@@ -58,6 +60,7 @@ class OwnRecord(Enum):
 
     A new fact gets a new kind or member, never a second meaning of a field. Another format gets a
     higher version, which is written only from a new level on (:mod:`pubsub.values.levels`).
+    A JSON object has it in the member ``version``, whose default is 1.
     """
 
     # prefix, version, whether backups keep it, whether its data is a JSON object
@@ -74,11 +77,13 @@ class OwnRecord(Enum):
     #: have to examine all messages (``streams/retention.py``).
     RELEASING = "server.releasing", 1, InBackup.YES, False
     #: the position in a source; the key is a hash of its name (``origins/positions.py``)
-    SOURCE = "source.", 1, InBackup.AT_LAST_MESSAGE, True
+    SOURCE = "source.", 2, InBackup.AT_LAST_MESSAGE, True
     #: the consumers that removed origins may still have (``origins/deletions.py``)
     DELETIONS = "server.deletions", 1, InBackup.NO, True
     #: the streams from which this one was restored (``origins/identity.py``)
     ANCESTORS = "stream.ancestors", 1, InBackup.AT_LAST_MESSAGE, True
+    #: the histories that a restore can tell apart, from level 4 on (``streams/epochs.py``)
+    EPOCHS = "stream.epochs", 1, InBackup.AT_LAST_MESSAGE, True
     #: where the times of messages go back (``streams/timeline.py``)
     SETBACKS = "server.setbacks", 1, InBackup.AT_LAST_MESSAGE, True
     #: when a consumer was last active; the key is its name (``consumers/activity.py``)
@@ -86,7 +91,7 @@ class OwnRecord(Enum):
     #: the reply subjects of waiting pull requests (``consumers/pullers.py``)
     PULLS = "server.pulls", 1, InBackup.NO, False
     #: what a leader leaves to its successor, from level 3 on (``replicas/handover.py``)
-    HANDOVER = "server.handover", 1, InBackup.NO, True
+    HANDOVER = "server.handover", 2, InBackup.NO, True
     #: the ranges of the messages that all replicas have lost (``replicas/transfer.py``)
     LOST = "server.lost", 1, InBackup.NO, False
     #: the progress of a consumer is damaged; the key is its name (``replicas/source.py``)
@@ -147,6 +152,15 @@ class OwnRecord(Enum):
         if known := self.get(store, key):
             known.kept.destroy()
 
+    def refusal(self, name: str, data: bytes) -> str:
+        """Why a JSON record needs a later release; ``""`` if it does not."""
+        if not self.is_json or b'"version"' not in data:
+            return ""
+        version = decode_object(data).get("version")
+        if type(version) is not int or version <= self.version:
+            return ""
+        return f"it needs a newer version: record {name} has format {version}, not {self.version}"
+
     def _config(self, store: IStreamStore, data: bytes) -> bytes:
         if self.is_json or capabilities(store).has_binary_records:
             return data
@@ -187,6 +201,13 @@ def all_records(store: IStreamStore) -> dict[str, KeptRecord]:
     """The records of all kinds, by name."""
     found = store.consumers().items()
     return {name: OwnRecord.of(name).read(*each) for name, each in found if is_record(name)}
+
+
+def newer_record(store: IStreamStore) -> str:
+    """The first :meth:`OwnRecord.refusal` in a store; ``""`` if there is none."""
+    found = store.consumers().items()
+    reasons = (OwnRecord.of(name).refusal(name, each[0]) for name, each in found if is_record(name))
+    return next(filter(None, reasons), "")
 
 
 def client_consumers(store: IStreamStore) -> dict[str, tuple[bytes, IConsumerStore]]:

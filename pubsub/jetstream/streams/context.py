@@ -14,6 +14,7 @@ from pubsub.gojson import omit_empty
 from pubsub.jetstream.store.capabilities import capabilities
 from pubsub.jetstream.streams.arrivals import Arrivals, by_subject
 from pubsub.jetstream.streams.commits import Commits
+from pubsub.jetstream.streams.epochs import StreamEpochs
 from pubsub.jetstream.streams.ids import MessageIds
 from pubsub.jetstream.streams.notices import Notices
 from pubsub.jetstream.streams.selection import Selection
@@ -83,6 +84,7 @@ class StreamContext(StreamView):
         #: Messages that consumers have read ahead, by sequence: the watchers of a bucket read the
         #: same ones. It is emptied whenever one of them gives its messages up.
         self.read_ahead: dict[int, StoredMessage] = {}
+        self.epochs = StreamEpochs(self)
         self.timeline = Timeline(store)
         #: called when the timeline has a new setback; it must not change the stream
         self.on_setback: Callable[[], object] = lambda: None
@@ -144,7 +146,13 @@ class StreamContext(StreamView):
         return bool(self.account.faults.admits((self.account.name, self.config.name)))
 
     def stamp(self) -> int:
-        """The time for a new message: that of the clock, unless it is only a little behind."""
+        """Prepare for new messages, and return their time."""
+        if self.epochs.is_due:
+            self.epochs.begin()
+        return self.present()
+
+    def present(self) -> int:
+        """The time of the stream: that of the clock, unless it is only a little behind."""
         now: int = self.now()
         last: int = self.store.last_time or self.store.created
         if now >= last or self.set_back(Setback(self.store.last_seq, last, now)):
@@ -182,7 +190,7 @@ class StreamContext(StreamView):
 
         :raises NotCached: the search has to be repeated.
         """
-        return self.timeline.seq_at(time, self.stamp())
+        return self.timeline.seq_at(time, self.present())
 
     def count(self) -> None:
         """Report the change of the stored bytes to the account."""

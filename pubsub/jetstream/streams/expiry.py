@@ -168,9 +168,9 @@ class Expiry:
         """Notice a setback, even if no message is stored."""
         stream = self._stream
         # the time of an earlier first message will do, since a limit may remove them quickly
-        if self._closed or 0 < first_time(stream.store) <= stream.stamp():
+        if self._closed or 0 < first_time(stream.store) <= stream.present():
             return
-        if setback := stream.timeline.unrecorded(stream.stamp()):
+        if setback := stream.timeline.unrecorded(stream.present()):
             stream.set_back(setback)
 
     def set_back(self) -> None:

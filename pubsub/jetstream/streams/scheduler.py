@@ -261,7 +261,7 @@ class Scheduler:
                 self.stored(seq, message.subject, h.read_headers(message.headers), message.time)
             yield
         self._recalled = 0
-        if stream.timeline.is_ahead(stream.stamp()):
+        if stream.timeline.is_ahead(stream.present()):
             self.set_back()
 
     # the time

@@ -24,6 +24,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import render_moment
 from pubsub.jetstream.filters import make_filter
 from pubsub.jetstream.limits import MAX_SEQ
+from pubsub.jetstream.store.server_records import newer_record
 from pubsub.jetstream.streams.config import MEMORY
 from pubsub.jetstream.streams.context import BY_REQUEST, StreamContext
 from pubsub.jetstream.streams.copies import Copies
@@ -59,6 +60,7 @@ class Stream:
     :param outlet: publishes in the account of the stream.
     :param now: returns the time in nanoseconds since 1970.
     :ivar context: the state that the parts and the consumers of the stream share.
+    :raises ApiError: the store has a record of a later release. Nothing was changed.
     """
 
     _log = Logger()
@@ -72,6 +74,8 @@ class Stream:
         clock: IReactorTime,
         now: Callable[[], int],
     ) -> None:
+        if reason := newer_record(store):
+            raise ApiError(errors.STREAM_INVALID_CONFIG, reason)
         self.context = StreamContext(config, store, account, outlet, clock, now, self._lost)
         #: called when the store has lost changes
         self.on_lost: Callable[[], object] = lambda: None
@@ -217,6 +221,9 @@ class Stream:
         finally:
             self.context.purges -= 1
         if selected is None and not keep and not self.store.messages:
+            if before - 1 > self.store.last_seq:
+                # readers pass these sequences as part of the epoch
+                self.context.epochs.begin()
             self.context.ids.skip(max(before - 1 - self.store.last_seq, 0))
             self.context.commits.changed()
         self.context.count()
@@ -349,6 +356,7 @@ class Stream:
         if not self.context.commits.broken:
             self.context.visible = self.store.last_seq
         self.context.timeline.load()
+        self.context.epochs.revert()
         self._intake.revert(failure)
         self.retention.rollups.revert()
         # expired messages exist again; removing them at once would fail again, in each turn

@@ -14,6 +14,7 @@ from pubsub.connection.base import Connection
 from pubsub.jetstream.origins import held
 from pubsub.jetstream.origins.reader import OriginReader
 from pubsub.jetstream.origins.rollback import RollbackCheck
+from pubsub.jetstream.streams.epochs import StreamEpochs
 from tests.consensus.kit import needs_engine
 from tests.simulation.cluster import Cluster
 
@@ -202,6 +203,7 @@ def test_source_copies_the_new_messages_of_a_restored_site(
     pair: Pair, retention: str, later: int, site: str
 ) -> None:
     if site == "older":
+        pair.cluster.patch.setattr(StreamEpochs, "_is_enabled", False)
         pair.cluster.patch.setattr(RollbackCheck, "compare", lambda self, header: None)
     pair.start(retention)
     pair.copy()
@@ -210,13 +212,18 @@ def test_source_copies_the_new_messages_of_a_restored_site(
     assert not pair.logged("was restored")
     pair.store(5)
     pair.restore(image, later, -8 if site == "without a clock" else 0)
-    again = pair.sent[:3] * (retention == "limits")
+    again = pair.sent[:3] * (site == "older" and retention == "limits")
     assert (pair.copies, pair.error) == (pair.sent[:8] + again + pair.sent[8:], "")
-    assert pair.logged("O at $JS.site.API was restored") == 1
+    how = ", so all its messages count as new" if site == "older" else " up to sequence 3"
+    assert pair.logged(f"O at $JS.site.API was restored{how}") == 1
 
 
 @pytest.mark.parametrize("is_restored", [True, False])
-def test_clock_that_went_back_long_ago_hides_no_restore(pair: Pair, is_restored: bool) -> None:
+@pytest.mark.parametrize("has_epochs", [True, False])
+def test_clock_that_went_back_long_ago_hides_no_restore(
+    pair: Pair, is_restored: bool, has_epochs: bool
+) -> None:
+    pair.cluster.patch.setattr(StreamEpochs, "_is_enabled", has_epochs)
     pair.start()
     pair.copy()
     pair.store(1)
@@ -235,13 +242,15 @@ def test_clock_that_went_back_long_ago_hides_no_restore(pair: Pair, is_restored:
     pair.ask(pair.site, "MSG.DELETE.O", seq=8)
     if is_restored:
         del pair.sent[12]
-        pair.sent[8:8] = pair.sent[:3]
+        pair.sent[8:8] = [] if has_epochs else pair.sent[:3]
     pair.hub.start()
     pair.advance(8)
     assert (pair.copies, pair.logged("was restored")) == (pair.sent, is_restored)
 
 
-def test_clock_that_was_behind_for_a_while_is_no_restore(pair: Pair) -> None:
+@pytest.mark.parametrize("has_epochs", [True, False])
+def test_clock_that_was_behind_for_a_while_is_no_restore(pair: Pair, has_epochs: bool) -> None:
+    pair.cluster.patch.setattr(StreamEpochs, "_is_enabled", has_epochs)
     pair.start()
     pair.copy()
     pair.advance(20)

@@ -75,7 +75,9 @@ def _delivery(size: int, kind: str, filters: str) -> int:
 
 @pytest.mark.parametrize("filters", FILTERS)
 @pytest.mark.parametrize("kind", ["pull", "push"])
-def test_delivery_to_one_consumer(kind: str, filters: str) -> None:
+def test_delivery_to_one_consumer(kind: str, filters: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    # the log adds an entry every 4 kB, which may fall into either measurement
+    monkeypatch.setattr("pubsub.jetstream.store.files.log.StreamLog.mark", lambda *_, **__: None)
     assert _delivery(14, kind, filters) == _delivery(10, kind, filters)
 
 

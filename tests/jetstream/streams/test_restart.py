@@ -52,7 +52,7 @@ class Server:
 
     def records(self) -> dict[str, bytes]:
         store = self.world.jetstream.accounts["A"].streams["S"].stream.store
-        return {name: data for name, (data, _) in store.consumers().items() if "." in name}
+        return {name: data for name, (data, _) in store.consumers().items() if "server." in name}
 
 
 @pytest.fixture(params=["crash", "sqlite"])

@@ -23,6 +23,8 @@ COUNT, SIZE, SECOND = 120, 1000, 10**9
 @pytest.fixture(autouse=True)
 def _small_segments(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rollover, "MOST_SEQUENCES", 16)
+    # the size of the records must not decide how full the last segment is
+    monkeypatch.setattr(rollover, "_RUN", 1 << 20)
 
 
 def _filled(**config: Any) -> Server:

@@ -16,7 +16,9 @@ from pubsub.jetstream.consumers.push import PushSubject
 from pubsub.jetstream.origins.positions import StoredPosition
 from pubsub.jetstream.origins.reader import OriginReader
 from pubsub.jetstream.origins.requests import OriginRequests
+from pubsub.jetstream.origins.rollback import RollbackCheck
 from pubsub.jetstream.origins.source import SourceCopier
+from pubsub.jetstream.streams.epochs import StreamEpochs
 from tests.simulation.fleet.template import MAX_PAYLOAD
 from tests.simulation.network import _End
 
@@ -56,6 +58,23 @@ def skip_a_message(fleet: FleetSimulation) -> None:
 def report_no_gap(fleet: FleetSimulation) -> None:
     _only(fleet, "cut", "step_down", "cut").around(OriginReader, "_log_line", _nothing)
     fleet.has_gaps = True
+
+
+def locate_a_restore_by_times(fleet: FleetSimulation) -> None:
+    hooks = _only(fleet, "join", "restore", "restore")
+    hooks.around(RollbackCheck, "locate", lambda _, check, header, known: check.compare(header))
+    fleet.recovery = 90.0
+
+
+def continue_an_epoch_after_a_start(fleet: FleetSimulation) -> None:
+    hooks = _only(fleet, "join", "restore")
+    hooks.around(StreamEpochs, "_add_own", lambda add, epochs: epochs._all or add(epochs))
+    fleet.recovery = 90.0
+
+
+def announce_no_epoch(fleet: FleetSimulation) -> None:
+    hooks = _only(fleet, "step_down", *["reshape"] * 3, "reset", "reshape", "reshape")
+    hooks.around(PushSubject, "_has_new_epoch", _nothing)
 
 
 def acknowledge_no_copy(fleet: FleetSimulation) -> None:
@@ -115,6 +134,9 @@ FLEET_CONTROLS: dict[str, Callable[[FleetSimulation], None]] = {
         copy_a_message_twice,
         skip_a_message,
         report_no_gap,
+        locate_a_restore_by_times,
+        continue_an_epoch_after_a_start,
+        announce_no_epoch,
         acknowledge_no_copy,
         keep_the_consumers_of_a_removed_source,
         name_consumers_by_the_present_sources,

@@ -1,7 +1,8 @@
 """One random history of a fleet: a hub of three servers, and sites from one template.
 
 20. Each message that a site has acknowledged reaches the hub once and in order, or the hub reports
-    a gap. The mirrors of each site become equal to the hub's streams.
+    a gap. The mirrors of each site become equal to the hub's streams. A restore excuses only the
+    messages that were acknowledged between the image and the restore.
 21. Work queues and streams with interest drain, and no consumer is left behind.
 22. No site changes another one: not its acknowledgement subjects, the names of its consumers, the
     state of its jobs, or its connection.
@@ -19,6 +20,7 @@ import json
 import re
 from collections import Counter
 from collections.abc import Callable
+from copy import deepcopy
 from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any
@@ -38,7 +40,7 @@ if TYPE_CHECKING:
 
 __all__ = ["EVENTS", "FleetSimulation"]
 
-_AT_SITES = ("join", "leave", "cut", "reset", "reshape", "restart_site")
+_AT_SITES = ("join", "leave", "cut", "reset", "reshape", "restart_site", "restore", "set_clock")
 EVENTS = (*_AT_SITES, "restart_hub_server", "restart_hub", "step_down", "fill_hub")
 #: Seconds in which all has to be copied after the last fault. The simulated TCP has no keepalive,
 #: so only PINGs reveal a machine without power.
@@ -398,6 +400,53 @@ class FleetSimulation:
     def restart_site(self) -> None:
         for site in self._victims():
             self._restart(site.machine)
+
+    def set_clock(self) -> None:
+        for site in self._victims():
+            self._set_clock(site.machine, 0, -5, -86400, 86400)
+
+    def _set_clock(self, machine: Machine, *skews: float) -> None:
+        machine.skew = self.chance.choice(skews)
+        self.cluster.note(f"CLOCK {machine.skew:+.0f} s", machine.name)
+
+    def _fill(self, site: Site) -> None:
+        for name in UP:
+            for _ in range(self.chance.choice((0, 1, 3, 12))):
+                site.publish(name, 30)
+        self.run(self.chance.choice((0.01, 0.5, 3)))
+
+    def _boot(self, machine: Machine) -> None:
+        machine.start()
+        self._wait(20, lambda: f"{machine} does not start" * (not machine.is_ready))
+
+    def restore(self) -> None:
+        """A site returns to an image of its running server. It may stay offline over some restarts,
+        and its clock may return with the disk."""
+        chance = self.chance
+        for site in self._victims():
+            machine = site.machine
+            self._fill(site)
+            self.cluster.note("IMAGE", site.name)
+            image, stored, time = deepcopy(machine.disk), site.save(), self.now + machine.skew
+            image.crash(chance)
+            self._fill(site)
+            for _ in range(chance.randrange(2)):
+                machine.crash()
+                self._boot(machine)
+                self._fill(site)
+            self.run(chance.uniform(0, 6))
+            if chance.random() < 0.8:
+                self.cluster.partition(machine)
+            for start in range(chance.randint(1, 3)):
+                chance.choice((machine.crash, machine.power_cut))()
+                if not start:
+                    self.cluster.note("RESTORE", site.name)
+                    machine.disk = image
+                    site.restore(stored)
+                self._set_clock(machine, 0, time - self.now, time - self.now - 3600)
+                self._boot(machine)
+                self._fill(site)
+            self.cluster.heal()
 
     def restart_hub_server(self) -> None:
         self._restart(self.chance.choice(self.hub))

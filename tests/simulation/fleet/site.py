@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterable
+from copy import deepcopy
 from typing import TYPE_CHECKING, Any
 
 from tests.jetstream.store.model import messages_of
@@ -104,6 +105,15 @@ class Site:
         body = b'{"batch":%d,"no_wait":true}' % batch
         connection.request(f"{api}.CONSUMER.MSG.NEXT.{stream}.worker", body, (), got)
 
+    def save(self) -> dict[str, set[int]]:
+        """What an image of the disk has to contain."""
+        return deepcopy(self._stored)
+
+    def restore(self, stored: dict[str, set[int]]) -> None:
+        """Forget the messages and jobs since :meth:`save`."""
+        self._stored = stored
+        self._taken.clear()
+
     # checks at any time
 
     def carries(self, data: bytes, *, is_up: bool) -> None:
@@ -158,6 +168,7 @@ class Site:
                 return f"the hub lacks {missing} of {self.name} {name}"
         for name in mirrors:
             origin, mirror = self._fleet.at_hub(name), hosted(self.machine, name)
+            require(not mirror.origins.divergence, 20, f"{self.name} {name} has diverged")
             if messages_of(origin.stream.store) != messages_of(mirror.stream.store):
                 return f"the mirror {name} of {self.name} differs: {mirror.origins.describe()}"
         return ""

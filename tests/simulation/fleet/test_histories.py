@@ -14,11 +14,14 @@ from tests.simulation.search import is_exposed
 
 pytestmark = needs_engine
 
-_SEEDS = (3, 5, 8, 22)
+_SEEDS = (18, 20, 23, 25)
 _FINDINGS = {
     "copy-a-message-twice": "20: .* twice or out of order",
     "skip-a-message": "20: .*(lacks|is not copied)",
     "report-no-gap": "20: .* are lost, and 0 are reported",
+    "locate-a-restore-by-times": "20: the hub lacks",
+    "continue-an-epoch-after-a-start": "20: the hub (lacks|has .* twice)",
+    "announce-no-epoch": "20: .* has diverged",
     "acknowledge-no-copy": "21: s1 QUEUE keeps",
     "keep-the-consumers-of-a-removed-source": "21: consumers are left behind",
     "name-consumers-by-the-present-sources": "22: .* changes its name",

@@ -1,6 +1,6 @@
 """The file ``pubsub-store``: the format of a store, its state, and a lock against a second server.
 
-Its lines are ``pubsub store 6``, ``open`` or ``closed``, possibly ``frames`` and ``encrypted``, and
+Its lines are ``pubsub store 7``, ``open`` or ``closed``, possibly ``frames`` and ``encrypted``, and
 the CRC-32 of these lines. Earlier versions of the server refuse later formats:
 
 1. has plain files only;
@@ -8,10 +8,12 @@ the CRC-32 of these lines. Earlier versions of the server refuse later formats:
 3. has a ``manifest``, the line ``frames`` and the checksum;
 4. may have replicas of streams;
 5. may have the marks of keys among pending messages, see ``consumers/key_progress.py``;
-6. may have times that go back, with a record of where they do, see ``streams/timeline.py``.
+6. may have times that go back, with a record of where they do, see ``streams/timeline.py``;
+7. may have epochs, which an earlier release would not keep up to date, see ``streams/epochs.py``;
+   and streams whose deletion or move is only marked, see ``directories``.
 
-Version 0.2.0 wrote such records in format 5. A member of a cluster still does, so that it can be
-downgraded: from level 2 on, the catalog keeps out the releases that ignore them.
+Version 0.2.0 wrote the records of format 6 in format 5. A member of a cluster does so with those of
+both formats, so that it can be downgraded: the catalog keeps out the releases that ignore them.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Marker"]
 
-VERSION = 6
+VERSION = 7
 #: what a store gets until :meth:`Marker.upgrade`
 _LEAST_WRITTEN = 5
 _OPEN, _CLOSED = b"open  \n", b"closed\n"

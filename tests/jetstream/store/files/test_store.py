@@ -63,7 +63,7 @@ def test_one_server_at_a_time(tmp_path: Path) -> None:
 
 
 def test_newer_format_is_not_changed(tmp_path: Path) -> None:
-    (tmp_path / "pubsub-store").write_bytes(b"pubsub store 7\n")
+    (tmp_path / "pubsub-store").write_bytes(b"pubsub store 8\n")
     with pytest.raises(StoreFailed, match="newer version"):
         open_store(tmp_path)
     assert os.listdir(tmp_path) == ["pubsub-store"]
