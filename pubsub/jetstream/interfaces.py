@@ -151,7 +151,7 @@ class IStreamService(Interface):
         """Its subscriptions that move with the stream."""
 
     def drained() -> Steps[None]:
-        """Finish the work that has arrived there, in steps. Only :meth:`stop` may follow."""
+        """Answer all that has arrived there, in steps. Only :meth:`stop` may follow."""
 
     def revert() -> None:
         """The store has lost changes, and has undone them."""

@@ -248,12 +248,13 @@ class HostedStream:
     def _drain(self, of_service: Steps[None] | None) -> Steps[None]:
         yield from self._sink.drained()
         yield from self._inbox.drained()
-        yield from of_service or ()
         context, answered = self.stream.context, Deferred[object]()
         while self._direct.running and not context.closed:
             yield deferLater(context.clock, TURN)
         # a new leader holds confirmations back for a moment
         context.commits.after_takeover(partial(answered.callback, None), answered.callback)
+        # The service waits for its own commits, and a slow disk should serve both at once.
+        yield from of_service or ()
         yield answered
 
     def _has_silent_replica(self) -> bool:

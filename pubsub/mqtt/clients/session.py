@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
+from math import ceil
 from typing import TYPE_CHECKING, Any
 
 from twisted.logger import LogLevel
@@ -292,6 +293,9 @@ class ClientSession:
             self._look_at_socket()
             self.client.accept(self, is_present=False)
             self.go_on()
+        elif self.is_attached and (seconds := self.account.channel.extension) > 0:
+            deadlines = self.client.context.deadlines
+            self._deadline = deadlines.add(ceil(seconds), ClientSession._stop_waiting, self)
         else:
             self._refuse()
 

@@ -104,7 +104,7 @@ class StoreChannel:
         self.reserves = self.knows_reserve = False
         self.problem, self.domain = "JetStream has not answered yet", ""
         self.retained = self._store = self._subject = b""
-        self._closed_since = context.clock.seconds()
+        self._closed_since, self._moved = context.clock.seconds(), -inf
         self._is_reported = self._is_stopped = self._is_locating = False
         self.number = self._attempts = self._sent = self._expected = self._silence = 0
         self._deadline: Deadline | None = None
@@ -134,6 +134,12 @@ class StoreChannel:
         """The seconds for which a new client should wait for the store."""
         waited = 0.0 if self.is_open else self._context.clock.seconds() - self._closed_since
         return max(self._context.options.mqtt.js_api_timeout - waited, 0.0)
+
+    @property
+    def extension(self) -> float:
+        """The further seconds that an unanswered request gets because of a handover."""
+        passed = 0.0 if self.is_moving else self._context.clock.seconds() - self._moved
+        return self._context.options.mqtt.js_api_timeout - passed
 
     def is_unknown(self, client_id: bytes) -> bool:
         """Whether the store is in this process, is up to date, and has nothing for a client id."""
@@ -412,7 +418,7 @@ class StoreChannel:
                     self.knows_reserve = bool(operation[1] & RESERVES)
                     self._opened()
                 elif operation[0] == "pong" and operation[1]:
-                    self.is_moving = operation[1] == MOVING
+                    self.is_moving, self._moved = operation[1] == MOVING, seconds()
                 elif operation[0] == "noted":
                     self.notes.pop(operation[1], None)
                 elif operation[0] == "committed":

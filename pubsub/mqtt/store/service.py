@@ -212,6 +212,7 @@ class SessionService(StreamService):
         yield wait_until(self.stream.clock, lambda: self._publisher.is_idle, _LAST_CALLS)
         if self.state is not None:
             yield from self.guarded(self.state.records.catch_up(), self.epoch)
+            yield from self._commit()
 
     def _hand_over(self, state: SessionStore) -> Steps[None]:
         yield from self._sink.drained()

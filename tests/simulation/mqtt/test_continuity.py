@@ -53,7 +53,7 @@ def _kinds_of_records(cluster: Cluster) -> set[bytes]:
     return {store.subject_of(seq)[:1] for seq in range(1, store.last_seq + 1)} - {b""}
 
 
-@pytest.mark.parametrize("operation", ["step_down", "sigterm", "lame_duck", *CRASHES])
+@pytest.mark.parametrize("operation", ["step_down", "sigterm", "lame_duck", "slow_disk", *CRASHES])
 def test_sessions_continue_and_leave_nothing_behind(operation: str) -> None:
     with _cluster() as (cluster, _):
         devices = Continuity(cluster, Random(operation))
@@ -157,9 +157,9 @@ def the_successor_reads_for_long(cluster: Cluster, hooks: Hooks, devices: Contin
 
     with pytest.MonkeyPatch.context() as patch:
         Hooks(patch, Counter()).around(SessionService, "_open", later)
-        patch.setattr(devices, "_arrive", bool)
         devices.burst()
         cluster.client().request(f"STREAM.LEADER.STEPDOWN.{STATE_STREAM}")
+        devices.burst()
         cluster.advance(11)
     devices.check()
 
