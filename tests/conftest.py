@@ -28,7 +28,10 @@ sys.path.append(str(Path(__file__).parent.parent))
 
 
 def pytest_addoption(pluginmanager: pytest.PytestPluginManager) -> None:
-    """Load the plugins that have options."""
+    """Load the plugins that have options. This is the first hook, so it also begins to imitate."""
+    from tests.macos.imitation import imitate_if_asked
+
+    imitate_if_asked()
     pluginmanager.import_plugin("tests.tiers")
     pluginmanager.import_plugin("tests.failures")
 
@@ -36,6 +39,7 @@ def pytest_addoption(pluginmanager: pytest.PytestPluginManager) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     """Load the time limit, so that no test can block the run."""
     config.pluginmanager.import_plugin("tests.timelimit")
+    config.pluginmanager.import_plugin("tests.resources")
     # pytest looks up the version of Twisted before each test, which takes longer than many tests
     config.add_cleanup(_remember_versions())
 

@@ -10,6 +10,7 @@ from textwrap import dedent
 
 import pytest
 
+_TESTS = shutil.ignore_patterns("test_*", "__pycache__")
 _SUITE = """
     from twisted.internet.defer import fail
     from twisted.logger import Logger
@@ -45,8 +46,9 @@ def like_ours(pytester: pytest.Pytester, suite: str) -> None:
     """Create a directory of tests with this project's conftest."""
     folder = pytester.mkdir("tests")
     imported = ("blocking", "failures", "patience", "ports", "thorough", "tiers", "timelimit")
-    for name in ("conftest", *imported):
+    for name in ("conftest", "resources", *imported):
         shutil.copy(Path(__file__).with_stem(name), folder)
+    shutil.copytree(Path(__file__).with_name("macos"), folder / "macos", ignore=_TESTS)
     folder.joinpath("test_suite.py").write_text(dedent(suite))
 
 
