@@ -250,10 +250,10 @@ cdef class JobThreads:
         with nogil:
             while True:
                 got = read(self.woken, &work, sizeof(work))
-                if got > 0:
+                if got > 0 and work != NULL:
                     perform(work)
                     write(self.end, &work, sizeof(work))
-                elif got == 0 or errno != EINTR:
+                elif got >= 0 or errno != EINTR:
                     break
         self.threads -= 1
         if not self.threads:
@@ -288,9 +288,13 @@ cdef class JobThreads:
 
     def stop(self):
         """End the threads after the jobs in flight."""
+        cdef Work* no_work = NULL
         self.is_stopping = True
         if not self.running and self.wake >= 0:
             self.reactor.removeReader(self)
+            # Closing the pipe does not wake the threads while a forked process has it, too.
+            for _ in range(self.threads):
+                write(self.wake, &no_work, sizeof(no_work))
             close(self.wake)
             close(self.ended)
             self.wake = -1

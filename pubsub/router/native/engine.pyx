@@ -5,6 +5,7 @@ This is one file because the router and its links use each other's C attributes.
 """
 
 import os
+import time
 
 cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
@@ -240,7 +241,11 @@ cdef class NativeLink:
 
     @property
     def blocked_since(self):
-        return self.conn.blocked_since
+        if self.conn.blocked_since == 0.0:
+            return 0.0
+        # On macOS, the clock of C counts the time that the machine has slept, and Python's does not.
+        cdef double age = monotonic() - self.conn.blocked_since
+        return time.monotonic() - age
 
     def feed(self, data):
         # not a typed memoryview, whose support takes the compiler several seconds

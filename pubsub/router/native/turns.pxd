@@ -15,8 +15,10 @@ cdef enum:
     BYTES = 64
     # SUB and UNSUB: some hundred nanoseconds, and microseconds when other servers are notified.
     SUBSCRIBING = 16
-    # No limit for matching: 2 ** 62.
-    UNLIMITED = 0x4000000000000000
+
+cdef extern from "<stdint.h>":
+    # No limit for matching. Cython would keep an enum in a ``long``, which may have 32 bits.
+    const int64_t UNLIMITED "(INT64_C(1) << 62)"
 
 cdef bint read_clock(Core* core) noexcept
 cdef int wait_for_turn(Conn* conn) except -1

@@ -130,6 +130,10 @@ def test_output_that_does_not_fit_is_sent_later(small_buffers: None, sockets: So
     end.link.flush()
     assert end.transport.writing == 1
     assert end.link.blocked_since > 0
+    with pytest.MonkeyPatch.context() as patch:
+        # The clocks of Python and C differ on a Mac that has slept.
+        patch.setattr("time.monotonic", lambda: 1e9)
+        assert 0.9e9 < end.link.blocked_since <= 1e9
     pending = end.link.pending_bytes
     assert 0 < pending < len(expected)
     assert end.link.write_ready() == 1
