@@ -13,6 +13,7 @@ from __future__ import annotations
 import os
 import socket
 from collections.abc import MutableMapping
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -98,8 +99,10 @@ def _address(descriptor: int, name: str) -> tuple[str, int]:
                 f"systemd passed {name!r}, which is not a TCP socket; for a Unix socket, write "
                 'listen: ["systemd:domain=UNIX:index=0"]'
             )
-        if not found.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
-            raise ConfigError(f"systemd passed {name!r}, which does not listen; set Accept=no")
+        # macOS cannot tell.
+        with suppress(OSError):
+            if not found.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
+                raise ConfigError(f"systemd passed {name!r}, which does not listen; set Accept=no")
         host, port = found.getsockname()[:2]
         # both mean all addresses; this is the default of the option
         return "0.0.0.0" if host == "::" else host, port

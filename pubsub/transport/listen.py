@@ -197,7 +197,12 @@ def adopt_tcp(
     listening = kind(port, factory, BACKLOG, address, reactor)
     if flush is not None:
         listening.flush = flush  # type: ignore[method-assign]
-    if not opened.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
+    try:
+        is_listening = opened.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN)
+    except OSError:
+        # macOS cannot tell, and a second ``listen`` does no harm.
+        is_listening = False
+    if not is_listening:
         # a worker begins to listen when all are ready
         opened.listen(BACKLOG)
     else:

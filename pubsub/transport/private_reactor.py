@@ -25,9 +25,9 @@ def _reactor_class() -> Any:
         # The compiled poll loop has one state for the process, and a thread that never ends.
         return python_reactor()
     if hasattr(select, "kqueue"):
-        from twisted.internet.kqreactor import KQueueReactor
+        from pubsub.transport.kqueue import PubSubKQueueReactor
 
-        return KQueueReactor
+        return PubSubKQueueReactor
     from twisted.internet.pollreactor import PollReactor
 
     return PollReactor

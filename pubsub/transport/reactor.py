@@ -4,8 +4,8 @@ Both are Twisted's ``epollreactor`` with another ``doPoll``. In :func:`batching_
 compiled: the native router reads the descriptors of its links, and parses, matches and frames their
 messages without leaving C; all output is written once at the end of the turn. ``pubsub-server``
 installs it if possible, and ``twistd --reactor pubsub-epoll pubsub`` selects it. Otherwise,
-``pubsub-server`` installs :func:`python_reactor`, and without epoll one of Twisted's that has no
-limit of 1,024 descriptors. The server also runs on other reactors.
+``pubsub-server`` installs :func:`python_reactor`, and without epoll :mod:`pubsub.transport.kqueue`
+or Twisted's ``pollreactor``. The server also runs on other reactors.
 """
 
 from __future__ import annotations
@@ -86,9 +86,9 @@ def install() -> None:
 def _install_without_epoll() -> bool:
     """Install kqueue or poll. On macOS, Twisted would choose ``select``."""
     if hasattr(select, "kqueue"):
-        from twisted.internet import kqreactor
+        from pubsub.transport import kqueue
 
-        kqreactor.install()
+        kqueue.install()
     elif hasattr(select, "poll"):
         from twisted.internet import pollreactor
 

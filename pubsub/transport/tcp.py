@@ -67,6 +67,8 @@ _IDLE = 10
 _BETWEEN_PROBES = 2
 #: the most that Linux accepts
 _LONGEST_IDLE = 32767
+#: macOS has another name for the option, and would otherwise wait for two hours.
+_IDLE_OPTION = "TCP_KEEPIDLE" if hasattr(socket, "TCP_KEEPIDLE") else "TCP_KEEPALIVE"
 
 #: the position of ``tcpi_rtt`` in Linux's ``struct tcp_info``
 _RTT_AT = 68
@@ -87,7 +89,7 @@ def watch(connection: socket.socket, unacknowledged: float) -> None:
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name, value in (
         ("TCP_USER_TIMEOUT", int(unacknowledged * 1000)),
-        ("TCP_KEEPIDLE", _IDLE),
+        (_IDLE_OPTION, _IDLE),
         ("TCP_KEEPINTVL", _BETWEEN_PROBES),
     ):
         option = getattr(socket, name, None)
@@ -103,7 +105,7 @@ def probe_after(transport: Any, seconds: float) -> None:
     # some systems lack the option, and some transports a socket
     with suppress(AttributeError, OSError):
         idle = int(min(_IDLE + seconds, _LONGEST_IDLE))
-        transport.getHandle().setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, idle)
+        transport.getHandle().setsockopt(socket.IPPROTO_TCP, getattr(socket, _IDLE_OPTION), idle)
 
 
 def peer_state(transport: Any) -> tuple[float, bool]:

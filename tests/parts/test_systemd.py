@@ -40,22 +40,22 @@ class Manager:
 
 
 @pytest.fixture
-def manager(tmp_path: Path) -> Iterator[Manager]:
-    made = Manager(str(tmp_path / "notify"))
+def manager(socket_dir: Path) -> Iterator[Manager]:
+    made = Manager(str(socket_dir / "notify"))
     yield made
     made.socket.close()
 
 
-def notifier(tmp_path: Path, clock: Clock | None = None, **environ: str) -> SystemdNotifier:
-    environ = {"NOTIFY_SOCKET": str(tmp_path / "notify"), **environ}
+def notifier(socket_dir: Path, clock: Clock | None = None, **environ: str) -> SystemdNotifier:
+    environ = {"NOTIFY_SOCKET": str(socket_dir / "notify"), **environ}
     return SystemdNotifier(Options(lame_duck_duration=200.0), clock or Clock(), environ)
 
 
 READY = {"READY": "1", "STATUS": "Ready for clients"}
 
 
-def test_ready_is_sent_when_the_last_part_starts(tmp_path: Path, manager: Manager) -> None:
-    part = notifier(tmp_path)
+def test_ready_is_sent_when_the_last_part_starts(socket_dir: Path, manager: Manager) -> None:
+    part = notifier(socket_dir)
     assert verifyObject(IServerPart, part)
     part.open()
     assert manager.messages() == []
@@ -68,18 +68,18 @@ def test_ready_is_sent_when_the_last_part_starts(tmp_path: Path, manager: Manage
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has abstract sockets")
-def test_abstract_socket_is_notified(tmp_path: Path) -> None:
+def test_abstract_socket_is_notified(socket_dir: Path) -> None:
     name = f"pubsub-test-{os.getpid()}"
     manager = Manager(f"\0{name}")
-    notifier(tmp_path, NOTIFY_SOCKET=f"@{name}").start()
+    notifier(socket_dir, NOTIFY_SOCKET=f"@{name}").start()
     assert manager.messages() == [READY]
     manager.socket.close()
 
 
 def test_reload_is_reported_with_the_time_of_its_beginning(
-    tmp_path: Path, manager: Manager
+    socket_dir: Path, manager: Manager
 ) -> None:
-    part = notifier(tmp_path)
+    part = notifier(socket_dir)
     part.start()
     manager.messages()
     before = time.clock_gettime_ns(time.CLOCK_MONOTONIC) // 1000
@@ -92,10 +92,10 @@ def test_reload_is_reported_with_the_time_of_its_beginning(
 
 
 def test_failed_reload_is_shown_in_the_status_until_the_next(
-    tmp_path: Path, manager: Manager
+    socket_dir: Path, manager: Manager
 ) -> None:
     """A line break in the error does not begin another assignment."""
-    part = notifier(tmp_path)
+    part = notifier(socket_dir)
     part.start()
     with pytest.raises(ConfigError), part.reloading():
         raise ConfigError("s.conf:1:1: no\nSTOPPING=1")
@@ -106,9 +106,11 @@ def test_failed_reload_is_shown_in_the_status_until_the_next(
     assert manager.messages()[-1] == READY
 
 
-def test_reload_does_not_make_a_server_ready_that_is_not(tmp_path: Path, manager: Manager) -> None:
+def test_reload_does_not_make_a_server_ready_that_is_not(
+    socket_dir: Path, manager: Manager
+) -> None:
     """SIGHUP may come before the start, and in lame duck mode."""
-    part = notifier(tmp_path)
+    part = notifier(socket_dir)
     with part.reloading():
         pass
     assert manager.messages() == []
@@ -120,8 +122,8 @@ def test_reload_does_not_make_a_server_ready_that_is_not(tmp_path: Path, manager
     assert manager.messages() == []
 
 
-def test_lame_duck_mode_extends_the_time_to_stop(tmp_path: Path, manager: Manager) -> None:
-    part = notifier(tmp_path)
+def test_lame_duck_mode_extends_the_time_to_stop(socket_dir: Path, manager: Manager) -> None:
+    part = notifier(socket_dir)
     part.start()
     part.apply(Reload(Options(), Options(lame_duck_duration=300.0)), None)
     manager.messages()
@@ -135,16 +137,16 @@ def test_lame_duck_mode_extends_the_time_to_stop(tmp_path: Path, manager: Manage
     }
 
 
-def test_server_that_could_not_start_reports_nothing(tmp_path: Path, manager: Manager) -> None:
-    part = notifier(tmp_path)
+def test_server_that_could_not_start_reports_nothing(socket_dir: Path, manager: Manager) -> None:
+    part = notifier(socket_dir)
     part.stop()
     part.close()
     assert manager.messages() == []
 
 
-def test_reactor_feeds_the_watchdog_in_half_of_its_time(tmp_path: Path, manager: Manager) -> None:
+def test_reactor_feeds_the_watchdog_in_half_of_its_time(socket_dir: Path, manager: Manager) -> None:
     clock = Clock()
-    part = notifier(tmp_path, clock, WATCHDOG_USEC="10000000", WATCHDOG_PID=str(os.getpid()))
+    part = notifier(socket_dir, clock, WATCHDOG_USEC="10000000", WATCHDOG_PID=str(os.getpid()))
     clock.advance(100)
     assert manager.messages() == []
     part.start()
@@ -165,19 +167,19 @@ def test_reactor_feeds_the_watchdog_in_half_of_its_time(tmp_path: Path, manager:
 
 @pytest.mark.parametrize("environ", [{}, {"WATCHDOG_USEC": "10000000", "WATCHDOG_PID": "1"}])
 def test_watchdog_of_another_process_is_not_fed(
-    tmp_path: Path, manager: Manager, environ: dict[str, str]
+    socket_dir: Path, manager: Manager, environ: dict[str, str]
 ) -> None:
     clock = Clock()
-    notifier(tmp_path, clock, **environ).start()
+    notifier(socket_dir, clock, **environ).start()
     assert manager.messages() == [READY]
     assert clock.getDelayedCalls() == []
 
 
-def test_server_runs_on_if_systemd_does_not_listen(tmp_path: Path) -> None:
+def test_server_runs_on_if_systemd_does_not_listen(socket_dir: Path) -> None:
     events: list[LogEvent] = []
     globalLogPublisher.addObserver(events.append)
     try:
-        notifier(tmp_path).start()
+        notifier(socket_dir).start()
     finally:
         globalLogPublisher.removeObserver(events.append)
     texts = [formatEvent(event) for event in events]

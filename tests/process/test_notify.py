@@ -11,9 +11,9 @@ import pytest
 from pubsub.process.notify import notify_systemd
 
 
-def test_message_reaches_sockets_with_and_without_a_file(tmp_path: Path) -> None:
+def test_message_reaches_sockets_with_and_without_a_file(socket_dir: Path) -> None:
     for address, name in (
-        (str(tmp_path / "notify"), str(tmp_path / "notify")),
+        (str(socket_dir / "notify"), str(socket_dir / "notify")),
         (f"@pubsub-{os.getpid()}", f"\0pubsub-{os.getpid()}"),
     ):
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
@@ -22,6 +22,6 @@ def test_message_reaches_sockets_with_and_without_a_file(tmp_path: Path) -> None
             assert manager.recv(100) == b"READY=1"
 
 
-def test_missing_socket_is_an_error(tmp_path: Path) -> None:
+def test_missing_socket_is_an_error(socket_dir: Path) -> None:
     with pytest.raises(FileNotFoundError):
-        notify_systemd(str(tmp_path / "missing"), "READY=1")
+        notify_systemd(str(socket_dir / "missing"), "READY=1")

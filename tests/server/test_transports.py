@@ -103,8 +103,8 @@ async def test_proxy_header_may_arrive_in_pieces_or_with_the_first_commands(
 
 
 @pytest_twisted.ensureDeferred
-async def test_client_over_a_unix_socket(serve: Serve, router: str, tmp_path: Path) -> None:
-    path = str(tmp_path / "s")
+async def test_client_over_a_unix_socket(serve: Serve, router: str, socket_dir: Path) -> None:
+    path = str(socket_dir / "s")
     one = await serve(router=router, listen=(f"unix:{path}",), dont_listen=True)
     await deferToThread(blocking, path)
     assert one.server.registry.totals.connections == 1
@@ -112,9 +112,9 @@ async def test_client_over_a_unix_socket(serve: Serve, router: str, tmp_path: Pa
 
 @pytest_twisted.ensureDeferred
 async def test_client_over_a_unix_socket_with_tls(
-    serve: Serve, router: str, tmp_path: Path
+    serve: Serve, router: str, socket_dir: Path
 ) -> None:
-    ca, path = Authority(tmp_path), str(tmp_path / "s")
+    ca, path = Authority(socket_dir), str(socket_dir / "s")
     tls = ca.issue("server").options()
     await serve(router=router, listen=(f"unix:{path}",), dont_listen=True, tls=tls)
     await deferToThread(blocking, path, trusting(ca))

@@ -142,8 +142,8 @@ async def test_random_port_is_reported(started, port) -> None:
 
 @pytest_twisted.ensureDeferred
 @pytest.mark.parametrize("host", ["127.0.0.1", "0.0.0.0"])
-async def test_reserved_port_refuses_connections_until_it_opens(tmp_path, host) -> None:
-    options = Options(host=host, port=-1, listen=(f"unix:{tmp_path / 's'}", ":0"))
+async def test_reserved_port_refuses_connections_until_it_opens(socket_dir, host) -> None:
+    options = Options(host=host, port=-1, listen=(f"unix:{socket_dir / 's'}", ":0"))
     listeners = Listeners(options, reactor, GreeterFactory())
     assert listeners.port == 0
     listeners.reserve()
@@ -250,8 +250,8 @@ async def test_host_name_is_resolved_to_its_ipv4_address(started) -> None:
 
 
 @pytest_twisted.ensureDeferred
-async def test_further_listeners_follow_the_main_one(started, tmp_path) -> None:
-    path = tmp_path / "s"
+async def test_further_listeners_follow_the_main_one(started, socket_dir) -> None:
+    path = socket_dir / "s"
     addresses = await started(listen=("127.0.0.1:0", f"unix:{path}", "tcp:0:interface=127.0.0.1"))
     assert [address.option for address in addresses] == ["port", "listen", "listen", "listen"]
     assert [address.host for address in addresses] == ["127.0.0.1", "127.0.0.1", "", "127.0.0.1"]
@@ -262,8 +262,8 @@ async def test_further_listeners_follow_the_main_one(started, tmp_path) -> None:
 
 
 @pytest_twisted.ensureDeferred
-async def test_unix_socket_has_the_configured_mode(started, tmp_path) -> None:
-    path = tmp_path / "pubsub.sock"
+async def test_unix_socket_has_the_configured_mode(started, socket_dir) -> None:
+    path = socket_dir / "pubsub.sock"
     await started(listen=(f"unix:{path}:mode=600",))
     assert stat.S_IMODE(os.stat(path).st_mode) == 0o600
     assert await call(f"unix:{path}") == EXPECTED
@@ -271,8 +271,8 @@ async def test_unix_socket_has_the_configured_mode(started, tmp_path) -> None:
 
 
 @pytest_twisted.ensureDeferred
-async def test_unix_socket_is_removed_on_close(tmp_path) -> None:
-    path = tmp_path / "pubsub.sock"
+async def test_unix_socket_is_removed_on_close(socket_dir) -> None:
+    path = socket_dir / "pubsub.sock"
     started = Started()
     await started(listen=(f"unix:{path}",))
     assert path.exists()
@@ -289,16 +289,16 @@ def leave_stale_socket(path: Path) -> None:
 
 @pytest_twisted.ensureDeferred
 @pytest.mark.parametrize("lockfile", ["", ":lockfile=0"])
-async def test_stale_unix_socket_is_replaced(started, tmp_path, lockfile) -> None:
-    path = tmp_path / "pubsub.sock"
+async def test_stale_unix_socket_is_replaced(started, socket_dir, lockfile) -> None:
+    path = socket_dir / "pubsub.sock"
     leave_stale_socket(path)
     await started(listen=(f"unix:{path}{lockfile}",))
     assert await call(f"unix:{path}") == EXPECTED
 
 
 @pytest_twisted.ensureDeferred
-async def test_unix_socket_in_use_is_kept(started, tmp_path) -> None:
-    path = tmp_path / "pubsub.sock"
+async def test_unix_socket_in_use_is_kept(started, socket_dir) -> None:
+    path = socket_dir / "pubsub.sock"
     await started(listen=(f"unix:{path}",))
     with pytest.raises(ListenError) as caught:
         await Started()(listen=(f"unix:{path}:lockfile=0",))
@@ -308,16 +308,16 @@ async def test_unix_socket_in_use_is_kept(started, tmp_path) -> None:
     assert await call(f"unix:{path}") == EXPECTED
 
 
-def test_only_sockets_are_removed(tmp_path) -> None:
-    plain = tmp_path / "plain"
+def test_only_sockets_are_removed(socket_dir) -> None:
+    plain = socket_dir / "plain"
     plain.write_text("keep me")
     remove_stale_socket(str(plain))
     assert plain.read_text() == "keep me"
-    remove_stale_socket(str(tmp_path / "nothing"))
+    remove_stale_socket(str(socket_dir / "nothing"))
 
 
-def test_busy_socket_is_not_removed(tmp_path) -> None:
-    path = tmp_path / "busy"
+def test_busy_socket_is_not_removed(socket_dir) -> None:
+    path = socket_dir / "busy"
     # a datagram socket refuses stream connections, but with another error than an unused one
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as other:
         other.bind(str(path))
@@ -344,8 +344,8 @@ async def test_error_about_a_wildcard_in_use_names_the_address(started) -> None:
 
 
 @pytest_twisted.ensureDeferred
-async def test_if_one_listener_fails_none_stays_open(started, free_port, tmp_path) -> None:
-    port, path = free_port(), tmp_path / "s"
+async def test_if_one_listener_fails_none_stays_open(started, free_port, socket_dir) -> None:
+    port, path = free_port(), socket_dir / "s"
     with pytest.raises(ListenError, match="option 'listen'"):
         await started(port=port, listen=(f"unix:{path}", f"127.0.0.1:{port}"))
     assert started.listeners.addresses == []

@@ -27,6 +27,7 @@ USED = {
         "_add _disconnectSelectable _doReadOrWrite _poller _reads _remove _selectables _writes"
         " _justStopped _newTimedCalls _pendingTimedCalls _registerAsIOThread"
     ),
+    "twisted.internet.kqreactor:KQueueReactor": "_doWriteOrRead _reads",
     "twisted.internet.tcp:Connector": "_makeTransport",
     "twisted.internet.tcp:Port": "_buildAddr _preexistingSocket _realPortNumber",
     "twisted.internet.tcp:Server": (
@@ -66,9 +67,9 @@ def test_libraries_have_the_private_names(path: str) -> None:
     try:
         owner = resolve_name(path)
     except ImportError:
-        if "epoll" not in path:
+        if "reactor" not in path:
             raise
-        pytest.skip("this system has no epoll")
+        pytest.skip("this reactor is for another system")
     missing = [name for name in USED[path].split() if not has(owner, name)]
     assert not missing, (
         f"{path} no longer has {', '.join(missing)}: adapt pubsub/transport/ and poller.pyx,"

@@ -532,10 +532,10 @@ async def test_large_data_passes_in_both_directions(run, ca, server) -> None:
 
 
 @pytest_twisted.ensureDeferred
-async def test_tls_over_a_unix_socket(ca, server, tmp_path) -> None:
+async def test_tls_over_a_unix_socket(ca, server, socket_dir) -> None:
     settings = PreambleSettings(tls=True, handshake_first=True)
     factory = GreeterFactory(ServerTls(server.options()), settings)
-    path = str(tmp_path / "s")
+    path = str(socket_dir / "s")
     port = await UNIXServerEndpoint(reactor, path).listen(factory)
     creator = ClientTls(TlsOptions(ca_file=ca.cert_file), "localhost")
     endpoint = wrapClientTLS(creator, UNIXClientEndpoint(reactor, path))

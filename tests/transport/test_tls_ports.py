@@ -49,15 +49,15 @@ def test_plain_http_gets_400_and_a_bare_fin_loses_no_output(tmp_path: Path, is_o
         assert b"MSG a 1 2\r\nhi\r\nPONG\r\n" in received
 
 
-def test_a_unix_socket_sends_its_pending_output_too(tmp_path: Path) -> None:
-    own, payload = (ca := Authority(tmp_path)).issue("own"), bytes(900_000)
+def test_a_unix_socket_sends_its_pending_output_too(socket_dir: Path) -> None:
+    own, payload = (ca := Authority(socket_dir)).issue("own"), bytes(900_000)
     tls = f'cert_file: "{own.cert_file}", key_file: "{own.key_file}", handshake_first: true'
     # the path of a socket has to be short
     with TemporaryDirectory() as folder:
         config = f'tls {{ {tls}, timeout: 60 }}, listen: ["127.0.0.1:-1", "unix:{folder}/s"]'
         context, plain = client_context(ca.cert_file), socket.socket(socket.AF_UNIX)
         with (
-            ChildServer(tmp_path, config),
+            ChildServer(socket_dir, config),
             context.wrap_socket(plain, server_hostname="localhost") as secure,
         ):
             secure.settimeout(PATIENCE)

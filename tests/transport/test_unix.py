@@ -26,9 +26,9 @@ class Full:
 
 
 def test_out_of_descriptors_the_unix_socket_pauses_and_logs_it_once(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    socket_dir: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    path, reactor, lines = str(tmp_path / "s"), Reactor(), []
+    path, reactor, lines = str(socket_dir / "s"), Reactor(), []
     factory = Factory.forProtocol(Protocol)
     port = UnixListener(reactor).listenUNIX(path, factory, 50, 0o600, 0)
     port._log = Logger("test", observer=lambda event: lines.append(formatEvent(event)))
@@ -41,7 +41,7 @@ def test_out_of_descriptors_the_unix_socket_pauses_and_logs_it_once(
     port.socket = real
     with socket.socket(socket.AF_UNIX) as client:
         # a relative path of four characters, the number of fields in an IPv6 address
-        monkeypatch.chdir(tmp_path)
+        monkeypatch.chdir(socket_dir)
         client.bind("four")
         client.connect(path)
         reactor.advance(FIRST_REST)

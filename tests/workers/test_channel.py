@@ -3,8 +3,13 @@
 from __future__ import annotations
 
 import os
+import sys
+
+import pytest
 
 from pubsub.workers.channel import channel_pair
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="workers need Linux")
 
 
 def test_messages_keep_their_limits_and_descriptors() -> None:

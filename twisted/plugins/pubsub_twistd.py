@@ -13,3 +13,9 @@ pubsub_epoll = Reactor(
     "pubsub.transport.reactor",
     "epoll(7), with the compiled router's connections served once per turn.",
 )
+
+pubsub_kqueue = Reactor(
+    "pubsub-kqueue",
+    "pubsub.transport.kqueue",
+    "kqueue(2), which reads the rest of a connection that was reset.",
+)
