@@ -28,6 +28,7 @@ MAX_BODY_LINES = 60
 LAYERS = (
     (
         "_release",
+        "container",
         "deprecation",
         "durable",
         "extensions",

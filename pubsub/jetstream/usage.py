@@ -6,6 +6,9 @@ import os
 from collections import defaultdict
 from collections.abc import Mapping
 
+from twisted.logger import Logger
+
+from pubsub.container import memory_limit, parse_gomemlimit
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.config import FILE, MEMORY, StreamConfig
@@ -26,6 +29,8 @@ __all__ = [
     "release",
     "reserve",
 ]
+
+_log = Logger()
 
 #: More bytes than any disk can store.
 UNLIMITED = 2**62
@@ -155,8 +160,17 @@ def most_on_disk(directory: str, stored: int) -> int:
 
 
 def most_in_memory() -> int:
-    """The default limit for memory."""
-    return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // 4 * 3
+    """The default limit for memory: three quarters of what this process may use.
+
+    Deployments that come from nats-server declare that with ``GOMEMLIMIT``.
+    """
+    limit = memory_limit()
+    try:
+        if (declared := parse_gomemlimit(os.environ.get("GOMEMLIMIT", ""))) is not None:
+            limit = min(limit, declared)
+    except ValueError as error:
+        _log.warn("The default of max_memory_store ignores GOMEMLIMIT: {error}", error=error)
+    return limit // 4 * 3
 
 
 def check_tier(limits: JetStreamLimits, replicas: int) -> None:

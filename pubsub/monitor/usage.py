@@ -7,6 +7,7 @@ import sys
 import time
 from collections.abc import Callable
 
+from pubsub.container import allowed_cores
 from pubsub.server_interfaces import ProcessUsage
 
 __all__ = ["CpuMeter", "UsageMeter", "peak_rss", "rss_of"]
@@ -63,7 +64,7 @@ class UsageMeter:
                 rss = rss_of(file.read(), os.sysconf("SC_PAGE_SIZE"))
         except (OSError, ValueError):
             rss = peak_rss()
-        return ProcessUsage(self._cpu.percent(), rss, os.cpu_count() or 1)
+        return ProcessUsage(self._cpu.percent(), rss, allowed_cores())
 
 
 def rss_of(statm: str, page_size: int) -> int:

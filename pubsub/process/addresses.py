@@ -1,4 +1,4 @@
-"""The IP addresses of this machine, for the ports file.
+"""The IP addresses of this machine, for the ports file and the URLs that a cluster advertises.
 
 The standard library cannot list them. On Linux, they are read from the kernel: ``SIOCGIFCONF`` for
 IPv4, ``/proc/net/if_inet6`` for IPv6. On other systems, they are the addresses of the host's name.
@@ -9,7 +9,9 @@ from __future__ import annotations
 import ipaddress
 import socket
 import struct
+import sys
 from collections.abc import Iterator
+from contextlib import suppress
 
 __all__ = ["ipv4_of", "ipv6_of", "local_addresses"]
 
@@ -23,11 +25,13 @@ _ROOM = 1024 * _IFREQ_BYTES
 
 def local_addresses() -> list[str]:
     """Return every IP address of every interface, IPv4 first, including loopback addresses."""
-    try:
-        with open(_INET6_FILE, encoding="ascii") as file:
-            found = [*ipv4_of(_interface_requests()), *ipv6_of(file.read())]
-    except (ImportError, OSError):
-        found = []
+    found: list[str] = []
+    if sys.platform == "linux":
+        with suppress(OSError):
+            found += ipv4_of(_interface_requests())
+        # A kernel without IPv6 lacks the file.
+        with suppress(OSError), open(_INET6_FILE, encoding="latin-1") as file:
+            found += ipv6_of(file.read())
     return found or _by_name()
 
 

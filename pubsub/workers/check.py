@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from typing import TYPE_CHECKING
 
+from pubsub.container import usable_cores
 from pubsub.errors import InvalidOption
 from pubsub.workers.place import ACCOUNT
 
@@ -17,7 +17,7 @@ __all__ = ["check_workers", "count_workers"]
 
 def count_workers(options: Options) -> int:
     """Return the number of workers: by default, one for each core that this process may use."""
-    return options.workers if options.workers > 0 else len(os.sched_getaffinity(0))
+    return options.workers if options.workers > 0 else usable_cores()
 
 
 def check_workers(options: Options) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import socket
+import sys
 from pathlib import Path
 
 import pytest
@@ -34,10 +35,8 @@ def test_ipv4_addresses_are_read_from_interface_requests() -> None:
     assert [*addresses.ipv4_of(requests)] == ["127.0.0.1"]
 
 
-def test_without_proc_the_host_name_is_resolved(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
-    monkeypatch.setattr(addresses, "_INET6_FILE", tmp_path / "missing")
+def test_on_other_systems_the_host_name_is_resolved(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sys, "platform", "darwin")
     monkeypatch.setattr(
         socket,
         "getaddrinfo",
@@ -47,11 +46,19 @@ def test_without_proc_the_host_name_is_resolved(
 
 
 def test_with_an_unknown_host_name_only_the_loopback_address_is_returned(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def unknown(*arguments: object, **more: object) -> None:
         raise socket.gaierror(-2, "Name or service not known")
 
-    monkeypatch.setattr(addresses, "_INET6_FILE", tmp_path / "missing")
+    monkeypatch.setattr(sys, "platform", "darwin")
     monkeypatch.setattr(socket, "getaddrinfo", unknown)
     assert addresses.local_addresses() == ["127.0.0.1"]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux lists its interfaces this way")
+def test_kernel_without_ipv6_still_has_its_ipv4_addresses(monkeypatch, tmp_path: Path) -> None:
+    expected = [each for each in addresses.local_addresses() if ":" not in each]
+    monkeypatch.setattr(addresses, "_INET6_FILE", tmp_path / "missing")
+    monkeypatch.setattr(addresses, "_by_name", list)
+    assert addresses.local_addresses() == expected != []

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import os
-
 import pytest
 
 from pubsub.config.build import configure
+from pubsub.container import usable_cores
 from pubsub.errors import InvalidOption
 from pubsub.workers.check import check_workers, count_workers
 
 
 def test_number_of_workers() -> None:
     assert count_workers(configure(text="workers: 3", path="f").options) == 3
-    cores = len(os.sched_getaffinity(0))
+    cores = usable_cores()
     assert count_workers(configure(text="workers: auto", path="f").options) == cores
 
 
