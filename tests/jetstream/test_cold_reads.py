@@ -124,6 +124,32 @@ def test_a_read_that_has_waited_returns_the_present_messages(
     assert not world.disk.open_files
 
 
+@pytest.mark.parametrize("change", ["erased", "compacted"])
+def test_a_read_is_dropped_if_its_segment_changes_before_the_reactor_gets_it(change: str) -> None:
+    world = Cold(size=20_000)
+    path = world.messages.log.active.path
+    world.messages.renew()
+    world.advance(2)
+    world.chill()
+    # this thread reads at once, but its result waits for another clock
+    late = Clock()
+    world.store._cold.in_thread = Threads(late)
+    first = world.ask(GET, seq=1)
+    world.store._cold.in_thread = Threads(world.clock)
+    for seq in [1] if change == "erased" else range(1, 10):
+        world.request("STREAM.MSG.DELETE.S", {"seq": seq, "no_erase": change != "erased"})
+    world.clock.pump([1] * 3)
+    assert not first
+    late.advance(0)
+    world.advance()
+    assert "404" in first[0].headers[0]
+    assert [numbers(world.ask(GET, seq=seq)) for seq in (10, 11, 12)] == [[10], [11], [12]]
+    stored = world.disk.copy_of(path)
+    for (_, start), data in world.store._cold._data.items():
+        assert stored.startswith(data, start), "the cache has bytes that the file has lost"
+    assert not world.store.problems()
+
+
 def test_a_plain_load_waits_for_the_disk_but_the_server_must_not() -> None:
     world = Cold()
     world.chill()
