@@ -14,6 +14,7 @@ are put aside, and an empty log begins. Damage in the body of a forgotten entry 
 from __future__ import annotations
 
 import contextlib
+import errno
 import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
@@ -290,7 +291,18 @@ class LogReplay:
         with contextlib.suppress(FileNotFoundError):
             disk.rename(self.head_path, f"{self.directory}/raft-head")
         disk.sync_directory(self._parent)
-        disk.rename(self.directory, aside)
+        try:
+            disk.rename(self.directory, aside)
+        except OSError as error:
+            if error.errno != errno.EXDEV:
+                raise
+            # Overlayfs cannot rename a directory of a lower layer. If a crash leaves some of the
+            # files, these have no head, so the next start puts them aside, too.
+            disk.make_directory(aside)
+            for name in disk.list(self.directory):
+                disk.rename(f"{self.directory}/{name}", f"{aside}/{name}")
+            disk.sync_directory(aside)
+            disk.sync_directory(self.directory)
         disk.sync_directory(lost)
         disk.sync_directory(self._parent)
 

@@ -17,6 +17,7 @@ from pubsub.consensus.interfaces import LogFailed, LoggedEntry
 from pubsub.consensus.log import RaftLog
 from tests.consensus.log_histories import HEAD, History, contents, files, open_log, outcome
 from tests.jetstream.store.disk import Crash, TestDisk
+from tests.jetstream.store.failing import Failing
 from tests.thorough import rounds
 
 
@@ -276,7 +277,10 @@ def test_deleted_directory_is_reported() -> None:
     )
 
 
-def test_crash_while_a_damaged_log_is_put_aside_does_not_bring_its_identity_back() -> None:
+@pytest.mark.parametrize("overlay", [False, True])
+def test_crash_while_a_damaged_log_is_put_aside_does_not_bring_its_identity_back(
+    overlay: bool,
+) -> None:
     for call in range(1, 100):
         disk = cut_power(one_entry())
         identity = log_format.parse_head(disk.copy_of(HEAD), HEAD).identity
@@ -284,9 +288,11 @@ def test_crash_while_a_damaged_log_is_put_aside_does_not_bring_its_identity_back
         disk.file(path).write(b"wrong", 600)
         disk.file(path).sync()
         damaged = disk.copy_of(path)
+        Failing(disk, overlay=overlay)
         has_ended = disk.crash_at(call, lambda disk=disk: open_log(disk))
         assert open_log(disk).identity != identity
-        assert disk.copy_of("/store/lost+found/raft-1/00000001.raft") == damaged
+        kept = [f"/store/lost+found/raft-{n}/00000001.raft" for n in range(1, 2 + overlay)]
+        assert [disk.copy_of(each) for each in kept if each in disk.tree] == [damaged]
         if has_ended:
             break
     assert has_ended

@@ -387,7 +387,7 @@ class TestDisk(Disk):
 
     def remove_directory(self, path: str) -> None:
         self._call("remove_directory", path)
-        if self.list(path):
+        if TestDisk.list(self, path):
             raise OSError(errno.ENOTEMPTY, "Directory not empty")
         self._change("remove", path)
 
