@@ -95,7 +95,7 @@ INNER_LAYERS = {
         ("interfaces",),
         ("consumers",),
         ("account",),
-        ("operations", "singles"),
+        ("deletion", "operations", "singles"),
         ("local",),
         ("members",),
         ("shared",),

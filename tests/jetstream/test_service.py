@@ -247,13 +247,14 @@ def test_stream_whose_files_cannot_be_removed_is_reported() -> None:
     world.stream()
 
     def fail(name: str, path: str) -> None:
-        if name == "rename":
+        if name in ("rename", "make_directory"):
             raise OSError(errno.EIO, "Input/output error")
 
     disk.on_call = fail
     answer = world.request("STREAM.DELETE.S")
     assert answer["error"]["err_code"] == 10077
     assert answer["error"]["description"].endswith(": Input/output error")
+    assert world.publish("S.a")["seq"] == 1
 
 
 def test_ids_of_removed_messages_are_known_after_a_refused_message() -> None:

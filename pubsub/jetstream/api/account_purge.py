@@ -88,7 +88,9 @@ class AccountPurge:
             for name, hosted in list(account.streams.items())
         ]
         deletions += [
-            account.slices.begin(account.homes.delete(stream.name)) for stream in account.unserved
+            # the result of the steps is a Deferred, too
+            account.slices.begin(account.homes.delete(stream.name)).addCallback(lambda gone: gone)
+            for stream in account.unserved
         ]
         return gatherResults(deletions, consumeErrors=True)
 

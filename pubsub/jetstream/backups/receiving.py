@@ -188,7 +188,7 @@ class Restore:
             if reply:
                 account.client.publish(reply, b"")
 
-    def _complete(self) -> Steps[Deferred[None]]:
+    def _complete(self) -> Steps[None]:
         """Create the consumers, and commit the complete backup."""
         if not self._backup.is_complete:
             raise InvalidArchive("the backup is not complete")
@@ -200,7 +200,7 @@ class Restore:
         yield from check_restored(self._account, self._config)
         yield from self._account.homes.hold(self._config)
         self._is_admitted = True
-        return (yield from self._filler.complete())
+        yield from awaited((yield from self._filler.complete()))
 
     def _refuse(self, failure: Failure, reply: bytes) -> None:
         error = failure.value

@@ -271,11 +271,11 @@ class CopyUpdate(Restore):
             done = self._work.run_request(self._complete).addCallback(self._end, message.reply)
         return done.addErrback(self._refuse, message.reply)
 
-    def _complete(self) -> Steps[Deferred[None]]:
+    def _complete(self) -> Steps[None]:
         if not self._backup.is_complete:
             raise InvalidArchive("the backup is not complete")
         self._account.client.unsubscribe(self._sid)
-        return (yield from self._filler.complete())
+        yield from awaited((yield from self._filler.complete()))
 
     def _end(self, _: object, reply: bytes) -> None:
         self._stop()

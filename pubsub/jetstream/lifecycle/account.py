@@ -323,13 +323,8 @@ class JetStreamAccount:
     def delete_stream(self, name: str) -> Steps[Deferred[None]]:
         """Delete this server's copy of a stream; the Deferred fires when its messages are gone.
 
-        :raises ApiError: there is no stream of that name, or its store could not open it.
+        :raises ApiError: no stream of that name runs here.
         """
-        if name in self.unserved:
-            offline = self.unserved.pop_deletable(name)
-            assert offline.store is not None
-            self.slices.run(self.subjects.release(name, offline.subjects))
-            return offline.store.destroy()
         hosted = self.find(name)
         yield from self.end_stream(hosted)
         return hosted.stream.destroy()

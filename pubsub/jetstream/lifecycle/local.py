@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, succeed
@@ -12,11 +13,13 @@ from zope.interface import implementer
 
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.lifecycle.deletion import delete_single
 from pubsub.jetstream.lifecycle.interfaces import Creating, IStreamHomes
 from pubsub.jetstream.lifecycle.operations import admit
 from pubsub.jetstream.streams.fetching import first_time_fetched
 from pubsub.jetstream.usage import release
 from pubsub.steps import awaited, wait_until
+from pubsub.store_interfaces import StoreFailed
 from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:
@@ -24,6 +27,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.interfaces import StreamInfos
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.jetstream.streams.config import StreamConfig
+    from pubsub.jetstream.streams.stream import Stream
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IStreamStore
 
@@ -145,9 +149,30 @@ class LocalHomes:
             raise
         self._held.discard(config.name)
         hosted = account.host(config, store)
+        commits = hosted.stream.context.commits
+        commits.changed()
+        commits.if_lost(partial(self._undo_creation, hosted.stream))
         yield from awaited(hosted.stream.context.work.run_request(hosted.begin))
         account.advise("CREATED", "create", config.name)
         return hosted
+
+    def _undo_creation(self, stream: Stream, failure: StoreFailed) -> None:
+        """Delete a stream whose first commit has failed, as a restart would not find it."""
+        # no message may get an acknowledgement until then
+        stream.context.commits.broken = failure
+
+        def delete() -> Steps[None]:
+            # the stream and its consumers return to the stored state first
+            yield
+            hosted = self._account.streams.get(stream.name)
+            if hosted is not None and hosted.stream is stream:
+                stream.context.commits.flush()
+                gone = yield from self._account.delete_stream(stream.name)
+                # the store reports and retries what it cannot remove
+                gone.addErrback(lambda failure: failure.trap(StoreFailed))
+                self._forget(stream.name, gone).addErrback(lambda failure: failure.trap(ApiError))
+
+        stream.context.work.run_next(delete)
 
     def restore(self, config: StreamConfig, store: IStreamStore) -> Deferred[Any]:
         """Start a stream whose store is complete."""
@@ -168,7 +193,9 @@ class LocalHomes:
 
     def delete(self, stream: str) -> Steps[Deferred[None]]:
         """Delete the messages of a stream, and then its record."""
-        gone = yield from self._account.delete_stream(stream)
+        return self._forget(stream, (yield from delete_single(self._account, stream)))
+
+    def _forget(self, stream: str, gone: Deferred[None]) -> Deferred[None]:
         removal = self.remove(stream)
         self._account.advise("DELETED", "delete", stream)
         return gone.addCallback(lambda _: self._account.slices.begin(removal))

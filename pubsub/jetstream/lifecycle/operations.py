@@ -44,8 +44,6 @@ def create_stream(
             servers = yield from _place(account, config, passage.cluster if passage else None)
             return (yield from account.homes.create(config, servers, passage))
         check_identical(known.stream.config, config)
-        # the stream may not be on disk yet if the disk was full when the stream was created
-        known.stream.context.commits.changed()
         return known
 
     return account.homes.attempt(steps(), requested, passage)

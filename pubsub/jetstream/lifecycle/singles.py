@@ -98,7 +98,8 @@ class SingleStreams:
             check_stored(stream, IStreamStore)
             if stream.config == INCOMPLETE:
                 self._log.warn(
-                    "Stream {account} > {stream} is removed: its restore was interrupted",
+                    "Stream {account} > {stream} is removed: its restore or its deletion was "
+                    "interrupted",
                     account=name,
                     stream=stream.name,
                 )
@@ -127,7 +128,7 @@ class SingleStreams:
         account, stream = self._accounts.get(owner), self.of(owner).get(name)
         if account is None or stream is None or not self.may_run(owner, name):
             return
-        if stream.store is None or stream.reason or stream.stopping is not None:
+        if stream.store is None or stream.reason or stream.stopping or stream.is_deleting:
             return
         account.unserved.pop(name)
         if group_of(stream.store):
@@ -178,19 +179,15 @@ class SingleStreams:
         return stream
 
     def purge(self, account: str) -> Sequence[Deferred[None]]:
-        """Delete the streams of an account without JetStream.
+        """Delete the streams of an account without JetStream; see ``UnservedStreams.delete``."""
 
-        :raises ApiError: a store could not open one of them. The others are deleted.
-        """
-        unserved = self.unserved.get(account) or UnservedStreams(self._usage)
-        deletions = []
-        for stream in unserved:
-            if stream.store is not None and stream.stopping is None:
-                unserved.pop(stream.name)
-                deletions.append(stream.store.destroy())
-        for stream in unserved:
-            unserved.check(stream.name)
-        return deletions
+        def kept(failure: Failure, name: str) -> Failure:
+            # the account may have got JetStream meanwhile
+            self.serve(account, name)
+            return failure
+
+        names = [stream.name for stream in self.unserved.get(account, ())]
+        return [self.of(account).delete(name).addErrback(kept, name) for name in names]
 
     def problems(self) -> Sequence[StoreProblem]:
         """Return the streams that are offline, and of which their store knows nothing."""

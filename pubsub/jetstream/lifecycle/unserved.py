@@ -17,17 +17,22 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import Deferred, ensureDeferred, succeed
 
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.store.interfaces import IMarkableStream
+from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.stream import Stream
     from pubsub.jetstream.usage import Usage
     from pubsub.store_interfaces import IStreamStore
 
-__all__ = ["UnservedStream", "UnservedStreams"]
+__all__ = ["UNDELETED", "UnservedStream", "UnservedStreams"]
+
+#: why a stream is offline after the store of a plugin has failed to destroy it
+UNDELETED = "its deletion has failed: {}; delete it again"
 
 
 @dataclass
@@ -49,6 +54,8 @@ class UnservedStream:
     size: int = 0
     #: fire when ``stopping`` has stopped
     waiting: list[Deferred[None]] = field(default_factory=list)
+    #: whether its deletion is under way, so that it must not start
+    is_deleting: bool = False
 
 
 class UnservedStreams:
@@ -129,15 +136,29 @@ class UnservedStreams:
         found = (self._streams[name] for name in names if name in self._streams)
         return {stream.name: stream.reason or "it is being restarted" for stream in found}
 
-    def pop_deletable(self, name: str) -> UnservedStream:
-        """Remove a stream whose store the caller will destroy.
+    def delete(self, name: str) -> Deferred[None]:
+        """Delete a stream. It stays here if that fails with ``StoreFailed``, or with ``ApiError``
+        because it has no open store, or still uses it."""
+        return ensureDeferred(self._delete(self._streams[name]))
 
-        :raises ApiError: it has no open store, or still uses it.
-        """
-        stream = self._streams[name]
-        if stream.store is None or stream.stopping is not None:
-            self.check(name)
-        return self.pop(name)
+    async def _delete(self, stream: UnservedStream) -> None:
+        if stream.store is None or stream.stopping is not None or stream.is_deleting:
+            self.check(stream.name)
+        assert stream.store is not None
+        stream.is_deleting, markable = True, IMarkableStream(stream.store, None)
+        try:
+            await (stream.store.destroy() if markable is None else markable.mark_deleted())
+        except StoreFailed as error:
+            if markable is None:
+                stream.reason = UNDELETED.format(error)
+            raise
+        finally:
+            stream.is_deleting = False
+        # otherwise the server stops, and the next start finds the mark
+        if self._streams.get(stream.name) is stream:
+            self.pop(stream.name)
+            if markable is not None:
+                await markable.destroy()
 
     def close(self, name: str) -> Deferred[None]:
         """Remove a stream, and close its store."""

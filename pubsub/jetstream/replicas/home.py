@@ -260,6 +260,9 @@ class Home:
         for tombstone in catalog.tombstones.get((self.account, self.name), {}).values():
             if self._me in tombstone.servers:
                 self._was_deleted = True
+                if IReplicatingStore.providedBy(files := self._homes.stores[FILE]):
+                    # without the tombstone, a start would take the files for an unknown stream
+                    await files.finish_removals(self.account, self.name)
                 await self._meta.write(Confirm(*tombstone[:3], self._me))
                 return True
         if copy is not None and await self._homes.adoption.step(self, copy):

@@ -34,6 +34,7 @@ __all__ = [
     "CommitAbandoned",
     "Diverged",
     "Headed",
+    "IMarkableStream",
     "IReplicaObserver",
     "IReplicatedStream",
     "IReplicatingStore",
@@ -183,6 +184,17 @@ class IReplicatedStream(IStreamStore):
         """
 
 
+class IMarkableStream(IStreamStore):
+    """A stream whose deletion can become durable while it is still in use."""
+
+    def mark_deleted() -> Deferred[None]:
+        """Let the next start delete the stream, which has no uncommitted changes. If this fails
+        with ``StoreFailed``, the stream is as before."""
+
+    def unmark_deleted() -> Deferred[None]:
+        """Undo that. If the mark stays, no further commit succeeds."""
+
+
 class IReplicatingStore(IStore):
     """A store whose streams provide :class:`IReplicatedStream`. The Deferreds may fail with
     ``StoreFailed``."""
@@ -213,6 +225,10 @@ class IReplicatingStore(IStore):
     def put_unopened_aside(account: str, name: str) -> Deferred[None]:
         """Move the files of a stream that could not be opened to ``lost+found``, if there are
         any, and stop reporting them."""
+
+    def finish_removals(account: str, name: str) -> Deferred[None]:
+        """Fires when no start can find a stream of this name that was destroyed or put aside, even
+        if that has failed at first."""
 
     def open_late(account: str, name: str) -> Deferred[IReplicatedStream | None]:
         """Open a stream that a full disk has kept closed; ``None`` if there is none, or that fails

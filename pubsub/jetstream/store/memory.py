@@ -373,6 +373,10 @@ class MemoryStore:
         """Delete a stream, as there is no place to keep it."""
         return stream.destroy().addCallback(lambda _: "")
 
+    def finish_removals(self, account: str, name: str) -> Deferred[None]:
+        """Do nothing, as they cannot fail."""
+        return succeed(None)
+
     def put_unopened_aside(self, account: str, name: str) -> Deferred[None]:
         """Do nothing, as a stream in memory is always open."""
         return succeed(None)

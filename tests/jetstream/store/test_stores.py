@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from zope.interface.verify import verifyObject
 
+from pubsub.jetstream.store.interfaces import IMarkableStream
 from pubsub.store_interfaces import (
     ConsumerProgress,
     IConsumerStore,
@@ -47,7 +48,7 @@ def place(request: pytest.FixtureRequest) -> Iterator[Any]:
 def test_stores_provide_their_interfaces(place: Any) -> None:
     stream = place.create()
     verifyObject(IStore, place.store)
-    verifyObject(IStreamStore, stream)
+    verifyObject(IMarkableStream if hasattr(stream, "mark_deleted") else IStreamStore, stream)
     verifyObject(IConsumerStore, stream.add_consumer("C", b"{}"))
 
 

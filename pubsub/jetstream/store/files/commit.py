@@ -22,6 +22,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, DeferredLock, fail, inlineCallbacks, succeed
+from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
@@ -29,7 +30,7 @@ from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.health import DISK_FULL
 from pubsub.histogram import Histogram
 from pubsub.jetstream.store.files.backlog import WriteBacklog
-from pubsub.jetstream.store.files.disk import SyncFailed, store_failed, sync_paths
+from pubsub.jetstream.store.files.disk import SyncFailed, is_shortage, store_failed, sync_paths
 from pubsub.jetstream.store.files.io import THREADS, DiskThreads
 from pubsub.jetstream.store.files.jobs import CommitJob, LogWork
 from pubsub.jetstream.store.files.journal import FULL, remove_journal
@@ -64,6 +65,9 @@ _MOST_JOINED = 1024 * 1024
 SETTLED = 1.0
 #: Seconds after which streams look at their queues while the disk is behind.
 _REVIEW = 0.1
+#: The seconds between the attempts of :meth:`GroupCommit.insist`, and their number. Clients wait
+#: five seconds for an answer.
+_PAUSE, _ATTEMPTS = 0.25, 16
 
 _PLACE = itemgetter(0)
 
@@ -92,7 +96,7 @@ class GroupCommit:
         #: the same for work that may wait for a distant archive, which must not delay commits
         self.in_patient_thread = in_thread
         self.slices = Slices(clock)
-        self._interval = interval
+        self.interval = interval
         self._journal = journal
         self.threads = DiskThreads(disk, clock, in_thread)
         self.backlog = WriteBacklog()
@@ -153,10 +157,10 @@ class GroupCommit:
         """Report a commit to the stream's queue when its changes are on disk; with a sync interval,
         when they are written."""
         held = stream.log.held
-        if self._interval:
+        if self.interval:
             self._due[stream] = None
             if self._later is None:
-                self._later = self.clock.callLater(self._interval, self._sync_due)
+                self._later = self.clock.callLater(self.interval, self._sync_due)
             if not held.writes:
                 stream.commit_queue.durable(number)
                 return
@@ -167,7 +171,7 @@ class GroupCommit:
         """Plan the jobs that a stream needs."""
         held = stream.log.held
         can_write = (held.writes or held.must_shorten) and not (held.flight or held.is_stalled)
-        commits = () if self._interval else held.commits
+        commits = () if self.interval else held.commits
         joins = can_write and commits and held.size <= _MOST_JOINED
         if can_write and not joins:
             self._unwritten[stream] = None
@@ -217,6 +221,19 @@ class GroupCommit:
         """Fail a commit after the earlier ones have ended, because the stream could not write."""
         self._refused[stream] = number
         self._soon.plan()
+
+    @inlineCallbacks
+    def insist(self, function: Callable[..., object], *args: object) -> Generator[Any, Any, Any]:
+        """Run a function in a thread, with retries while space or descriptors are short. This is
+        for work without which a request has neither succeeded nor failed."""
+        for _ in range(_ATTEMPTS):
+            try:
+                return (yield self.in_thread(function, *args))
+            except OSError as error:
+                if not is_shortage(error):
+                    raise
+            yield deferLater(self.clock, _PAUSE)
+        return (yield self.in_thread(function, *args))
 
     # timers
 
@@ -335,7 +352,7 @@ class GroupCommit:
             del self._unsynced[stream]
             work, held = LogWork(), stream.log.held
             work.stream = stream
-            is_free = not (held.flight or held.is_stalled or self._interval)
+            is_free = not (held.flight or held.is_stalled or self.interval)
             if is_free and held.commits and held.writes and held.size <= _MOST_JOINED:
                 work.flight, work.is_written = held.begin_flight(), False
             _, _, writes, size = work.sync = held.begin_sync(work.flight)
@@ -426,7 +443,7 @@ class GroupCommit:
             elif work.sync is not None:
                 held.end_sync(work.sync)
                 self._quiet[stream] = None
-        reached = held.end if self._interval else log.synced
+        reached = held.end if self.interval else log.synced
         if count := bisect_left(held.commits, (reached + 1,)):
             work.durable = held.commits[count - 1][1]
             del held.commits[:count]
@@ -502,7 +519,7 @@ class GroupCommit:
             number, held.commits = self._refused.pop(stream), []
             lost = held.take_unreachable()
             failure = stream.revert()
-            if lost and self._interval:
+            if lost and self.interval:
                 # one of these syncs may have been due for acknowledged messages
                 self.sync_unawaited(stream, held.end)
             stream.commit_queue.fail(failure, number)

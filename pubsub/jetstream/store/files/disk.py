@@ -33,6 +33,7 @@ __all__ = [
     "OpenFiles",
     "SyncFailed",
     "is_full",
+    "is_shortage",
     "open_patiently",
     "read_nowait",
     "store_failed",
@@ -68,6 +69,11 @@ _GET_SEALS = 1034
 def is_full(error: OSError) -> bool:
     """Whether an error says that there is no space left."""
     return error.errno in _FULL
+
+
+def is_shortage(error: OSError) -> bool:
+    """Whether an error ends when space or descriptors become free."""
+    return error.errno in _FULL or error.errno in _SCARCE
 
 
 def store_failed(action: str, error: OSError) -> StoreFailed:

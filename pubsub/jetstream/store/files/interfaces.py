@@ -55,6 +55,12 @@ class Containing(Protocol):
     def stay_open_for(self, work: Deferred[None]) -> Deferred[None]:
         """Do not close before some work has ended; return its result."""
 
+    def mark_deleted(self, account: str, name: str, log: StreamLog) -> Deferred[None]:
+        """Let no start open a stream."""
+
+    def unmark_deleted(self, log: StreamLog) -> Deferred[bool]:
+        """Undo that; the result is false if the mark stays."""
+
     def remove_log(self, log: StreamLog) -> Deferred[None]:
         """Delete the files of a log."""
 

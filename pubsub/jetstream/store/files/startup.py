@@ -7,6 +7,7 @@ other.
 from __future__ import annotations
 
 from collections.abc import Callable, Container
+from contextlib import suppress
 from zlib import crc32
 
 from twisted.logger import Logger
@@ -17,6 +18,7 @@ from pubsub.jetstream.store.files.disk import Disk, OpenFiles, store_failed, syn
 from pubsub.jetstream.store.files.erase import finish_erasing
 from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.journal import Replayed, damaged_journals, replay_journals
+from pubsub.jetstream.store.files.leftovers import Leftovers
 from pubsub.jetstream.store.files.manifest import Manifest
 from pubsub.jetstream.store.files.marker import Marker
 from pubsub.jetstream.store.files.open_streams import DIRECTORY
@@ -33,6 +35,7 @@ class Startup:
     """One start of a store.
 
     :ivar is_complete: whether all streams were checked for the remains of a crash.
+    :ivar deleted: the directories of deleted streams by their IDs; the caller removes them.
     """
 
     _log = Logger()
@@ -46,7 +49,10 @@ class Startup:
         marker: Marker,
         manifest: Manifest,
         reports: StoreReports,
+        leftovers: Leftovers,
     ) -> None:
+        self._leftovers = leftovers
+        self.deleted: dict[bytes, str] = {}
         self._directories = directories
         self._disk = disk
         self._framed = framed
@@ -63,7 +69,7 @@ class Startup:
         :param prepare: called with all directories, before the first log is read.
         """
         manifest = self._manifest
-        directories = self._directories.find_streams(self._findings)
+        directories = self._find_streams()
         by_id = {id_of(directory): directory for directory in directories}
         is_missing = not manifest.exists and self._marker.version not in (1, 2)
         # a crash can tear its end, as it is not synced
@@ -80,12 +86,28 @@ class Startup:
             for directory, contents in found.items():
                 if contents is not None and not self._sync(directory, contents):
                     found[directory] = None
-        current = self._choose({path: each for path, each in found.items() if each is not None})
+        readable = {path: each for path, each in found.items() if each is not None}
+        current = self._choose(readable)
         self._check_manifest(by_id, {(each.account, each.name) for each in current.values()})
+        self._retire(sorted(readable.keys() - current.keys()), {*map(id_of, current)})
         for contents in current.values():
             contents.has_unknown_end |= replayed.is_incomplete and self._marker.crashed
         self.is_complete = self._reports.problems.keys().isdisjoint(found)
         return current
+
+    def _find_streams(self) -> list[str]:
+        """The directories of the streams, without those whose deletion or move has begun."""
+        directories, found = self._directories, []
+        self.deleted = {id_of(path): path for path in directories.find_deleted(self._findings)}
+        directories.remove_unfinished()
+        for path in directories.find_streams(self._findings):
+            if id_of(path) in self.deleted:
+                self.deleted[id_of(path)] = path
+            elif directories.is_superseded(path):
+                self._put_aside(path)
+            else:
+                found.append(path)
+        return found
 
     def _replay_journals(self, directories: dict[bytes, str]) -> Replayed:
         try:
@@ -158,26 +180,31 @@ class Startup:
     def _choose(self, found: dict[str, Contents]) -> dict[str, Contents]:
         """Keep the latest of the streams with one name: a crash has interrupted the deletion of the
         others, or they were repaired. Of replicas, keep the better one; of copies, the one at its
-        original place."""
+        original place. An unfinished restore, which has no configuration, replaces no stream."""
 
-        def rank(directory: str) -> tuple[int, bool, int, bool]:
+        def rank(directory: str) -> tuple[bool, int, bool, int, bool]:
             each = found[directory]
             applied = each.position.standing.applied
             is_whole, index = (not each.losses.text, applied.index) if applied else (False, 0)
             is_original = directory == self._directories.path(
                 each.account, each.name, id_of(directory)
             )
-            return each.created, is_whole, index, is_original
+            return bool(each.config), each.created, is_whole, index, is_original
 
         latest = {(found[each].account, found[each].name): each for each in sorted(found, key=rank)}
-        current = {path: found[path] for path in sorted(latest.values())}
-        ids = {id_of(directory) for directory in current}
-        for directory in sorted(found.keys() - current.keys()):
+        return {path: found[path] for path in sorted(latest.values())}
+
+    def _retire(self, directories: list[str], current: set[bytes]) -> None:
+        """Put the streams aside that were not chosen; ``current`` has the IDs of the others."""
+        for stream_id in sorted({*map(id_of, directories)} - current):
+            self._manifest.discard(stream_id)
+        if directories:
+            # in this order, a crash cannot make an emptied directory look damaged
+            with suppress(OSError):
+                self._manifest.write(sync=True)
+        for directory in directories:
             self._put_aside(directory)
-            if id_of(directory) not in ids:
-                self._manifest.discard(id_of(directory))
         self._reports.log_findings()
-        return current
 
     def _check_manifest(self, existing: Container[bytes], names: set[tuple[str, str]]) -> None:
         """Report the streams whose directory is missing.
@@ -203,9 +230,11 @@ class Startup:
         """Move a directory without a current stream to ``lost+found``; delete it if it is empty."""
         for name in self._disk.list(directory):
             self._files.forget(f"{directory}/{name}")
-        if not self._disk.list(directory):
-            self._disk.remove_directory(directory)
-        else:
-            self._findings.add(
-                Fault.STREAM_SUPERSEDED, directory, self._directories.move_to_lost(directory)
-            )
+        try:
+            if not self._disk.list(directory):
+                self._disk.remove_directory(directory)
+            else:
+                path = self._directories.move_to_lost(directory)
+                self._findings.add(Fault.STREAM_SUPERSEDED, directory, path)
+        except OSError as error:
+            self._leftovers.add(self._directories.put_aside, directory, error)

@@ -8,7 +8,7 @@
     journal/00000001.journal                recent writes of the streams, see ``journal``
     journal-00000001                        shows that this journal must exist
     building/NAME.ID/                       a replica that will replace a damaged one
-    deleted/ID/                             a deleted stream, until its files are removed
+    deleted/ID/                             marks a deleted stream, see ``directories``
     lost+found/                             replaced streams, and acknowledged damage
 
 Account and stream names are quoted to be valid file names; the log contains the original names. The
@@ -42,6 +42,7 @@ from pubsub.jetstream.store.files.erase import finish_erasing
 from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.journal import Journal, check_journals
 from pubsub.jetstream.store.files.keys import StoreKeys, encrypted_framing, plain_framing
+from pubsub.jetstream.store.files.leftovers import Leftovers
 from pubsub.jetstream.store.files.log import StreamLog
 from pubsub.jetstream.store.files.manifest import NAME, Description, Manifest
 from pubsub.jetstream.store.files.marker import Marker
@@ -72,7 +73,6 @@ if TYPE_CHECKING:
     from collections.abc import Generator
 
     from twisted.internet.interfaces import IReactorTime
-    from twisted.python.failure import Failure
 
     from pubsub.store_interfaces import EncryptionKeys, ISegmentArchive
 
@@ -156,6 +156,7 @@ class FileStore:
         self._group.note_ends = self._open.note_ends
         self._cold = self._files.cold = ColdReads(self._files, clock, in_thread)
         self._reports = StoreReports(self._findings, self._manifest)
+        self._leftovers = Leftovers(self._directories, clock, in_thread)
         #: what was wrong at the start
         self.faults = self._reports.faults
         self._reports.log_findings()
@@ -220,8 +221,6 @@ class FileStore:
     def recover(self) -> list[tuple[str, FileStream]]:
         """Recover the existing streams; :meth:`problems` names those that cannot be opened."""
         directories = self._directories
-        deleted = directories.find_deleted(self._findings)
-        directories.remove_unfinished()
         startup = Startup(
             directories,
             self._disk,
@@ -230,12 +229,17 @@ class FileStore:
             self._marker,
             self._manifest,
             self._reports,
+            self._leftovers,
         )
         found = startup.read(self._accept_unencrypted)
         streams = [(each.account, self._open_stream(path, each)) for path, each in found.items()]
         self._is_recovered = startup.is_complete
-        if self._write_manifest(sync=bool(deleted or self.faults)):
-            directories.forget_deleted(deleted)
+        self._write_manifest(sync=bool(self.faults))
+        for path in startup.deleted.values():
+            try:
+                directories.remove(path)
+            except OSError as error:
+                self._leftovers.add(directories.remove, path, error)
         return streams
 
     def _accept_unencrypted(self, directories: Iterable[str]) -> None:
@@ -312,6 +316,7 @@ class FileStore:
             *self._open.problems(),
             *self._group.problems(),
             *self._cold.problems,
+            *self._leftovers.problems(),
         ]
 
     def acknowledge(self) -> list[str]:
@@ -374,14 +379,40 @@ class FileStore:
 
         return work if self._moving is None else self._move(wait)
 
+    def mark_deleted(self, account: str, name: str, log: StreamLog) -> Deferred[None]:
+        """Let no start open a stream, or an earlier one that it has hidden so far."""
+
+        def mark() -> Generator[Any, Any, None]:
+            yield self.finish_removals(account, name)
+            try:
+                yield self._in_thread(self._directories.mark_deleted, log.directory)
+            except OSError as error:
+                raise store_failed(f"remove {log.directory}", error) from error
+            # The mark may be on disk even after an error, so the stream must not go on. Its
+            # removal repeats the sync, and reports the error.
+            with contextlib.suppress(OSError):
+                yield self._group.insist(self._directories.sync_mark, log.directory)
+
+        return self._move(mark)
+
+    def unmark_deleted(self, log: StreamLog) -> Deferred[bool]:
+        """Undo that; the result is false if the mark stays."""
+
+        def unmark() -> Generator[Any, Any, bool]:
+            return bool((yield self._in_thread(self._directories.unmark_deleted, log.directory)))
+
+        return self._move(unmark)
+
+    def finish_removals(self, account: str, name: str) -> Deferred[None]:
+        """Retry the removals of a name that have failed."""
+        return self._leftovers.settle(account, name)
+
     def remove_log(self, log: StreamLog) -> Deferred[None]:
         """Delete the files of a closed stream."""
         self._open.remove(log)
         self._reports.problems.pop(log.directory, None)
-        removed = self._in_thread(self._directories.remove, log.directory, log.stream_id)
-        return removed.addErrback(_failed_to_remove, log.directory).addCallback(
-            self._look_for_space
-        )
+        removed = self._leftovers.run(self._directories.remove, log.directory)
+        return removed.addCallback(self._look_for_space)
 
     def _look_for_space(self, _: object) -> Deferred[None] | None:
         return self._group.reserve.changed() if self.is_full() else None
@@ -517,13 +548,17 @@ class FileStore:
         yield self._group.forget_journal()
         directory = self._directories.path(new.account, new.name, new.log.stream_id)
         # until the old stream is gone, a start chooses one of both
-        yield self._in_thread(self._directories.move_in, new.log.directory, directory)
+        try:
+            yield self._in_thread(self._directories.move_in, new.log.directory, directory)
+        except OSError:
+            # only a sync may have failed, and the caller knows only the old path
+            yield self._leftovers.run(self._directories.remove, directory)
+            raise
         if old is not None:
             new.observer = new.observer or old.observer
-            try:
+            # a failure is reported, and retried
+            with contextlib.suppress(StoreFailed):
                 yield self.put_aside(old) if keep else old.destroy()
-            except StoreFailed as error:
-                self._log.warn("{error}; the next start puts the old replica aside", error=error)
         yield from self._retire_unopened(new.account, new.name)
         return (yield from self._reopen(new, directory))
 
@@ -540,8 +575,10 @@ class FileStore:
         yield self._group.forget_journal().addErrback(lambda _: None)
         self._open.remove(stream.log)
         self._reports.problems.pop(stream.log.directory, None)
-        path: str = yield self._in_thread(self._directories.move_out, stream.log.directory)
-        stream.free()
+        try:
+            path: str = yield self._leftovers.run(self._directories.move_out, stream.log.directory)
+        finally:
+            stream.free()
         return path
 
     # the whole store
@@ -565,6 +602,7 @@ class FileStore:
         """Close all files and unlock the directory; all streams are closed."""
         moving, self._moving = list(self._moving or ()), None
         idle: Deferred[Any] = DeferredList(moving)
+        idle.addCallback(lambda _: self._leftovers.close())
         # a journal that cannot be removed is replayed by the next start
         idle.addCallback(lambda _: self._group.forget_journal())
         return idle.addBoth(lambda _: self._group.reserve.close()).addBoth(self._close)
@@ -584,11 +622,6 @@ class FileStore:
             with contextlib.suppress(OSError):
                 self._marker.write(closed=True)
         self._marker.release()
-
-
-def _failed_to_remove(failure: Failure, directory: str) -> None:
-    failure.trap(OSError)
-    raise store_failed(f"remove {directory}", cast("OSError", failure.value))
 
 
 @implementer(IPlugin, IExtendedStoreBackend)

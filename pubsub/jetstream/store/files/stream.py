@@ -28,7 +28,7 @@ from pubsub.jetstream.store.files.erase import Erased, Eraser
 from pubsub.jetstream.store.files.hint_writer import HintWriter
 from pubsub.jetstream.store.files.log import SMALL_MARK, Segment, StreamLog
 from pubsub.jetstream.store.files.pack import Packer
-from pubsub.jetstream.store.files.placed import PlacedIndex, offset_of
+from pubsub.jetstream.store.files.placed import PlacedIndex, offset_of, segment_of
 from pubsub.jetstream.store.files.ranges import SequenceRanges
 from pubsub.jetstream.store.files.reading import ReadableStream
 from pubsub.jetstream.store.files.reclaim import Reclaimer
@@ -36,7 +36,7 @@ from pubsub.jetstream.store.files.recovery import read_log
 from pubsub.jetstream.store.files.replay import Contents
 from pubsub.jetstream.store.files.rollover import is_churning, is_rollover_due, is_wasteful
 from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
-from pubsub.jetstream.store.interfaces import IReplicatedStream
+from pubsub.jetstream.store.interfaces import IMarkableStream, IReplicatedStream
 from pubsub.jetstream.store.proposals import Proposals
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.store_interfaces import IFetchingStreamStore, StoreFailed
@@ -86,7 +86,7 @@ class _Revertible(NamedTuple):
     frees: bool
 
 
-@implementer(IFetchingStreamStore, IReplicatedStream)
+@implementer(IFetchingStreamStore, IMarkableStream, IReplicatedStream)
 class FileStream(ReadableStream):
     """The messages and consumers of one stream in files.
 
@@ -617,7 +617,7 @@ class FileStream(ReadableStream):
         segments, contents = log.synced_segments(), self._before_first_sync()
         try:
             if segments:
-                contents = yield self._group.in_thread(_read_synced, log, segments)
+                contents = yield self._group.insist(_read_synced, log, segments)
         except (OSError, StoreFailed) as error:
             # the commits must end all the same
             self._log.error("cannot read {path}: {error}", path=log.directory, error=error)
@@ -626,12 +626,20 @@ class FileStream(ReadableStream):
             for consumer in self._consumers.values():
                 consumer.keeps_lost_changes = False
         log.held.discard()
+        unsynced = [each for each in log.in_order() if each.number >= segment_of(log.synced)]
         if segments:
             log.resume(contents.segments, contents.entry)
         for first, last in contents.losses.lost.pairs():
             self.losses.lost.add(first, last)
             self.losses.add(contents.losses.text, last)
         self._adopt(contents)
+        # With a sync interval, the rest was acknowledged, and the next start may still find it.
+        if not self._group.interval:
+            try:
+                yield self._group.insist(_cut_unsynced, log, unsynced)
+            except OSError as error:
+                text = "cannot cut {path}, so the next start may find rejected changes: {error}"
+                self._log.error(text, path=log.directory, error=error)
 
     def _before_first_sync(self) -> Contents:
         """The state of a new stream."""
@@ -809,6 +817,16 @@ class FileStream(ReadableStream):
         self._group.troubles.pop(self.log, None)
         return result
 
+    def mark_deleted(self) -> Deferred[None]:
+        """Let the next start delete the stream."""
+        return self._home.mark_deleted(self.account, self.name, self.log)
+
+    def unmark_deleted(self) -> Deferred[None]:
+        """Undo that, or write nothing any more."""
+        failure = StoreFailed(f"{self.log.directory} is partly deleted; delete the stream again")
+        unmarked = self._home.unmark_deleted(self.log)
+        return unmarked.addCallback(lambda is_done: None if is_done else self.break_down(failure))
+
     def destroy(self) -> Deferred[None]:
         """Delete the stream."""
         self._packer.deleted = True
@@ -830,6 +848,19 @@ class FileStream(ReadableStream):
             forgotten = self._group.forget_journal(erase=True)
             return forgotten.addBoth(lambda _: self._home.remove_log(self.log))
         return self._home.remove_log(self.log)
+
+
+def _cut_unsynced(log: StreamLog, segments: list[Segment]) -> None:
+    """Remove the entries whose sync has failed, from the last segments of a log. Their clients get
+    errors, but the next start would find them in the page cache. Runs in a thread."""
+    disk = log.files.disk
+    for segment in reversed(segments):
+        size = offset_of(log.synced) if segment.number == segment_of(log.synced) else 0
+        with contextlib.suppress(FileNotFoundError), contextlib.closing(OpenFiles(disk)) as files:
+            if size:
+                disk.truncate(files.descriptor(segment.path), size)
+            else:
+                disk.remove(segment.path)
 
 
 def _read_synced(log: StreamLog, segments: list[Segment]) -> Contents:

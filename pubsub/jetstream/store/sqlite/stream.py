@@ -20,6 +20,7 @@ from twisted.internet.defer import Deferred, fail, succeed
 from zope.interface import implementer
 
 from pubsub.jetstream.store.indexed import IndexedStream
+from pubsub.jetstream.store.interfaces import IMarkableStream
 from pubsub.jetstream.store.sqlite import rows
 from pubsub.jetstream.store.sqlite.consumer import SqliteConsumer
 from pubsub.jetstream.store.sqlite.errors import is_damage, store_failed
@@ -28,7 +29,6 @@ from pubsub.jetstream.store.sqlite.transactions import Changes
 from pubsub.jetstream.store.sqlite.upkeep import PAGE
 from pubsub.store_interfaces import (
     ConsumerProgress,
-    IStreamStore,
     StoredMessage,
     StoreFailed,
     StoreProblem,
@@ -68,7 +68,7 @@ class _Committing(NamedTuple):
     undo: list[Callable[[], object]]
 
 
-@implementer(IStreamStore)
+@implementer(IMarkableStream)
 class SqliteStream(IndexedStream):
     """The messages and consumers of one stream in a database.
 
@@ -107,6 +107,8 @@ class SqliteStream(IndexedStream):
         self._written, self._written_time = found.state, found.last_time
         #: whether the stream is not in the database yet, and whether it is deleted from it
         self._is_new = self._is_destroyed = False
+        #: whether :meth:`mark_deleted` has begun, and has not failed
+        self._is_marked = False
         #: the reason why the next commit has to fail
         self._refused: StoreFailed | None = None
         self._begin_commit()
@@ -132,8 +134,10 @@ class SqliteStream(IndexedStream):
         self._write_config()
 
     def _write_config(self) -> None:
-        values = self._key, self._account, self.name, bytes(self.config), self.created
-        self._statements.append(rows.replace("streams", *values))
+        self._statements.append(self._config_row(bytes(self.config)))
+
+    def _config_row(self, config: bytes) -> Statement:
+        return rows.replace("streams", self._key, self._account, self.name, config, self.created)
 
     # changes
 
@@ -212,7 +216,7 @@ class SqliteStream(IndexedStream):
         done: Deferred[None] = Deferred()
         self._committing.append(_Committing(self._index.mark(), len(self._rows), self._undo))
         # even an empty stream takes space
-        removed += self._is_destroyed
+        removed += self._is_destroyed or self._is_marked
         written = self._rows, state, self._statements
         transactions.add(Changes(self, *written, done, self._erase, self._added, removed))
         self._begin_commit()
@@ -437,6 +441,21 @@ class SqliteStream(IndexedStream):
         """Commit all changes."""
         return self.commit()
 
+    def mark_deleted(self) -> Deferred[None]:
+        """Store the empty configuration of an unfinished restore, which a start deletes."""
+        self._is_marked = True
+        self._undo.append(partial(setattr, self, "_is_marked", False))
+        self._statements.append(self._config_row(b""))
+        return self.commit()
+
+    def unmark_deleted(self) -> Deferred[None]:
+        """Store the configuration again, with each transaction until one succeeds."""
+        assert self._transactions is not None, "the stream can be written"
+        self._is_marked = False
+        self._write_config()
+        self._transactions.repeat_until_written(self._statements[-1:])
+        return self.commit()
+
     def destroy(self) -> Deferred[None]:
         """Delete the stream."""
         assert self._transactions is not None, "the stream can be written"
@@ -452,7 +471,9 @@ class SqliteStream(IndexedStream):
         self._report()
         # The name is free even if this commit fails, and a restart must not find it twice.
         self._transactions.repeat_until_written(deletions)
-        return self.commit()
+        done = self.commit()
+        # with the mark, the deletion is durable already
+        return done.addErrback(lambda _: None) if self._is_marked else done
 
 
 def _ranges(oldest: range, seqs: Sequence[int]) -> Iterator[tuple[int, int]]:

@@ -77,9 +77,9 @@ def test_stream_is_deleted_although_the_manifest_cannot_be_written() -> None:
     files.disk.free = 0
     assert files.settle(files.streams.pop("S").destroy()) is None
     assert not [path for path in files.disk.tree if path.endswith(".log")]
-    for free, left in ((40, 1), (2**40, 0)):
+    for free, left in ((0, 1), (2**40, 0)):
         files.disk.kill()
-        files.disk.free = free
+        files.disk.on_call = lambda name, path, free=free: free if PATH in path else 2**40
         files.restart()
         assert (files.store.problems(), len(files.disk.list("/store/deleted"))) == ([], left)
 

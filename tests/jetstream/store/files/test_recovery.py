@@ -557,14 +557,14 @@ def test_changes_between_a_failed_commit_and_its_end_are_refused_too() -> None:
 
 @pytest.mark.parametrize("regular", [True, False])
 def test_messages_of_a_failed_sync_are_written_again(regular: bool) -> None:
-    """They are readable after a restart, but the system will never write them to the disk."""
+    """If they cannot be cut, a restart reads them, but the system will never write them to disk."""
     files = Files()
     stream = files.create()
     stream.append(1, b"a", b"", b"first")
     assert files.settle(stream.commit()) is None
 
     def fail(name: str, path: str) -> None:
-        if name == "sync":
+        if name in ("sync", "truncate"):
             raise OSError(errno.EIO, "Input/output error")
 
     files.disk.on_call = fail
