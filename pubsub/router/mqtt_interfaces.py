@@ -18,6 +18,7 @@ __all__ = [
     "IMqttLink",
     "IMqttRouter",
     "IPatientTickets",
+    "IReservingLink",
     "IReservingTickets",
     "ITickets",
     "MqttSettings",
@@ -132,11 +133,7 @@ class IPatientTickets(ITickets):
 
 
 class IReservingTickets(ITickets):
-    """Optional: the links that use these tickets call :meth:`IMqttHandler.reserve`.
-
-    Such a link has ``reservations``, a ``dict[int, int]``: by packet id, the number for the
-    ``Nats-Msg-Id`` of its next message. 0 stands for the running number.
-    """
+    """Optional: each link that uses these tickets is an :class:`IReservingLink`."""
 
 
 class IMqttLink(Interface):
@@ -211,6 +208,15 @@ class IMqttLink(Interface):
         """Write PUBCOMP or the refusal, and forget the id: see :meth:`IMqttHandler.released`."""
 
 
+class IReservingLink(IMqttLink):
+    """Optional: it calls :meth:`IMqttHandler.reserve` before a stream gets a message with QoS 2."""
+
+    reservations = Attribute(
+        "dict[int, int]: by packet id, the number for the Nats-Msg-Id of its next message; "
+        "0 stands for the running number"
+    )
+
+
 class IMqttHandler(Interface):
     """Handles the MQTT events of a link. Faults go to the link's own handler."""
 
@@ -232,7 +238,7 @@ class IMqttHandler(Interface):
 
     def reserve(packet_ids: list[int]) -> None:
         """Pause the input until the session has committed a number for each of these ids, and put
-        the numbers into the link's ``reservations``: see :class:`IReservingTickets`."""
+        the numbers into :attr:`IReservingLink.reservations`."""
 
     def copy_kept() -> None:
         """:attr:`IMqttLink.copies` gets an entry, and has had none."""

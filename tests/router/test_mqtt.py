@@ -15,7 +15,12 @@ from zope.interface.verify import verifyObject
 from pubsub.errors import MaximumPayloadViolation, SlowConsumer
 from pubsub.interfaces import IRouterBackend, ResponsePermission, RouterSettings
 from pubsub.router.mqtt_filters import MAX_DEEP_LEVELS, MAX_SHAPES
-from pubsub.router.mqtt_interfaces import IMqttLink, IMqttRouter, IPatientTickets
+from pubsub.router.mqtt_interfaces import (
+    IMqttRouter,
+    IPatientTickets,
+    IReservingLink,
+    IReservingTickets,
+)
 from pubsub.router.mqtt_keepers import KEPT_BYTES, RETAINED, SESSIONS
 from pubsub.wire.mqtt.headers import parse_reply
 from pubsub.wire.mqtt.reasons import NotCommitted
@@ -40,7 +45,8 @@ def test_interfaces_are_provided(fleet: Fleet) -> None:
     # A declaration on the router would import MQTT into every server.
     assert verifyObject(IMqttRouter, fleet.router, tentative=True)
     assert verifyObject(IPatientTickets, fleet.tickets)
-    assert verifyObject(IMqttLink, fleet.device().mqtt)
+    assert verifyObject(IReservingTickets, fleet.tickets)
+    assert verifyObject(IReservingLink, fleet.device().mqtt)
 
 
 @pytest.mark.parametrize("piece", [1, 3, 100])

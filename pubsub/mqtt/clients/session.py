@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import partial
 from math import ceil
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from twisted.logger import LogLevel
 
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from pubsub.mqtt.channel import Operation, WillMessage
     from pubsub.mqtt.clients.account import MqttAccount
     from pubsub.mqtt.clients.protocol import MqttProtocol
+    from pubsub.router.mqtt_interfaces import IReservingLink
     from pubsub.wire.mqtt.packets import Connect
     from pubsub.wire.mqtt.topics import Filter
 
@@ -424,12 +425,17 @@ class ClientSession:
         self.send("reserve", pack_ids(packet_ids))
         self.sync(partial(self._after_reserving, packet_ids[0]))
 
+    @property
+    def _reservations(self) -> dict[int, int]:
+        reservations: dict[int, int] = cast("IReservingLink", self.mqtt).reservations
+        return reservations
+
     def reserved(self, packet_ids: bytes, numbers: Sequence[int]) -> None:
         """The answer of the store to :meth:`reserve`."""
-        self.mqtt.reservations.update(zip(unpack_ids(packet_ids), numbers, strict=False))
+        self._reservations.update(zip(unpack_ids(packet_ids), numbers, strict=False))
 
     def _after_reserving(self, packet_id: int) -> None:
-        if self.mqtt.reservations.get(packet_id) == 0 and not self.account.lacks_reservations:
+        if self._reservations.get(packet_id) == 0 and not self.account.lacks_reservations:
             self.account.lacks_reservations = True
             text = "Until all servers are upgraded, a stream may store a resent QoS 2 message twice"
             self.client.log(LogLevel.warn, text)

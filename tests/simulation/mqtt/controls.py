@@ -15,7 +15,7 @@ from pubsub.mqtt.store.sessions import SessionStore
 from pubsub.mqtt.store.state import Sequences
 from pubsub.mqtt.store.wills import Wills
 from tests.simulation.controls import only
-from tests.simulation.mqtt.model import AREAS
+from tests.simulation.mqtt.model import AREAS, STREAMED
 
 if TYPE_CHECKING:
     from pubsub.mqtt.store.state import Attachment, StoredSession
@@ -105,6 +105,13 @@ def forget_held_packet_ids(simulation: MqttSimulation) -> None:
 
 
 def reserve_nothing(simulation: MqttSimulation) -> None:
+    def burst() -> None:
+        device = simulation.chance.choice(simulation.devices)
+        for _ in range(4):
+            device.publish(STREAMED)
+        simulation.after(0.02 * simulation.chance.random(), device.move)
+
+    simulation.actions += [burst] * 20
     _roaming(simulation).around(SessionStore, "reserve", lambda *_: None)
 
 
