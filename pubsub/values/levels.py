@@ -29,6 +29,7 @@ LEVEL_3: Final = 3
 #: Streams have epochs, and the records of mirrors and sources name them.
 #: The digests of a handover cover all headers, and its markers cross leaf connections.
 #: MQTT sessions keep their channels when the session store changes its leader.
+#: They reserve the message ids of QoS 2, and clean members of shared subscriptions have records.
 LEVEL_4: Final = 4
 #: That of this release.
 LEVEL: Final = LEVEL_4
