@@ -156,10 +156,10 @@ class OwnRecord(Enum):
         """Why a JSON record needs a later release; ``""`` if it does not."""
         if not self.is_json or b'"version"' not in data:
             return ""
-        version = decode_object(data).get("version")
-        if type(version) is not int or version <= self.version:
+        found = decode_object(data).get("version")
+        if type(found) is not int or found <= self.version:
             return ""
-        return f"it needs a newer version: record {name} has format {version}, not {self.version}"
+        return f"it needs a newer version: record {name} has format {found}, not {self.version}"
 
     def _config(self, store: IStreamStore, data: bytes) -> bytes:
         if self.is_json or capabilities(store).has_binary_records:

@@ -208,12 +208,20 @@ def test_restored_mirror_has_the_history_of_its_origin(pair: Pair, is_local: boo
     pair.hub.restart()
     pair.advance(5)
     pair.cluster.client(home).publish("p", b"2")
-    pair.cluster.links(delay=0.2)
-    pair.restore(image, 0)
+    with pytest.MonkeyPatch.context() as patch:
+        # the hub asks the mirror before that has asked its origin
+        request = OriginReader._request
+        patch.setattr(
+            OriginReader,
+            "_request",
+            lambda it: it._wait() if it._stream.config.mirror else request(it),
+        )
+        pair.restore(image, 0)
     pair.cluster.client(home).publish("p", b"3")
     pair.advance(15)
     assert (pair.copies, pair.error) == ([b"1", b"2", b"3"], "")
     assert pair.logged("was restored") == is_local
+    assert is_local or pair.logged("the mirror is behind, and waits for its origin")
 
 
 def test_backup_of_a_restored_image_is_of_another_history() -> None:

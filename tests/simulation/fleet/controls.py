@@ -61,13 +61,17 @@ def report_no_gap(fleet: FleetSimulation) -> None:
 
 
 def locate_a_restore_by_times(fleet: FleetSimulation) -> None:
-    hooks = _only(fleet, "join", "restore", "restore")
+    def set_clock(_: Any, __: Any, machine: Any, *skews: float) -> None:
+        machine.skew = 0 if machine.skew < -60 else min(skews)
+
+    hooks = _only(fleet, "step_down", "restore")
+    hooks.around(type(fleet), "_set_clock", set_clock)
     hooks.around(RollbackCheck, "locate", lambda _, check, header, known: check.compare(header))
     fleet.recovery = 90.0
 
 
 def continue_an_epoch_after_a_start(fleet: FleetSimulation) -> None:
-    hooks = _only(fleet, "join", "restore")
+    hooks = _only(fleet, "step_down", "restore")
     hooks.around(StreamEpochs, "_add_own", lambda add, epochs: epochs._all or add(epochs))
     fleet.recovery = 90.0
 
