@@ -9,6 +9,7 @@ from __future__ import annotations
 import gc
 import os
 import sys
+import sys
 import time
 from typing import TYPE_CHECKING, Any
 
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 
 __all__ = ["GARBAGE", "PAUSES", "PROCESS"]
 
-_DESCRIPTORS = "/proc/self/fd"
+_DESCRIPTORS = "/proc/self/fd" if os.path.isdir("/proc/self/fd") else "/dev/fd"
 #: The number of descriptors that are counted at once.
 _COUNTED = 256
 
@@ -47,13 +48,13 @@ def _process(scrape: Scrape) -> Rows:
 
 
 def count_descriptors(directory: str = _DESCRIPTORS) -> Any:
-    """Count the files in a directory of ``/proc`` in steps; ``None`` without such a directory.
+    """Count a directory of open descriptors in steps; ``None`` without such a directory.
 
     Linux 6.2 and later has the number of open descriptors as the size of their directory.
     """
     try:
         known = os.stat(directory).st_size
-        if known:
+        if known and sys.platform == "linux":
             return known
         number = 0
         with os.scandir(directory) as found:
