@@ -9,7 +9,7 @@ import errno
 import fcntl
 import os
 
-__all__ = ["sync_data", "sync_file"]
+__all__ = ["sync_data", "sync_file", "sync_file_system"]
 
 #: the answers of file systems that have nothing better than ``fsync``
 _UNSUPPORTED = (errno.ENOTSUP, errno.EINVAL, errno.ENOTTY)
@@ -35,3 +35,33 @@ def sync_data(descriptor: int) -> None:
         os.fdatasync(descriptor)
     else:
         sync_file(descriptor)
+
+
+def sync_file_system(path: str | os.PathLike[str]) -> None:
+    """Return when the file system that contains ``path`` has written all its data.
+
+    Only a system without ``syncfs`` gets ``sync``, which waits for all file systems of the host,
+    even from a container, and even for a network volume that hangs.
+    """
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        error = _syncfs(descriptor)
+        # A seccomp filter may answer with either.
+        if error in (errno.ENOSYS, errno.EPERM):
+            os.sync()
+            sync_file(descriptor)
+        elif error:
+            raise OSError(error, os.strerror(error), os.fspath(path))
+    finally:
+        os.close(descriptor)
+
+
+def _syncfs(descriptor: int) -> int:
+    """Return 0 or an errno."""
+    try:
+        import ctypes
+
+        call = ctypes.CDLL(None, use_errno=True).syncfs
+    except (ImportError, OSError, AttributeError):
+        return errno.ENOSYS
+    return ctypes.get_errno() if call(descriptor) else 0

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -11,6 +10,7 @@ from typing import TYPE_CHECKING
 from pubsub.admin.places import check_owner
 from pubsub.admin.survey import unchanged_streams
 from pubsub.admin.transferred import Transferred
+from pubsub.durable import sync_file_system
 from pubsub.errors import ConfigError
 from pubsub.jetstream.natsfiles.directory import user_of
 from pubsub.jetstream.natsfiles.writing import exported_consumers, write_stream
@@ -61,7 +61,7 @@ def export_streams(
             unfinished = directory.with_name(f".{stream.name}")
             shutil.rmtree(unfinished, ignore_errors=True)
             count = write_stream(unfinished, stream, partial(progress, stream.name))
-            os.sync()
+            sync_file_system(unfinished)
             unfinished.rename(directory)
             consumers = len([*exported_consumers(stream)])
             faults = (f"damaged messages left out: {len(stream.lost)}",) if stream.lost else ()

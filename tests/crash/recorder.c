@@ -290,6 +290,11 @@ void sync(void)
         sync_file(0);
 }
 
+int syncfs(int descriptor)
+{
+    return tape >= 0 ? sync_file(0) : syscall(SYS_syncfs, descriptor);
+}
+
 /* names */
 
 static int change(uint32_t kind, const char *path, mode_t mode)

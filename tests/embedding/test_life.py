@@ -376,3 +376,47 @@ def test_many_devices_leave_no_thread_behind():
         wait_for(lambda: os.listdir("/proc/self/task") == before)
     """
     run_program(program)
+
+
+@pytest.mark.parametrize("backend", ["file", "sqlite"])
+def test_forked_process_keeps_neither_threads_nor_the_store(tmp_path, backend):
+    program = """
+        import asyncio, multiprocessing, sys, threading, warnings
+        from concurrent.futures import ProcessPoolExecutor
+        from pubsub.embed import serve
+        from tests.embedding.clients import store
+
+        warnings.simplefilter("ignore", DeprecationWarning)
+        with ProcessPoolExecutor(1, multiprocessing.get_context("fork")) as pool:
+            for _ in range(2):
+                with serve(jetstream={"store_dir": sys.argv[1], "backend": sys.argv[2]}) as server:
+                    print(asyncio.run(store(server)))
+                    pool.submit(int).result()
+                assert "sync" not in [thread.name for thread in threading.enumerate()]
+    """
+    assert run_program(program, tmp_path, backend).split() == ["1", "2"]
+
+
+def test_files_of_streams_leave_most_descriptors_to_clients():
+    program = """
+        import asyncio, resource
+        from contextlib import ExitStack
+        import nats
+        from pubsub.embed import serve
+        from tests.embedding.clients import connected
+
+        async def fill(server):
+            async with await nats.connect(server.url) as client:
+                js = client.jetstream(timeout=60)
+                for number in range(90):
+                    await js.add_stream(name=f"S{number}")
+                    await js.publish(f"S{number}", b"x")
+
+        resource.setrlimit(resource.RLIMIT_NOFILE, (128, 128))
+        with serve(jetstream=True) as server, ExitStack() as stack:
+            asyncio.run(fill(server))
+            # both ends of a connection count
+            print(len([stack.enter_context(connected(server)) for _ in range(30)]))
+            asyncio.run(fill(server))
+    """
+    assert run_program(program) == "30\n"

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from random import Random
 from weakref import WeakSet
 
-from pubsub.jetstream.store.files.disk import Disk
+from pubsub.jetstream.store.files.disk import MOST_OPEN, Disk
 from tests import blocking
 
 #: the number of bytes that a disk writes completely or not at all
@@ -346,7 +346,7 @@ class TestDisk(Disk):
         del self._changes[:changes]
         self._durable_changes += changes
 
-    def sync_all(self) -> None:
+    def sync_all(self, *paths: str) -> None:
         self._call("sync_all", "")
         self._sync_names(None, len(self._changes))
         for file in self.tree.values():
@@ -395,11 +395,18 @@ class TestDisk(Disk):
         self._guard("free_bytes")
         return self.free
 
+    def most_open(self) -> int:
+        # A seed gives the same history with any limit of open files.
+        return MOST_OPEN
+
     def lock(self, descriptor: int) -> None:
         path = self._open[descriptor][0]
         if any(self._open[other][0] == path for other in self._locked):
             raise BlockingIOError(errno.EAGAIN, "Resource temporarily unavailable")
         self._locked.add(descriptor)
+
+    def unlock(self, descriptor: int) -> None:
+        self._locked.discard(descriptor)
 
 
 #: The disks of simulated clusters that have ended.

@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import resource
 import sys
 import time
 from collections import OrderedDict, deque
@@ -34,6 +35,7 @@ __all__ = [
     "SyncFailed",
     "is_full",
     "is_shortage",
+    "lock_failed",
     "open_patiently",
     "read_nowait",
     "store_failed",
@@ -55,7 +57,7 @@ READ_AHEAD = 65_536
 MOST_AHEAD = 32
 #: The number of evicted files that may wait for their close during the start.
 _MOST_SURPLUS = 64
-#: The number of descriptors to keep open. A process may have 1,024 or more, mostly for connections.
+#: The number of descriptors to keep open, unless the process has few: see :meth:`Disk.most_open`.
 MOST_OPEN = 256
 #: When descriptors run out, the cache is halved, down to this size. It grows by one file after so
 #: many evictions: each shortage stops the commits for up to a second.
@@ -80,6 +82,16 @@ def store_failed(action: str, error: OSError) -> StoreFailed:
     """Convert an error of the operating system."""
     text = f"cannot {action}: {error.strerror or error}"
     return StoreFailed(text, full=is_full(error))
+
+
+def lock_failed(directory: str, error: OSError) -> StoreFailed:
+    """Convert an error of :meth:`Disk.lock`."""
+    # SMB reports the lock of another process as EACCES.
+    if error.errno in (errno.EAGAIN, errno.EACCES):
+        return StoreFailed(f"{directory} is in use by another server")
+    return StoreFailed(
+        f"cannot lock {directory}: {error.strerror}; its file system has to support flock"
+    )
 
 
 def read_nowait(descriptor: int, size: int, offset: int) -> bytes:
@@ -118,6 +130,11 @@ class Disk:
         """Whether :meth:`allocate` sets space aside for later writes. Subclasses keep their data in
         other places."""
         return type(self) is Disk
+
+    def most_open(self) -> int:
+        """The number of files to cache: the eighth of the descriptors that connections leave."""
+        limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+        return MOST_OPEN if limit < 0 else min(max(limit // 8, _FEWEST_OPEN), MOST_OPEN)
 
     def open(self, path: str, create: bool = False) -> int:
         """Open a file for reading and writing."""
@@ -266,12 +283,18 @@ class Disk:
         finally:
             os.close(descriptor)
 
-    def sync_all(self) -> None:
-        """Return when the system has tried to write the data of all programs to the storage device.
+    def sync_all(self, *paths: str) -> None:
+        """Return when the file systems of these paths have tried to write all their data.
 
         Errors are not reported.
         """
-        os.sync()
+        devices = {}
+        for path in paths:
+            with contextlib.suppress(OSError):
+                devices[os.stat(path).st_dev] = path
+        for path in devices.values():
+            with contextlib.suppress(OSError):
+                durable.sync_file_system(path)
 
     def rest(self) -> None:
         """Let other threads run."""
@@ -310,6 +333,11 @@ class Disk:
         """Lock a file until it is closed. Fails at once if another process has locked it."""
         if fcntl is not None:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+    def unlock(self, descriptor: int) -> None:
+        """Unlock a file. Closing is not enough while a forked process has the descriptor, too."""
+        with contextlib.suppress(OSError):
+            fcntl.flock(descriptor, fcntl.LOCK_UN)
 
 
 class SyncFailed(OSError):
@@ -350,7 +378,7 @@ def sync_paths(disk: Disk, paths: Collection[str]) -> None:
     """
     if len(paths) >= MANY_FILES:
         # this reports no errors, but the following syncs do
-        disk.sync_all()
+        disk.sync_all(*{os.path.dirname(path) for path in paths})
     for path in paths:
         try:
             descriptor = open_patiently(disk, path)
@@ -381,7 +409,8 @@ class OpenFiles:
 
     Only :meth:`descriptor`, :meth:`close`, and :meth:`read` with ``wait`` can block.
 
-    :param most: the number of files to keep open, besides those that are being synced.
+    :param most: the number of files to keep open, besides those that are being synced; by default
+        :meth:`Disk.most_open`.
     :param in_thread: closes files, which takes long if it frees a deleted one.
     :ivar cold: fetches the cache misses; ``None`` if all readers may wait.
     """
@@ -389,14 +418,14 @@ class OpenFiles:
     def __init__(
         self,
         disk: Disk,
-        most: int = MOST_OPEN,
+        most: int = 0,
         in_thread: Callable[..., Deferred[Any]] | None = None,
     ) -> None:
         self.disk = disk
         self.cold: ColdReads | None = None
-        self._most = most
+        self._most = most or disk.most_open()
         #: the same at present
-        self.room: float = most
+        self.room: float = self._most
         self._in_thread = in_thread
         self._open: OrderedDict[str, int] = OrderedDict()
         self._held: dict[str, int] = {}

@@ -751,9 +751,9 @@ class FramedDisk(Disk):
             if left:
                 self._unused[directory] = left
 
-    def sync_all(self) -> None:
-        """Return when the system has tried to write the data of all programs."""
-        self.inner.sync_all()
+    def sync_all(self, *paths: str) -> None:
+        """Return when the file systems of these paths have tried to write all their data."""
+        self.inner.sync_all(*paths)
 
     def rest(self) -> None:
         """Let other threads run."""
@@ -785,3 +785,11 @@ class FramedDisk(Disk):
     def lock(self, descriptor: int) -> None:
         """Lock a file until it is closed."""
         self.inner.lock(descriptor)
+
+    def unlock(self, descriptor: int) -> None:
+        """Unlock a file."""
+        self.inner.unlock(descriptor)
+
+    def most_open(self) -> int:
+        """The number of files to cache."""
+        return self.inner.most_open()

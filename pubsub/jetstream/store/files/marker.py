@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING
 from zlib import crc32
 
 from pubsub.jetstream.store.files.damage import Fault, FileFindings
+from pubsub.jetstream.store.files.disk import lock_failed
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
@@ -62,7 +63,7 @@ class Marker:
             disk.lock(self._file)
         except OSError as error:
             self.release()
-            raise StoreFailed(f"{directory} is in use by another server") from error
+            raise lock_failed(directory, error) from error
         try:
             self._read(path, disk.list(directory), findings or FileFindings())
         except (OSError, StoreFailed):
@@ -119,4 +120,5 @@ class Marker:
 
     def release(self) -> None:
         """Unlock the store."""
+        self._disk.unlock(self._file)
         self._disk.close(self._file)

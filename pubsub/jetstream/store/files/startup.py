@@ -82,7 +82,7 @@ class Startup:
         found = {directory: self._read(directory, replayed) for directory in directories}
         if self._marker.crashed:
             # after a crash, readable data may be only in the system's cache, not on disk
-            self._disk.sync_all()
+            self._disk.sync_all(self._directories.streams, self._directories.journals, *directories)
             for directory, contents in found.items():
                 if contents is not None and not self._sync(directory, contents):
                     found[directory] = None

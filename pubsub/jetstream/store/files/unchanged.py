@@ -112,7 +112,7 @@ class UnchangedDisk(Disk):
     def sync_directory(self, path: str) -> None:
         """Do nothing."""
 
-    def sync_all(self) -> None:
+    def sync_all(self, *paths: str) -> None:
         """Do nothing."""
 
     def list(self, path: str) -> list[str]:
@@ -158,6 +158,9 @@ class UnchangedDisk(Disk):
         super().lock(descriptor)
         # the copy of the file is not locked
         self._locked.append(os.dup(descriptor))
+
+    def unlock(self, descriptor: int) -> None:
+        """Do nothing: the lock lasts until :meth:`release`."""
 
     def release(self) -> None:
         """Close all files, and remove the temporary ones."""

@@ -141,7 +141,7 @@ class DatabaseDisk(Disk):
         """The same for names."""
         self.sync(-1)
 
-    def sync_all(self) -> None:
+    def sync_all(self, *paths: str) -> None:
         """The same for all files."""
         self.sync(-1)
 

@@ -40,7 +40,7 @@ from zope.interface import implementer
 
 from pubsub.config.durations import parse_duration
 from pubsub.errors import ConfigError
-from pubsub.jetstream.store.files.disk import Disk
+from pubsub.jetstream.store.files.disk import Disk, lock_failed
 from pubsub.jetstream.store.postgresql import catalog, tables
 from pubsub.jetstream.store.postgresql.balance import Balance
 from pubsub.jetstream.store.postgresql.disk import DatabaseDisk
@@ -390,11 +390,12 @@ class PostgresqlStreams:
         try:
             os.makedirs(self._directory, 0o700, exist_ok=True)
             self._lock = disk.open(path, create=not os.path.exists(path))
-            disk.lock(self._lock)
-        except BlockingIOError:
-            raise StoreFailed(f"{self._directory} is in use by another server") from None
         except OSError as error:
             raise StoreFailed(f"cannot open {path}: {error.strerror}") from error
+        try:
+            disk.lock(self._lock)
+        except OSError as error:
+            raise lock_failed(self._directory, error) from error
 
     def _look(self, connection: Connection[Any]) -> WriterRow:
         if not self._has_tables:
@@ -609,6 +610,7 @@ class PostgresqlStreams:
         for each in sessions:
             each.close()
         if self._lock >= 0:
+            Disk().unlock(self._lock)
             os.close(self._lock)
             self._lock = -1
         self._settle()

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
-from pubsub.jetstream.store.files.disk import Disk
+from pubsub.jetstream.store.files.disk import Disk, lock_failed
 from pubsub.jetstream.store.sqlite.errors import is_damage, store_failed
 from pubsub.jetstream.store.sqlite.findings import SUSPECT
 from pubsub.jetstream.store.sqlite.migration import migrate
@@ -65,7 +65,7 @@ def lock_database(path: str) -> int:
         Disk().lock(lock)
     except OSError as error:
         os.close(lock)
-        raise StoreFailed(f"{os.path.dirname(path)} is in use by another server") from error
+        raise lock_failed(os.path.dirname(path), error) from error
     # the lock gets a size when the database has its tables
     if os.fstat(lock).st_size and not (os.path.exists(path) and os.path.getsize(path)):
         os.close(lock)

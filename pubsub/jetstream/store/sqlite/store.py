@@ -59,7 +59,7 @@ class SqliteStore:
         try:
             self._open = OpenDatabase(path, self._lock, not sync_interval, self._findings)
         except StoreFailed:
-            os.close(self._lock)
+            self._unlock()
             raise
         self._database = self._open.writer
         self._reader = connect(path)
@@ -117,7 +117,11 @@ class SqliteStore:
         closed = self._in_thread(self._open.close)
         if self._thread is not None:
             self._thread.close()
-        return closed.addCallback(lambda _: os.close(self._lock))
+        return closed.addCallback(lambda _: self._unlock())
+
+    def _unlock(self) -> None:
+        Disk().unlock(self._lock)
+        os.close(self._lock)
 
 
 @implementer(IPlugin, IStoreBackend)

@@ -40,7 +40,7 @@ class QuickDisk(Disk):
     def sync_directory(self, path: str) -> None:
         pass
 
-    def sync_all(self) -> None:
+    def sync_all(self, *paths: str) -> None:
         pass
 
     def rest(self) -> None:

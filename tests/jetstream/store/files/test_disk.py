@@ -4,12 +4,17 @@ from __future__ import annotations
 
 import errno
 import os
+import sys
 from pathlib import Path
 
 import pytest
 
+from pubsub import durable
 from pubsub.jetstream.store.files import disk as disk_module
 from pubsub.jetstream.store.files.disk import Disk, OpenFiles, open_patiently, store_failed
+from pubsub.jetstream.store.files.marker import Marker
+from pubsub.jetstream.store.sqlite.opening import lock_database
+from pubsub.store_interfaces import StoreFailed
 
 
 def make(disk: Disk, path: Path, data: bytes) -> str:
@@ -156,3 +161,31 @@ def test_files_that_are_read_in_order_are_read_ahead(
     assert files.read(path, 1, 0, 95) == b"\0"
     assert sizes[4:] == [1]
     files.close()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has syncfs")
+@pytest.mark.parametrize(("error", "expected"), [(0, [0]), (errno.ENOSYS, [0, "sync"])])
+def test_whole_host_is_synced_only_without_syncfs(tmp_path, monkeypatch, error, expected) -> None:
+    calls, syncfs = [], durable._syncfs
+    # a file system that has nothing to write
+    with open("/proc/version") as empty:
+        monkeypatch.setattr(
+            durable, "_syncfs", lambda _: calls.append(syncfs(empty.fileno())) or error
+        )
+        monkeypatch.setattr(os, "sync", lambda: calls.append("sync"))
+        Disk().sync_all(str(tmp_path), str(tmp_path.parent), str(tmp_path / "missing"))
+    assert calls == expected
+
+
+@pytest.mark.parametrize(
+    ("number", "text"), [(errno.EAGAIN, "in use by another"), (errno.ENOLCK, "support flock")]
+)
+def test_only_a_lock_that_is_held_means_another_server(tmp_path, monkeypatch, number, text) -> None:
+    def refuse(*_: int) -> None:
+        raise OSError(number, os.strerror(number))
+
+    monkeypatch.setattr("fcntl.flock", refuse)
+    with pytest.raises(StoreFailed, match=text):
+        Marker(Disk(), str(tmp_path))
+    with pytest.raises(StoreFailed, match=text):
+        lock_database(str(tmp_path / "database"))
