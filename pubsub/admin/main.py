@@ -140,9 +140,11 @@ def _add_move(command: argparse.ArgumentParser) -> None:
     text = "leave out the cluster and the tags of each stream"
     command.add_argument("--no-placement", action="store_true", help=text)
     for side, title in (("from", "the source"), ("to", "the target")):
-        add = command.add_argument_group(title).add_argument
-        text = "such as tls://user:password@host:4222"
-        add(f"--{side}", dest=f"{side}_url", metavar="URL", required=True, help=text)
+        text = f"A login can also be in PUBSUB_{side.upper()}_USER and _PASSWORD, or _TOKEN."
+        add = command.add_argument_group(title, text).add_argument
+        text = "such as tls://one:4222,tls://two:4222 (default for one side: as the nats CLI)"
+        add(f"--{side}", dest=f"{side}_url", metavar="URL", help=text)
+        add(f"--{side}-context", metavar="NAME", help="a context of the nats CLI")
         for name, text in _FILES.items():
             add(f"--{side}-{name}", metavar="FILE", default="", help=text)
         add(f"--{side}-tls-first", action="store_true", help="begin with the TLS handshake")
@@ -152,12 +154,9 @@ def _add_move(command: argparse.ArgumentParser) -> None:
 def _move(options: argparse.Namespace) -> int:
     # only this command needs a client
     from pubsub.admin.move.command import move
-    from pubsub.admin.move.side import Endpoint
+    from pubsub.admin.move.login import find_endpoints
 
-    source, target = (
-        Endpoint(*(getattr(options, f"{side}_{name}") for name in Endpoint._fields))
-        for side in ("from", "to")
-    )
+    source, target = find_endpoints(vars(options))
     changes: dict[str, object] = {"placement": None} if options.no_placement else {}
     if options.replicas:
         changes["num_replicas"] = options.replicas

@@ -32,7 +32,8 @@ from pubsub.values.marks import MOVE_MARK, marks_of
 from pubsub.values.mqtt_streams import STATE_STREAM
 
 if TYPE_CHECKING:
-    from pubsub.admin.move.side import Endpoint, Fields, Side
+    from pubsub.admin.move.login import Endpoint
+    from pubsub.admin.move.side import Fields, Side
     from pubsub.admin.move.streams import DescribedStream
 
 __all__ = ["move"]

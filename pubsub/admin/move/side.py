@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import base64
 import json
-import ssl
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from importlib.metadata import version
@@ -16,10 +14,8 @@ from urllib.parse import urlsplit
 import nats
 from nats.aio.client import Client
 
-from pubsub.credentials.jwt import split_credentials
-from pubsub.credentials.nkeys import KeyPair
-from pubsub.errors import PubSubError, UsageError
-from pubsub.text_files import read_file
+from pubsub.admin.move.login import Endpoint, connect_arguments
+from pubsub.errors import PubSubError
 
 if TYPE_CHECKING:
     from nats.aio.msg import Msg
@@ -27,7 +23,7 @@ if TYPE_CHECKING:
     from pubsub.admin.move.marks import CopyMark
     from pubsub.jetstream.store.files.ranges import SequenceRanges
 
-__all__ = ["Endpoint", "Fields", "MoveFailed", "Side", "connected"]
+__all__ = ["Fields", "MoveFailed", "Side", "connected"]
 
 Fields: TypeAlias = dict[str, Any]
 
@@ -53,19 +49,6 @@ class MoveFailed(PubSubError):
         self.code = code
 
 
-class Endpoint(NamedTuple):
-    """The flags of one side. All but the URL, the domain and ``tls_first`` are paths."""
-
-    url: str
-    creds: str = ""
-    nkey: str = ""
-    ca: str = ""
-    cert: str = ""
-    key: str = ""
-    domain: str = ""
-    tls_first: bool = False
-
-
 class _Batch(NamedTuple):
     reply: str
     size: int
@@ -79,12 +62,12 @@ class Side:
     :ivar title: such as ``the source``.
     """
 
-    def __init__(self, title: str, domain: str) -> None:
+    def __init__(self, title: str, domain: str, api_prefix: str = "") -> None:
         self.title, self.client = title, Client()
-        self._prefix = f"$JS.{domain}.API" if domain else "$JS.API"
+        self._prefix = f"$JS.{domain}.API" if domain else api_prefix.rstrip(".") or "$JS.API"
         #: a refused subject shows only here, and its request would just time out
         self._last_error = ""
-        self._inbox, self._numbers = self.client.new_inbox(), count()
+        self._inbox, self._numbers = "", count()
         self._batch: _Batch | None = None
         #: whether it is the target, and whether the marks of its copies are in files
         self.is_target = self.has_mark_files = False
@@ -156,6 +139,7 @@ class Side:
 
     async def listen(self) -> None:
         """Subscribe for :meth:`api_all`: early, so that all servers of a cluster know it."""
+        self._inbox = self.client.new_inbox()
         await self.client.subscribe(f"{self._inbox}.*", cb=self._collect)
 
     async def _collect(self, message: Msg) -> None:
@@ -240,31 +224,28 @@ class Side:
             raise
 
 
-def _credentials(endpoint: Endpoint) -> Fields:
-    if endpoint.nkey:
-        return {"nkeys_seed_str": KeyPair(read_file(endpoint.nkey).decode(errors="replace")).seed}
-    if not endpoint.creds:
-        return {}
-    jwt, seed = split_credentials(read_file(endpoint.creds))
-    key = KeyPair(seed)
-    return {
-        "user_jwt_cb": jwt.encode,
-        "signature_cb": lambda nonce: base64.b64encode(key.sign(nonce.encode())),
-    }
-
-
-def _tls(endpoint: Endpoint) -> Fields:
-    if not (endpoint.ca or endpoint.cert or endpoint.key or endpoint.tls_first):
-        return {}
-    try:
-        authority = read_file(endpoint.ca).decode("ascii", "ignore") if endpoint.ca else None
-        context = ssl.create_default_context(cadata=authority)
-        if endpoint.cert or endpoint.key:
-            context.load_cert_chain(endpoint.cert, endpoint.key or None)
-    except (OSError, ValueError) as error:
-        files = ", ".join(filter(None, (endpoint.ca, endpoint.cert, endpoint.key)))
-        raise UsageError(f"cannot use {files} for TLS: {error}") from None
-    return {"tls": context, "tls_handshake_first": endpoint.tls_first}
+async def _connect(title: str, endpoint: Endpoint) -> Side:
+    """Connect to the first server that accepts the login."""
+    failures = []
+    for url, options in connect_arguments(title, endpoint):
+        side = Side(title, endpoint.domain, endpoint.api_prefix)
+        try:
+            await side.client.connect(
+                url,
+                name="pubsub-admin move",
+                allow_reconnect=False,
+                max_reconnect_attempts=1,
+                reconnect_time_wait=0,
+                error_cb=side.note_error,
+                **options,
+            )
+        except (nats.errors.Error, OSError, asyncio.TimeoutError) as error:
+            if not isinstance(error, nats.errors.NoServersError):
+                await side.note_error(error)
+            failures.append(side.failure(f"at {urlsplit(url).netloc} cannot be reached"))
+        else:
+            return side
+    raise MoveFailed("; ".join(map(str, failures)))
 
 
 @asynccontextmanager
@@ -275,29 +256,7 @@ async def connected(title: str, endpoint: Endpoint) -> AsyncIterator[Side]:
     """
     if [int(part) for part in version("nats-py").split(".")[:2]] < _CLIENT:
         raise MoveFailed("this needs nats-py 2.17 or later: pip install --upgrade nats-py")
-    side, options = Side(title, endpoint.domain), _credentials(endpoint) | _tls(endpoint)
-    url = endpoint.url if "://" in endpoint.url else f"nats://{endpoint.url}"
-    if "tls" in options and url.startswith("nats://"):
-        url = "tls" + url.removeprefix("nats")
-    try:
-        # never the whole URL, which may have a password
-        place = urlsplit(url).netloc.rpartition("@")[2]
-    except ValueError:
-        raise UsageError(f"the URL of {title} is invalid") from None
-    try:
-        await side.client.connect(
-            url,
-            name="pubsub-admin move",
-            allow_reconnect=False,
-            max_reconnect_attempts=1,
-            reconnect_time_wait=0,
-            error_cb=side.note_error,
-            **options,
-        )
-    except (nats.errors.Error, OSError, asyncio.TimeoutError) as error:
-        if not isinstance(error, nats.errors.NoServersError):
-            await side.note_error(error)
-        raise side.failure(f"at {place} cannot be reached") from None
+    side = await _connect(title, endpoint)
     try:
         await side.listen()
         await side.api("INFO")
