@@ -11,9 +11,11 @@ from pubsub.config.flags import PROGRAM, Action, CommandLine, parse_command_line
 from pubsub.config.help import usage
 from pubsub.config.signaling import find_processes, send_signal
 from pubsub.errors import PubSubError, UsageError
+from pubsub.extensions import build_report
 from pubsub.process.early import EarlySignals
 from pubsub.process.lean import import_twisted
 from pubsub.text_files import read_file
+from pubsub.windows import refuse_windows
 
 __all__ = ["main", "read_file"]
 
@@ -38,6 +40,8 @@ def main(argv: Sequence[str] | None = None, early: EarlySignals | None = None) -
 
 
 def _execute(command_line: CommandLine, early: EarlySignals) -> int:
+    if command_line.action in (Action.RUN, Action.TEST, Action.SIGNAL):
+        refuse_windows(PubSubError)
     if command_line.action is Action.RUN:
         return _run(command_line, early)
     early.release()
@@ -66,6 +70,7 @@ def _execute(command_line: CommandLine, early: EarlySignals) -> int:
     if command_line.action is Action.VERSION:
         # Test harnesses compare standard output with that of nats-server.
         sys.stderr.write(f"{PROGRAM}: v{VERSION}, behaves as nats-server {NATS_VERSION}\n")
+        sys.stderr.write(build_report())
     return 0
 
 

@@ -62,6 +62,7 @@ from pubsub.transport.inprocess import (
     connect_in_process,
     connect_in_process_socket,
 )
+from pubsub.windows import refuse_windows
 
 if TYPE_CHECKING:
     import socket
@@ -90,7 +91,7 @@ if TYPE_CHECKING:
 
 __all__ = ["PreparedReload", "PubSubServer"]
 
-_ONE_PROCESS = "workers: only pubsub-server can start several processes"
+_ONE_PROCESS = "workers: only pubsub-server and twistd pubsub can start several processes"
 
 #: Seconds between two calls of ``IServerPart.tick``.
 TICK = 1.0
@@ -113,7 +114,7 @@ class PubSubServer:
     :param options: the configuration.
     :param reactor: its reactor, which is also its clock.
     :param read_options: reads the configuration again, for :meth:`reload`.
-    :param log: the log that :meth:`reopen_log` and a reload change; ``None`` under ``twistd``.
+    :param log: the log that :meth:`reopen_log` and a reload change, if the server has one.
     :param on_stopped: called once, when the server has stopped because of a signal or at the end of
         lame duck mode.
     :param notifier: reports the state of the server to systemd.
@@ -137,6 +138,7 @@ class PubSubServer:
         notifier: SystemdNotifier | None = None,
         worker: IWorker | None = None,
     ) -> None:
+        refuse_windows(PubSubError)
         if worker is None and options.workers != 1:
             raise options.places.error(_ONE_PROCESS, "workers")
         self.options = options

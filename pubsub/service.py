@@ -1,4 +1,4 @@
-"""A server as a Twisted service, for ``twistd pubsub`` and for other applications."""
+"""A server as a Twisted service, inside an application that owns the process."""
 
 from __future__ import annotations
 

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Sequence
 from functools import partial
 
+from twisted.application.app import ServerOptions
 from twisted.application.service import IService
 from twisted.logger import Logger
 from twisted.python import usage
@@ -18,7 +19,10 @@ from twisted.python import usage
 from pubsub.config.flags import Action, CommandLine, parse_command_line
 from pubsub.config.help import usage as flags_help
 from pubsub.errors import PubSubError
+from pubsub.extensions import build_report
+from pubsub.process.early import EarlySignals
 from pubsub.text_files import read_file
+from pubsub.windows import refuse_windows
 
 __all__ = ["Options", "TwistdOptions", "makeService"]
 
@@ -40,10 +44,15 @@ class TwistdOptions(usage.Options):
 
         :raises twisted.python.usage.UsageError: they are invalid.
         """
+        refuse_windows(lambda text: SystemExit(f"{PROGRAM}: {text}"))
         try:
             self.command_line = parse_command_line(
                 sys.argv[1:] if options is None else options, os.environ, read_file
             )
+            if (parsed := self.command_line.options) is not None and parsed.workers != 1:
+                from pubsub.workers.check import check_workers
+
+                check_workers(parsed)
         except PubSubError as error:
             raise usage.UsageError(str(error)) from error
         action = self.command_line.action
@@ -53,6 +62,8 @@ class TwistdOptions(usage.Options):
             self._try_out()
         if action is not Action.RUN:
             sys.stdout.write(self.command_line.text)
+            if action is Action.VERSION:
+                sys.stderr.write(build_report())
             raise SystemExit(0)
 
     def _try_out(self) -> None:
@@ -81,23 +92,37 @@ def makeService(options: TwistdOptions) -> IService:
 
     :raises SystemExit: the configuration is invalid; the text contains the reason.
     """
-    # Imported here, because importing the server selects a reactor, and twistd has done that by
-    # now.
-    from pubsub.configured import read_again
-    from pubsub.service import PubSubService
-
-    command_line = options.command_line
-    for warning in command_line.warnings:
+    for warning in options.command_line.warnings:
         _log.warn("{warning}", warning=warning)
-    assert command_line.options is not None
     try:
-        service = PubSubService(
-            command_line.options,
-            read_options=partial(read_again, command_line),
-            notify_systemd=True,
-        )
+        if isinstance(options.parent, ServerOptions):
+            return _for_twistd(options.command_line, options.parent)
+        return _for_application(options.command_line)
     except PubSubError as error:
         # prints one line in place of twistd's traceback
         raise SystemExit(f"{PROGRAM}: {error}") from error
+
+
+def _for_twistd(command_line: CommandLine, twistd: ServerOptions) -> IService:
+    early = EarlySignals()
+    early.install()
+    # Imported here, because a signal may arrive while the server's modules load.
+    from pubsub.process.activation import with_inherited_sockets
+    from pubsub.twistd_service import TwistdService
+
+    if os.environ.get("LISTEN_FDS"):
+        command_line = with_inherited_sockets(command_line, os.environ)
+    return TwistdService(command_line, twistd, early)
+
+
+def _for_application(command_line: CommandLine) -> IService:
+    """Create a service for another program, which keeps its log, limits and exit status."""
+    from pubsub.configured import read_again
+    from pubsub.service import PubSubService
+
+    assert command_line.options is not None
+    service = PubSubService(
+        command_line.options, read_options=partial(read_again, command_line), notify_systemd=True
+    )
     service.handle_signals()
     return service

@@ -14,6 +14,7 @@ import pytest
 from pubsub import main as main_module
 from pubsub._release import NATS_VERSION, VERSION
 from pubsub.config.options import Options
+from pubsub.extensions import build_report
 from pubsub.main import main, read_file
 from pubsub.process.early import EarlySignals
 from tests.certs import Authority
@@ -66,7 +67,8 @@ def test_version_is_the_only_line_on_standard_output(capsys: pytest.CaptureFixtu
     assert main(["-v"]) == 0
     shown = capsys.readouterr()
     assert shown.out == f"nats-server: v{NATS_VERSION}\n"
-    assert shown.err == f"pubsub-server: v{VERSION}, behaves as nats-server {NATS_VERSION}\n"
+    own = f"pubsub-server: v{VERSION}, behaves as nats-server {NATS_VERSION}\n"
+    assert shown.err == own + build_report()
 
 
 def test_help_is_printed_on_standard_output(capsys: pytest.CaptureFixture[str]) -> None:

@@ -56,7 +56,7 @@ def test_server_provides_its_interfaces(interface: Any) -> None:
 
 
 def test_server_in_a_program_has_no_workers() -> None:
-    with pytest.raises(InvalidOption, match="only pubsub-server can start several processes"):
+    with pytest.raises(InvalidOption, match="twistd pubsub can start several processes"):
         PubSubServer(Options(workers=2), Clock())
 
 

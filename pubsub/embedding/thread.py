@@ -26,7 +26,6 @@ from typing import Any, NamedTuple, TypeVar, cast
 
 from twisted.internet.defer import ensureDeferred
 from twisted.internet.error import ReactorNotRunning
-from twisted.internet.task import deferLater
 from twisted.logger import ILogObserver, Logger, globalLogPublisher
 
 from pubsub.auth.coroutines import CoroutineRunner
@@ -36,10 +35,10 @@ from pubsub.embedding.log import EmbeddedLog
 from pubsub.embedding.objects import ApplicationObjects
 from pubsub.embedding.options import load_options
 from pubsub.errors import PubSubError
-from pubsub.health import CHANGE_REJECTED, classified
 from pubsub.logs.server_log import LogSettings
 from pubsub.process.files import ServerPorts
 from pubsub.process.outcome import StartInterrupted
+from pubsub.readiness import wait_for_parts
 from pubsub.server import PubSubServer
 from pubsub.threads import OwnedThread, current_owner
 from pubsub.transport.private_reactor import close_reactor, create_reactor
@@ -52,8 +51,6 @@ NOT_RUNNING = "the server is not running"
 #: Seconds for the other threads of a closed server. They end at once, unless they wait for a
 #: database or an archive that does not answer.
 _PATIENCE = 10.0
-#: Seconds for the work of parts, for the routes to servers that run, and between two looks.
-_PARTS, _ROUTES, _GLANCE = 30.0, 1.0, 0.005
 
 
 class ServeArguments(NamedTuple):
@@ -63,17 +60,6 @@ class ServeArguments(NamedTuple):
     keywords: Mapping[str, object]
     authenticators: Sequence[object]
     hooks: Sequence[object]
-
-
-def _awaits_servers(server: PubSubServer) -> bool:
-    """Whether a configured server that JetStream may need is not connected."""
-    options = server.options
-    clusters = {options.gateway.name, *(each.name for each in server.gateways.outbound())}
-    return bool(
-        server.cluster.members.unreached()
-        or any(each.name not in clusters for each in options.gateway.gateways)
-        or (not options.jetstream.enabled and [*server.leafs.disconnected_remotes()])
-    )
 
 
 class ServerRun:
@@ -170,35 +156,13 @@ class ServerRun:
                 on_stopped=self._stop_reactor,
             )
             await self._server.open()
-            await self._wait_for_parts(self._server)
+            if problems := await wait_for_parts(self._server):
+                await self._server.close()
+                raise PubSubError(problems)
             self.ready.set_result(self._server.listener_urls())
         except Exception as error:  # noqa: BLE001  the application gets it
             self._error = error
             self._stop_reactor()
-
-    async def _wait_for_parts(self, server: PubSubServer) -> None:
-        """Wait for the streams of the configuration, unless the application has yet to start other
-        servers of the cluster."""
-        parts, began = server.reporting_parts(), self._reactor.seconds()
-        while any(part.is_busy for part in parts):
-            waited = self._reactor.seconds() - began
-            if waited > _ROUTES and _awaits_servers(server):
-                parts = [part for part in parts if not part.is_busy]
-            elif waited > _PARTS:
-                break
-            await deferLater(self._reactor, _GLANCE)
-        problems = [
-            problem
-            for part in parts
-            # the parts of other packages may depend on servers of which we know nothing
-            if not server.options.has_links or getattr(part, "name", "") == "streams"
-            for problem in map(classified, part.problems())
-            if problem.condition.fails
-            or (part.is_busy and problem.condition is not CHANGE_REJECTED)
-        ]
-        if problems:
-            await server.close()
-            raise PubSubError("; ".join(f"{each.stream}: {each.text}" for each in problems))
 
     def _read_options(self) -> Options:
         loaded = load_options(self._arguments.path, self._arguments.keywords)

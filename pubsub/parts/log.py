@@ -19,7 +19,7 @@ __all__ = ["ReloadedLog"]
 class ReloadedLog(ServerPart):
     """The log, whose file and levels a reload can change.
 
-    :param log: the log; ``None`` under ``twistd``, which has a log of its own.
+    :param log: the log; ``None`` if the application has one of its own.
     """
 
     name = "log"

@@ -120,7 +120,7 @@ ENDLESS.append(ENDLESS)
         ({"cluster": {"routes": [b"x"]}}, "cluster.routes[0] must be a string"),
         ({"server_tags": ENDLESS}, "levels of nesting"),
         ({"ping_max": float("nan")}, "finite"),
-        ({"workers": 2}, "only pubsub-server can start several processes"),
+        ({"workers": 2}, "twistd pubsub can start several processes"),
         ({"log_file": "/no/such/log"}, "error opening the log"),
         ({"tls": {"cert_file": "/no/cert", "key_file": "/no/key"}}, "/no/cert"),
         ({"listen": "ssl:0:interface=127.0.0.1"}, "use a tls block"),
