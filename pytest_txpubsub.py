@@ -6,6 +6,7 @@ Every pytest run on a machine with this package imports it, also in a project wi
 
 from __future__ import annotations
 
+import os
 import shlex
 import shutil
 from collections.abc import Iterator, Sequence
@@ -67,6 +68,12 @@ def _command(config: pytest.Config) -> Sequence[str]:
     return command
 
 
+def _check_system() -> None:
+    from pubsub.windows import refuse_windows
+
+    refuse_windows(lambda text: pytest.fail.Exception(f"pubsub: {text}", pytrace=False))
+
+
 def _scope(
     fixture_name: str, config: pytest.Config
 ) -> Literal["session", "package", "module", "class", "function"]:
@@ -80,13 +87,14 @@ def pubsub_server_factory(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[ServerFactory]:
     """Starts servers: ``pubsub_server_factory(config, args=["-m", "-1"])``."""
+    _check_system()
     from pubsub.testing.child import ChildServer
 
     command = _command(request.config)
     with ExitStack() as stack:
 
         def start(
-            config: str | None = None,
+            config: str | os.PathLike[str] | None = None,
             args: Sequence[str] = (),
             *,
             jetstream: bool = False,
@@ -120,12 +128,13 @@ def pubsub_cluster_factory(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[ClusterFactory]:
     """Starts clusters: ``pubsub_cluster_factory(config, size=5)``."""
+    _check_system()
     from pubsub.testing.cluster import ChildCluster
 
     command = _command(request.config)
     with ExitStack() as stack:
 
-        def start(config: str | None = None, *, size: int = 3) -> ChildCluster:
+        def start(config: str | os.PathLike[str] | None = None, *, size: int = 3) -> ChildCluster:
             __tracebackhide__ = True
             directory = tmp_path_factory.mktemp("pubsub", numbered=True)
             cluster = ChildCluster(directory, config, size=size, command=command)
@@ -149,6 +158,7 @@ def pubsub_cluster(pubsub_cluster_factory: ClusterFactory) -> ChildCluster:
 @pytest.fixture
 def pubsub_inprocess() -> Iterator[InProcessServer]:
     """A server on the reactor of the tests, for test suites with pytest-twisted."""
+    _check_system()
     from pytest_twisted import blockon
 
     from pubsub.testing.inprocess import InProcessServer

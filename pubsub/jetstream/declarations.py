@@ -31,7 +31,14 @@ if TYPE_CHECKING:
     from pubsub.config.blocks.streams.options import Declaration
     from pubsub.config.options import Options
 
-__all__ = ["CONSUMER_DEFAULTS", "ApiFields", "DeclaredStream", "has_own_jetstream", "read_declared"]
+__all__ = [
+    "CONSUMER_DEFAULTS",
+    "ApiFields",
+    "DeclaredStream",
+    "has_own_jetstream",
+    "is_field",
+    "read_declared",
+]
 
 ApiFields: TypeAlias = dict[str, Any]
 
@@ -171,6 +178,17 @@ def _stream(entry: Declaration, is_bucket: bool) -> DeclaredStream:
             given = ConsumerConfig.from_json(CONSUMER_DEFAULTS | consumers[durable])
             complete(check_consumer(given, whole, NO_LIMITS, ServerLimits()))
     return DeclaredStream(key_id(entry.account) or GLOBAL_ACCOUNT, config, consumers, defaults)
+
+
+def is_field(key: str) -> bool:
+    """Whether a key has a meaning somewhere in an entry, and so is more than a variable."""
+    names = {"account", "consumers", *_BUCKET_NAMES}
+    records: list[Any] = [StreamConfig, ConsumerConfig]
+    while records:
+        kinds = value_kinds(records.pop())
+        names.update(kinds)
+        records += [kind for kind in kinds.values() if kind not in (None, DURATION)]
+    return key.lower() in names
 
 
 def has_own_jetstream(options: Options) -> bool:

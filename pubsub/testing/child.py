@@ -17,12 +17,15 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
 from typing import IO, TYPE_CHECKING
 from urllib.parse import urlsplit
+
+from pubsub.errors import PubSubError
+from pubsub.windows import refuse_windows
 
 if TYPE_CHECKING:
     from pubsub.testing.forkserver import ForkedServer
@@ -46,6 +49,11 @@ START_TIMEOUT = 60.0
 STOP_TIMEOUT = 30.0
 #: Seconds between two checks for the ports file.
 POLL_INTERVAL = 0.005
+#: The file in which the server reports on its declared streams, see :mod:`pubsub.readiness`.
+_REPORT = "streams.report"
+#: Maximum seconds for the declared streams of a server that may need others, which the test has yet
+#: to start.
+_LINKED_TIMEOUT = 5.0
 
 #: A shell script that ends the server $1 at the end of standard input, that is, when this process
 #: has ended for any reason. (PR_SET_PDEATHSIG would end the server with the *thread* that started
@@ -73,6 +81,13 @@ def _reserve(port: int) -> None:
         peer.accept()[0].close()
 
 
+def _as_path(config: str | os.PathLike[str] | None) -> Path | None:
+    """Return the file that ``config`` names, unless it is the text of a configuration."""
+    if config is None or (isinstance(config, str) and not os.path.isfile(config)):
+        return None
+    return Path(config).absolute()
+
+
 class ServerFailed(Exception):
     """The server did not start, or ended with an error. The text contains its log."""
 
@@ -84,7 +99,8 @@ class ChildServer:
     chooses.
 
     :param directory: an existing directory for its configuration, log and ports file.
-    :param config: text in nats-server's configuration language, if any.
+    :param config: text in nats-server's configuration language, or the path of a production
+        configuration, whose ports, store and peers the server does not use.
     :param args: further command line flags.
     :param jetstream: switch JetStream on. Its streams are in ``directory``, so they survive
         :meth:`restart` and :meth:`kill`.
@@ -95,23 +111,33 @@ class ChildServer:
 
     #: whether even the first server of a test run is a fork, because others follow at once
     _forks_at_once = False
+    #: the number of servers with this configuration
+    _cluster_size = 1
 
     def __init__(
         self,
         directory: str | os.PathLike[str],
-        config: str | None = None,
+        config: str | os.PathLike[str] | None = None,
         args: Sequence[str] = (),
         command: Sequence[str] = OWN_COMMAND,
         *,
         jetstream: bool = False,
         mqtt: bool = False,
     ) -> None:
+        refuse_windows(ServerFailed)
         self.directory = Path(directory)
         self.log_path = self.directory / "server.log"
         self._command = command
         self._foreign = tuple(command) != OWN_COMMAND
         self._args = list(args)
-        if mqtt and re.search(r"(?im)^\s*mqtt\b", config or ""):
+        self._production = _as_path(config)
+        if self._production and self._production.parent.resolve() == self.directory.resolve():
+            for name in ("server.conf", "server.log", "mqtt.conf", "jetstream", "jwt"):
+                if (self.directory / name).exists():
+                    raise ValueError(f"the server would overwrite {name}: use another directory")
+        #: by listener, the ports that replace those of the production
+        self._own_ports: dict[str, int] = {}
+        if mqtt and not self._production and re.search(r"(?im)^\s*mqtt\b", str(config)):
             raise ValueError("mqtt=True would replace the mqtt block of the configuration")
         self._mqtt = mqtt
         if config is not None or mqtt:
@@ -121,6 +147,8 @@ class ChildServer:
             self._write_mqtt(-1)
         if jetstream or mqtt:
             self._args += ["-js", "-sd", str(self.directory / "jetstream")]
+        elif self._production:
+            self._args = ["-sd", str(self.directory / "jetstream"), *self._args]
         self._ports: dict[str, list[str]] = {}
         self._port = -1
         self._process: subprocess.Popen[bytes] | ForkedServer | None = None
@@ -131,9 +159,43 @@ class ChildServer:
         self._leaving = False
         self._paused = False
 
-    def _write_config(self, config: str) -> None:
-        text = f"{config}\ninclude mqtt.conf\n" if self._mqtt else config
-        (self.directory / "server.conf").write_text(text, encoding="utf-8")
+    def _write_config(self, config: str | os.PathLike[str]) -> None:
+        __tracebackhide__ = True
+        target, path = self.directory / "server.conf", _as_path(config)
+        self._production = path or self._production
+        if self._production:
+            # The text of a reload is likely to be an edited copy of the production's file.
+            text = self._isolated(self._production, None if path else str(config))
+            # It has the values of environment variables, such as passwords.
+            target.touch(0o600)
+        else:
+            text = f"{config}\ninclude mqtt.conf\n" if self._mqtt else str(config)
+        target.write_text(self._completed(text), encoding="utf-8", errors="surrogateescape")
+
+    def _completed(self, config: str) -> str:
+        return config
+
+    def _isolated(self, path: Path, text: str | None) -> str:
+        __tracebackhide__ = True
+        from pubsub.testing.isolation import as_text, isolate, read_config
+
+        try:
+            config = read_config(path, text)
+            if self._mqtt:
+                config.setdefault("mqtt", {})["port"] = -1
+            isolate(config, self.directory, self._cluster_size, self._own_port)
+        except (PubSubError, OSError) as error:
+            raise ServerFailed(f"cannot use the configuration: {error}") from None
+        return as_text(config)
+
+    def _own_port(self, listener: str) -> int:
+        if listener not in self._own_ports:
+            with socket.create_server(("127.0.0.1", 0)) as holder:
+                self._own_ports[listener] = holder.getsockname()[1]
+                # The side that closes first stays in TIME_WAIT, as in _reserve.
+                with socket.create_connection(holder.getsockname()):
+                    holder.accept()[0].close()
+        return self._own_ports[listener]
 
     def _write_mqtt(self, port: int) -> None:
         text = f'mqtt {{ listen: "127.0.0.1:{port}" }}\n'
@@ -178,6 +240,28 @@ class ChildServer:
         return self._listener("http_gateway")
 
     @property
+    def websocket_url(self) -> str:
+        """``ws://127.0.0.1:PORT`` or ``wss://…``, with a ``websocket`` block."""
+        return self._listener("websocket")
+
+    @property
+    def leafnode_url(self) -> str:
+        """The URL for leaf nodes, with a port in the ``leafnodes`` block."""
+        return self._listener("leafnodes")
+
+    @property
+    def listeners(self) -> Mapping[str, Sequence[str]]:
+        """The URLs by their kind: those of the ports file, and ``leafnodes``."""
+        found = {}
+        # No ports file has the first, and that of nats-server lacks the second.
+        for kind, scheme in (("leafnodes", "nats-leaf"), ("mqtt", "mqtt")):
+            if kind in self._own_ports:
+                found[kind] = [f"{scheme}://{self.host}:{self._own_ports[kind]}"]
+        if ports := re.findall(r"Listening for leafnode connections on [^\s\"]*:(\d+)", self.log):
+            found["leafnodes"] = [f"nats-leaf://{self.host}:{ports[-1]}"]
+        return found | self._ports
+
+    @property
     def pid(self) -> int:
         """The process id.
 
@@ -209,7 +293,7 @@ class ChildServer:
         return self.log_path.read_text(encoding="utf-8", errors="replace")
 
     def _listener(self, kind: str) -> str:
-        urls = self._ports.get(kind)
+        urls = self._ports.get(kind) or self.listeners.get(kind)
         if not urls:
             raise ServerFailed(f"the server has no {kind} port; it listens on {self._ports}")
         return urls[0]
@@ -217,7 +301,7 @@ class ChildServer:
     # start and end
 
     def start(self) -> ChildServer:
-        """Start the server, and wait until it accepts connections.
+        """Start the server, and wait until it accepts connections and has its declared streams.
 
         The server ends with this process, even if that is killed.
 
@@ -234,6 +318,7 @@ class ChildServer:
         __tracebackhide__ = True
         if self.running:
             raise ServerFailed("the server is already running")
+        (self.directory / _REPORT).unlink(missing_ok=True)
         with self.log_path.open("ab") as log:
             self._process = self._launch(log)
         self._ending = self._leaving = self._paused = False
@@ -252,6 +337,24 @@ class ChildServer:
         self._port = self.port
         if self._mqtt:
             self._write_mqtt(self.mqtt_port)
+        if self._cluster_size == 1 and (self.directory / _REPORT).exists():
+            self._await_streams()
+
+    def _await_streams(self) -> None:
+        __tracebackhide__ = True
+        is_linked = "cluster" in self._ports or "gateway" in self._ports
+        deadline = time.monotonic() + (_LINKED_TIMEOUT if is_linked else START_TIMEOUT)
+        while not (report := (self.directory / _REPORT).read_bytes()).endswith(b"\n"):
+            if not self.running:
+                raise self._failure("ended while it created its streams")
+            if time.monotonic() > deadline:
+                report = b"" if is_linked else b"timeout"
+                break
+            time.sleep(POLL_INTERVAL)
+        # A test that writes its own configuration may be about such a failure.
+        if report.strip() and self._production:
+            self.kill()
+            raise self._failure(f"lacks declared streams ({report.decode().strip()})")
 
     def stop(self) -> None:
         """End the server with SIGTERM. No effect if the test has already ended it.
@@ -296,6 +399,8 @@ class ChildServer:
             _reserve(self._port)
         if self._mqtt and self._ports.get("mqtt"):
             _reserve(self.mqtt_port)
+        for port in self._own_ports.values():
+            _reserve(port)
 
     def restart(self) -> None:
         """Stop the server and start it again on the same port, so that its clients reconnect."""
@@ -342,7 +447,7 @@ class ChildServer:
             raise ServerFailed("the server is not running")
         os.kill(self.pid, number)
 
-    def reload(self, config: str) -> None:
+    def reload(self, config: str | os.PathLike[str]) -> None:
         """Replace the configuration file, send SIGHUP, and wait until the reload is complete.
 
         :raises ServerFailed: the server refuses the new configuration, or was started without one.
@@ -417,7 +522,12 @@ class ChildServer:
 
     def _environment(self) -> dict[str, str]:
         path = os.pathsep.join(entry or os.getcwd() for entry in sys.path)
-        return {**os.environ, "PYTHONPATH": path, "PYTHONSAFEPATH": ""}
+        return {
+            **os.environ,
+            "PYTHONPATH": path,
+            "PYTHONSAFEPATH": "",
+            "PUBSUB_STREAMS_REPORT": _REPORT,
+        }
 
     def _read_ports(self) -> bool:
         """Read the ports file; return whether it exists and is complete."""

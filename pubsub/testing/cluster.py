@@ -28,6 +28,7 @@ from typing import Any, TypeVar
 from pubsub.consensus.library import missing
 from pubsub.testing.child import OWN_COMMAND, START_TIMEOUT, ChildServer, ServerFailed
 from pubsub.testing.relays import RouteRelays
+from pubsub.windows import refuse_windows
 
 __all__ = ["ChildCluster", "ClusterServer"]
 
@@ -54,23 +55,29 @@ class ClusterServer(ChildServer):
     def __init__(
         self,
         directory: Path,
-        config: str,
+        config: str | os.PathLike[str],
         args: Sequence[str],
         command: Sequence[str],
         http_port: int,
+        size: int = 3,
     ) -> None:
         directory.mkdir(exist_ok=True)
         self.name = directory.name
         args = ["-n", self.name, "-m", str(http_port), *args]
-        self._http_port = http_port
-        super().__init__(directory, _completed(config), args, command, jetstream=True)
+        self._http_port, self._cluster_size = http_port, size
+        super().__init__(directory, config, args, command, jetstream=True)
 
     def __repr__(self) -> str:
         return f"<ClusterServer {self.name}>"
 
-    def reload(self, config: str) -> None:
+    def reload(self, config: str | os.PathLike[str]) -> None:
         """Replace the configuration. The server keeps its place in the cluster."""
-        super().reload(_completed(config))
+        super().reload(config)
+
+    def _completed(self, config: str) -> str:
+        """Shorten the grace period of lame duck mode, for which a test would wait ten seconds."""
+        option = "lame_duck_grace_period"
+        return config if option in config else f'{config}\n{option}: "1s"\n'
 
     def _page(self, path: str) -> Any:
         try:
@@ -95,7 +102,8 @@ class ChildCluster:
     """Servers with JetStream that replicate streams among each other.
 
     :param directory: an existing directory, in which each server gets one.
-    :param config: text in nats-server's configuration language, for each server.
+    :param config: text in nats-server's configuration language, or the path of a production
+        configuration, for each server.
     :param size: the number of servers.
     :param command: the program. nats-server works too.
     """
@@ -106,11 +114,12 @@ class ChildCluster:
     def __init__(
         self,
         directory: str | os.PathLike[str],
-        config: str | None = None,
+        config: str | os.PathLike[str] | None = None,
         *,
         size: int = 3,
         command: Sequence[str] = OWN_COMMAND,
     ) -> None:
+        refuse_windows(ServerFailed)
         if size < 2:
             raise ValueError(f"a cluster needs at least 2 servers, not {size}")
         self.servers = []
@@ -293,7 +302,9 @@ class ChildCluster:
             args += ["--cluster", f"nats://127.0.0.1:{port}"]
             args += ["--routes", ",".join(f"nats://127.0.0.1:{each}" for each in others)]
             directory = self._directory / f"n{own + 1}"
-            server = ClusterServer(directory, self._config, args, self._command, self._reserve())
+            server = ClusterServer(
+                directory, self._config, args, self._command, self._reserve(), self._size
+            )
             self.servers.append(server)
             self._resources.callback(server.kill)
 
@@ -343,12 +354,6 @@ class ChildCluster:
             self.stop()
         else:
             self._end()
-
-
-def _completed(config: str) -> str:
-    """Shorten the grace period of lame duck mode, for which a test would wait ten seconds."""
-    option = "lame_duck_grace_period"
-    return config if option in config else f'{config}\n{option}: "1s"\n'
 
 
 def _groups(page: Any) -> dict[tuple[str, str], Any]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Protocol
 
@@ -17,7 +18,7 @@ class ServerFactory(Protocol):
 
     def __call__(
         self,
-        config: str | None = None,
+        config: str | os.PathLike[str] | None = None,
         args: Sequence[str] = (),
         *,
         jetstream: bool = False,
@@ -29,5 +30,7 @@ class ServerFactory(Protocol):
 class ClusterFactory(Protocol):
     """The fixture ``pubsub_cluster_factory``."""
 
-    def __call__(self, config: str | None = None, *, size: int = 3) -> ChildCluster:
+    def __call__(
+        self, config: str | os.PathLike[str] | None = None, *, size: int = 3
+    ) -> ChildCluster:
         """Start a cluster; it is stopped and checked at the end of the test."""
