@@ -34,6 +34,8 @@ def pytest_addoption(pluginmanager: pytest.PytestPluginManager) -> None:
     imitate_if_asked()
     pluginmanager.import_plugin("tests.tiers")
     pluginmanager.import_plugin("tests.failures")
+    pluginmanager.import_plugin("tests.hints")
+    pluginmanager.import_plugin("tests.schedule")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -64,9 +66,11 @@ settings.load_profile(
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers() -> int | None:
     """Run three tests on two processors with ``-n auto``, since many wait for other processes."""
+    from tests.processors import usable_processors
+
     if os.environ.get("PYTEST_XDIST_AUTO_NUM_WORKERS"):
         return None
-    return (os.cpu_count() or 1) * 3 // 2
+    return usable_processors() * 3 // 2
 
 
 @pytest.hookimpl(wrapper=True)

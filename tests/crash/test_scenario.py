@@ -17,6 +17,7 @@ from tests.crash.lab import Broken
 from tests.crash.recording import build_recorder
 from tests.crash.scenario import Plan, Scenario
 from tests.databases import missing
+from tests.hints import any_seed
 from tests.router.recording import native_backend
 
 pytestmark = [
@@ -92,8 +93,12 @@ RARE = "separates batches"
     "plan", [plan for plan in CONTROLS if plan.fault != RARE], ids=lambda plan: plan.fault
 )
 def test_fault_is_noticed(tmp_path: Path, plan: Plan) -> None:
-    with pytest.raises(Broken):  # noqa: PT012  (one of them is enough)
-        for seed in range(20):
-            directory = tmp_path / str(seed)
-            directory.mkdir()
+    def is_noticed(seed: int) -> bool:
+        (directory := tmp_path / str(seed)).mkdir()
+        try:
             run(directory, plan._replace(seed=seed))
+        except Broken:
+            return True
+        return False
+
+    assert any_seed(is_noticed, range(20))

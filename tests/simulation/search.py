@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from tests.hints import any_seed
 from tests.simulation.model import Violation
 from tests.simulation.simulation import Simulation
 
@@ -32,13 +33,15 @@ def is_exposed(
             undone.setattr(getattr(simulation, "watch", simulation).hooks, "_patch", undone)
             control(simulation)
 
-    for seed in seeds:
+    def exposes(seed: int) -> bool:
         try:
             create(seed).live(control)
         except Violation as violation:
             if re.search(finding, str(violation)):
                 return True
         else:
-            continue
+            return False
         create(seed).live(only_its_faults)
-    return False
+        return False
+
+    return any_seed(exposes, seeds)

@@ -22,6 +22,7 @@ from pubsub.mqtt.store.service import SessionService
 from pubsub.mqtt.store.sessions import SessionStore
 from pubsub.values.levels import LEVEL
 from tests.consensus.kit import needs_engine
+from tests.hints import any_seed
 from tests.simulation.cluster import Cluster
 from tests.simulation.hooks import Hooks
 from tests.simulation.model import Violation
@@ -251,4 +252,4 @@ def test_a_control_is_found(
                 return str(found)
         return ""
 
-    assert any(re.search(f"invariant {finding}", violation(seed)) for seed in range(1, 9))
+    assert any_seed(lambda seed: re.search(f"invariant {finding}", violation(seed)), range(1, 9))
