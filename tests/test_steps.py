@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import gzip
 from collections.abc import Iterator
-from operator import itemgetter
+from itertools import pairwise
+from operator import itemgetter, length_hint
 from typing import Any
 
 import pytest
@@ -187,6 +188,14 @@ def test_items_are_read_in_several_steps() -> None:
     seen: list[int] = []
     finished(for_each(range(1000), seen.append))
     assert seen == taken
+
+
+@pytest.mark.parametrize("size", [1000, 20_000])
+@pytest.mark.parametrize("work", [collect, lambda items: for_each(items, id)])
+def test_items_per_step_do_not_grow_with_the_input(work: Any, size: int) -> None:
+    items = iter(range(size))
+    left = [size, *(length_hint(items) for _ in work(items)), 0]
+    assert max(before - after for before, after in pairwise(left)) <= 64
 
 
 def test_result_that_is_there_needs_no_steps() -> None:

@@ -23,6 +23,8 @@ __all__ = ["BENCHMARK", "main"]
 
 #: The fields of :class:`bench.bystanders.bystander.Waits`, each in a table of its own.
 TITLES = {"longest": "The longest wait", "p999": "99.9 % of the waits", "p50": "The median wait"}
+#: Milliseconds for the longest wait. A miss is reported, but is no failure.
+AIM = 20.0
 
 
 def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
@@ -90,7 +92,16 @@ def _tables(found: Rounds) -> dict[str, str]:
     return {title: _table(found, metric) for metric, title in TITLES.items()}
 
 
-BENCHMARK = Benchmark("bystanders", _plan, _tables)
+def _report_misses(found: Rounds, options: argparse.Namespace) -> None:
+    ours = next(iter(found.labels))
+    waits = {row: wait for row in found.rows() if (wait := found.spread(row, ours, "longest"))}
+    misses = [[row, _cell(wait)] for row, wait in waits.items() if wait.median > AIM]
+    print(f"\n{len(misses)} of {len(waits)} measured actions miss the aim of {AIM:g} ms")
+    if misses:
+        print(f"\n{table(['meanwhile', found.labels[ours]], misses)}")
+
+
+BENCHMARK = Benchmark("bystanders", _plan, _tables, _report_misses)
 
 
 def main(argv: Sequence[str] | None = None) -> int:

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import shlex
 import socket
+from argparse import Namespace
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -33,6 +34,18 @@ def test_table_has_medians_ranges_and_ratios() -> None:
         "**0.10×** (0.10×–0.50×)",
     ]
     assert "**0.25×**" in p999
+
+
+@pytest.mark.parametrize(("median", "misses"), [(20.0, 0), (21.0, 1)])
+def test_misses_of_the_aim_are_listed(
+    median: float, misses: int, capsys: pytest.CaptureFixture[str]
+) -> None:
+    ours = [{"longest": longest} for longest in (2.0, median, 40.0)]
+    found = rounds_of("PINGs", 3, LABELS, native=ours, peer=[{"longest": 99.0}] * 3)
+    command.BENCHMARK.finish(found, Namespace())
+    output = capsys.readouterr().out
+    assert f"{misses} of 1 measured actions miss the aim of 20 ms" in output
+    assert output.count("PINGs") == misses
 
 
 def test_failed_server_has_no_figures() -> None:

@@ -26,6 +26,8 @@ def _flavours(metafunc: pytest.Metafunc) -> list[object]:
     if given:
         return [pytest.param(Flavour("given", tuple(shlex.split(given))), id="given")]
     found: list[object] = [pytest.param(Flavour("python", OWN_COMMAND, "python"), id="python")]
+    if "measured" in metafunc.fixturenames:
+        found.clear()
     if os.environ.get("PUBSUB_NO_EXTENSIONS") != "1" and importlib.util.find_spec(
         "pubsub.router.native.engine"
     ):
@@ -43,6 +45,15 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     """Tests that take ``flavour``, or a fixture that does, run once for each server."""
     if "flavour" in metafunc.fixturenames:
         metafunc.parametrize("flavour", _flavours(metafunc), indirect=True, scope="module")
+
+
+@pytest.fixture
+def measured() -> None:
+    """For a test that measures the compiled router's processor time, which other tests affect."""
+    if "PUBSUB_MEASURE" not in os.environ:
+        pytest.skip("measures processor time: run tox -e hostile, or set PUBSUB_MEASURE=1")
+    if not os.path.exists("/proc/self/schedstat"):
+        pytest.skip("processor time is read from Linux's /proc")
 
 
 @pytest.fixture

@@ -140,13 +140,15 @@ class Starter:
         self._factory = tmp_path_factory
         self._stack = stack
 
-    def __call__(self, config: str = "") -> Server:
+    def __call__(self, config: str = "", prelude: str = "") -> Server:
+        """:param prelude: Python code that this package's server runs before it starts."""
+        command = self._flavour.command
+        if prelude and self._flavour.ours:
+            command = (*command[:-1], f"{prelude}\n{command[-1]}")
         text = f"http: -1\n{config}\n"
         if self._flavour.ours:
             text += f"router: {self._flavour.router}\n"
-        child = ChildServer(
-            self._factory.mktemp("hostile", numbered=True), text, (), self._flavour.command
-        )
+        child = ChildServer(self._factory.mktemp("hostile", numbered=True), text, (), command)
         child.start()
         self._stack.callback(child.stop)
         return Server(child, self._flavour)

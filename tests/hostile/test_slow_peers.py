@@ -146,10 +146,17 @@ def proxied(start_shared: Starter) -> Server:
     return start_shared("proxy_protocol: true\ndebug: true\n")
 
 
+@pytest.fixture(scope="module")
+def impatient(start_shared: Starter) -> Server:
+    """No option sets this timeout. The tests of the handshake check its value with a clock."""
+    prelude = "from pubsub.connection import handshake; handshake.PROXY_TIMEOUT = 0.5"
+    return start_shared("proxy_protocol: true\ndebug: true\n", prelude)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("data", [b"", b"PROXY TCP4 1"], ids=["nothing", "half of it"])
-def test_missing_proxy_header_times_out(proxied: Server, data: bytes) -> None:
-    server = proxied
+def test_missing_proxy_header_times_out(impatient: Server, data: bytes) -> None:
+    server = impatient
     with Peer(server.child.port) as peer:
         peer.send(data)
         assert peer.rest() == b""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import socket
 import ssl
 from collections.abc import Callable
@@ -14,7 +13,7 @@ from bench.bystanders.action import Action
 from tests.certs import Authority
 from tests.hostile.peers import PATIENCE
 from tests.hostile.servers import Server, Starter
-from tests.hostile.test_bystanders import MOST, additional_wait
+from tests.hostile.test_bystanders import check_delay
 
 #: clients that begin at the same time
 MANY = 200
@@ -51,9 +50,7 @@ def _beginning(server: Server, scale: int) -> Callable[[], None]:
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(
-    "PUBSUB_MEASURE" not in os.environ, reason="measures processor time: set PUBSUB_MEASURE=1"
-)
+@pytest.mark.usefixtures("measured")
 @pytest.mark.parametrize("more", ["", "verify: optional"], ids=["usual", "with certificates"])
 def test_many_handshakes_do_not_delay_a_bystander(
     start: Starter, tmp_path: Path, more: str
@@ -66,7 +63,4 @@ def test_many_handshakes_do_not_delay_a_bystander(
     action = Action(
         "many handshakes", _beginning, f"allow_non_tls: true\ntls {{ {files}, timeout: 60 }}"
     )
-    server = start(action.config)
-    # without the compiled reactor, all ready sockets are read in each turn
-    most = 2 * MOST if server.flavour.router == "python" else MOST
-    assert additional_wait(server, action, action.prepare(server, 1)) <= most
+    check_delay(start, action)

@@ -6,13 +6,14 @@ import os
 import socket
 import zlib
 from collections.abc import Callable
+from functools import partial
 
 import pytest
 
 from bench.bystanders.action import Action
 from tests.hostile.peers import PATIENCE, Witness, hello
 from tests.hostile.servers import Server, Starter, needs_proc
-from tests.hostile.test_bystanders import MOST, additional_wait
+from tests.hostile.test_bystanders import check_delay
 from tests.wire.peer_frames import CLOSE, COMPRESSED, PING, REQUEST, masked
 
 CONFIG = 'websocket { listen: "127.0.0.1:-1", no_tls: true, compression: true }\n'
@@ -129,32 +130,25 @@ def _flooding(data: bytes, times: int) -> Callable[[Server, int], Callable[[], N
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(
-    "PUBSUB_MEASURE" not in os.environ, reason="measures processor time: set PUBSUB_MEASURE=1"
-)
+@pytest.mark.usefixtures("measured")
 @pytest.mark.parametrize("name", FLOODS)
 def test_flood_does_not_delay_a_bystander(start: Starter, name: str) -> None:
     """As in test_bystanders.py."""
     action = Action(name, _flooding(FLOODS[name], 5), CONFIG)  # type: ignore[arg-type]
-    server = start(action.config)
-    assert additional_wait(server, action, action.prepare(server, 1)) <= MOST
+    check_delay(start, action)
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(
-    "PUBSUB_MEASURE" not in os.environ, reason="measures processor time: set PUBSUB_MEASURE=1"
-)
+@pytest.mark.usefixtures("measured")
 def test_request_with_many_headers_does_not_delay_a_bystander(start: Starter) -> None:
     """A stranger can send one: it precedes the authentication."""
-    server = start(CONFIG)
     request = REQUEST[:-2] + b"a:\r\n" * 7900 + b"\r\n"
 
-    def act() -> None:
+    def act(server: Server) -> None:
         for _ in range(10):
             port = int(server.child._listener("websocket").rpartition(":")[2])
             with socket.create_connection(("127.0.0.1", port), PATIENCE) as client:
                 client.sendall(request)
                 assert client.recv(4096).startswith(b"HTTP/1.1 101 ")
 
-    action = Action("many headers", lambda server, scale: act, CONFIG)
-    assert additional_wait(server, action, act) <= MOST
+    check_delay(start, Action("many headers", lambda server, scale: partial(act, server), CONFIG))

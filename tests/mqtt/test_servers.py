@@ -5,11 +5,13 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from contextlib import closing, suppress
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from pubsub.consensus.library import missing
+from pubsub.testing.child import OWN_COMMAND
 from tests import databases
 from tests.mqtt.conftest import Site, Start
 from tests.mqtt.device import PUBACK, PUBREC, PUBREL, SUBACK, LastWill
@@ -226,6 +228,9 @@ def test_the_servers_of_a_sharded_database_are_one_broker(
     routes = ", ".join(f'"nats://127.0.0.1:{port}"' for port in ports)
     store = f'jetstream {{ backend: postgresql, backend_options {{ url: "{url}", shards: 4 }} }}'
     config = "server_name: s{0}, cluster {{ name: C, listen: 127.0.0.1:{0}, routes: [{1}] }}, {2}"
+    # The will below waits for this many seconds of silence, which no option sets.
+    prelude = "from pubsub.mqtt import channel; channel.SILENCE = 4"
+    start = partial(start, command=(*OWN_COMMAND[:-1], f"{prelude}\n{OWN_COMMAND[-1]}"))
     sites = [start(config.format(port, routes, store), "js_api_timeout: 5s") for port in ports]
     wait_for(
         lambda: sites[1].server.log.count("has the streams now") >= 2, "its half of the shards"
