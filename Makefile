@@ -1,7 +1,8 @@
 # make run           a server with JetStream on port 4222 and streams in ./data; FLAGS='-m 8222'
 # make test          the quick tests, in minutes; TESTS=tests/mqtt runs others, PYTEST_FLAGS=-x
 # make test-all      every test once, the slow ones included, except benchmarks and packaging
-# make test-release  also those, each Python, sanitizers, fuzzing and many seeds; hours
+# make test-release  the release gate: also those, each Python, sanitizers and arm64; it resumes
+# make soak          random searches with new seeds; MINUTES=60, SEARCHES='fleet oracle'
 # make install       only what they begin with: the environment .venv, and all that is compiled
 # make dist          a wheel in dist/ that installs without Go or a compiler
 #
@@ -14,17 +15,21 @@ EXTRAS =
 FLAGS =
 TESTS =
 PYTEST_FLAGS =
+PIP_FLAGS =
+MINUTES = 60
+SEARCHES =
 
 PIP = .venv/bin/python -m pip --disable-pip-version-check
 PYTEST = .venv/bin/python -m pytest -n auto $(PYTEST_FLAGS)
 # Each file .venv/with-EXTRA records an installation. The extra "compile" is what setup.py needs.
 INSTALLED = $(addprefix .venv/with-,$(EXTRAS) compile)
 
-.PHONY: run test test-all test-release install compile dist
+.PHONY: run test test-all test-release soak install compile dist
 # Two runs of pip must not share an environment.
 .NOTPARALLEL:
 
 run: compile
+	@.venv/bin/python -c 'import sys, pubsub.extensions as e; sys.stderr.write(e.build_report())'
 	exec .venv/bin/pubsub-server --jetstream --store_dir data $(FLAGS)
 
 # tests/tiers.py defines the tiers.
@@ -36,6 +41,9 @@ test-all: install
 
 test-release:
 	.ci/run release
+
+soak:
+	MINUTES='$(MINUTES)' SEARCHES='$(SEARCHES)' .ci/run install soak
 
 install: .venv/with-test compile
 
@@ -49,7 +57,7 @@ compile: $(INSTALLED)
 
 .venv/with-%: setup.py pyproject.toml pubsub/_release.py .venv/bin/pip
 	@echo "pubsub: installing the libraries into .venv ($*)"
-	@PUBSUB_EXTENSIONS=no $(PIP) install --quiet --editable '.[compile,$*]'
+	@PUBSUB_EXTENSIONS=no $(PIP) install --quiet $(PIP_FLAGS) --editable '.[compile,$*]'
 	@touch $@ .venv/with-compile
 
 .venv/bin/pip:

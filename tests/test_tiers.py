@@ -8,7 +8,17 @@ import pytest
 import yaml
 
 from tests.test_conftest import like_ours
-from tests.tiers import PACKAGING, QUICK, RELEASE, TESTS, TIERS, may_contain, tier_of
+from tests.tiers import (
+    NO_REPEATS,
+    PACKAGING,
+    QUICK,
+    RELEASE,
+    TESTS,
+    TIERS,
+    is_repeat,
+    may_contain,
+    tier_of,
+)
 from tests.wheels import VERSIONS
 
 _SUITE = """
@@ -43,9 +53,24 @@ def test_pytest_selects_each_case_in_one_tier(pytester: pytest.Pytester) -> None
     }
 
 
+def test_no_repeat_imports_a_server_or_a_compiled_twin() -> None:
+    """Such a file belongs in ``NO_REPEATS``, or CI would not run it without compiled modules."""
+    switched = re.compile(
+        r"(?m)^ *(from|import) (tests\.(cluster|jetstream|mqtt|server)|pubsub\.("
+        r"embed|extensions|jetstream|mqtt|server|testing|transport|router\.(choose|large_dicts)"
+        r"|wire\.(crc32|frames|highwayhash|s2|sectors)))\b"
+    )
+    files = [each for each in TESTS.rglob("*.py") if is_repeat(each.relative_to(TESTS).as_posix())]
+    assert files
+    for package in ("config", "router/python"):
+        files += (TESTS.parent / "pubsub" / package).rglob("*.py")
+    assert [each for each in files if switched.search(each.read_text())] == []
+    assert not any(map(is_repeat, (*NO_REPEATS, "router", "router/native", "wire")))
+
+
 def test_each_entry_exists() -> None:
     """A renamed test would silently leave its tier."""
-    for entry in (*QUICK, *RELEASE, *PACKAGING):
+    for entry in (*QUICK, *RELEASE, *PACKAGING, *NO_REPEATS):
         path, _, function = entry.partition("::")
         assert (TESTS / path).exists()
         assert not function or f"def {function}(" in (TESTS / path).read_text(), entry
@@ -61,7 +86,8 @@ def test_each_tier_has_a_command() -> None:
     make, ci = ((TESTS.parent / name).read_text() for name in ("Makefile", ".ci/run"))
     assert {*re.findall(r"--tier=(\w+)", make + ci)} == {*TIERS}
     assert "--tier=rest" in ci
-    stages = {each.partition("-")[0] for each in _stages("STAGES") + _stages("RELEASE")}
+    listed = _stages("STAGES") + _stages("RELEASE") + _stages("OTHERS")
+    stages = {each.partition("-")[0] for each in listed}
     assert stages == {*re.findall(r"(?m)^stage_(\w+)\(\)", ci)}
 
 
@@ -75,6 +101,8 @@ def test_workflows_cover_each_release_stage_and_python() -> None:
         return yaml.safe_load(text)["jobs"][job]["strategy"]["matrix"]
 
     jobs = {each["stage"]: each["python"] for each in matrix("release-tier", "stage")["include"]}
-    assert [*jobs] == _stages("RELEASE")
+    assert [*jobs] == _stages("RELEASE") + _stages("OTHERS")
+    assert jobs["newest"] == VERSIONS[-1]
+    assert matrix("ci", "linux")["shard"] == ["1/2", "2/2"]
     assert [jobs[f"tox-py{each.replace('.', '')}-native"] for each in VERSIONS] == [*VERSIONS]
     assert matrix("release", "wheels")["python"] == [*VERSIONS]

@@ -42,6 +42,7 @@ QUICK = (
     "monitor/metrics/test_page.py",
     "monitor/test_healthz.py",
     "mqtt/test_servers.py::test_workers_are_one_broker",
+    "mqtt/test_sessions.py::test_a_resumed_session_gets_unacknowledged_messages_first",
     "ocsp/test_responses.py",
     "process/test_signals.py",
     "stamps/test_sender.py",
@@ -49,6 +50,14 @@ QUICK = (
     "test_tap.py::test_twistd_runs_reloads_and_ends_the_server",
     "testing/test_cluster.py::test_stream_survives_the_death_of_its_leader",
     "workers/test_channel.py",
+)
+#: With ``PUBSUB_NO_EXTENSIONS``, these run no other code: the parser has no compiled twin, and the
+#: router's tests have a case for each backend.
+REPEATS = ("config", "router")
+#: The exceptions, which start a server, choose a backend or use a twin.
+NO_REPEATS = (
+    *("config/test_line_breaks.py", "router/native/test_backend.py", "router/test_choose.py"),
+    *("router/test_large_dicts.py", "router/test_reserved.py"),
 )
 #: The last two are skipped outside of their tox environments.
 RELEASE = ("bench", "sanitize", "docs/test_long_commands.py")
@@ -75,15 +84,27 @@ def may_contain(path: str, tier: str) -> bool:
     return _is_within(path, *entries) or any(_is_within(each, path) for each in entries)
 
 
+def is_repeat(path: str) -> bool:
+    """Whether all of a file or directory runs the same code without the compiled modules."""
+    return _is_within(path, *REPEATS) and not any(_is_within(each, path) for each in NO_REPEATS)
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tier", action="append", choices=TIERS, help="run this tier; repeatable")
     parser.addoption("--slow", action="store_true", help="without --tier: include the slow tests")
+    parser.addoption(
+        "--without-repeats",
+        action="store_true",
+        help="with --tier: leave out tests that are the same with and without compiled modules",
+    )
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     if config.option.tier and TESTS in collection_path.parents:
         path = collection_path.relative_to(TESTS).as_posix()
         if not any(may_contain(path, tier) for tier in config.option.tier):
+            return True
+        if config.option.without_repeats and is_repeat(path):
             return True
     return None
 

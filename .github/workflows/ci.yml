@@ -14,6 +14,10 @@ concurrency:
 
 jobs:
   linux:
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1/2, 2/2]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
@@ -28,7 +32,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/install
-      - run: .ci/run
+      - run: .ci/run --shard ${{ matrix.shard }}
 
   macos:
     runs-on: macos-15

@@ -1,4 +1,4 @@
-# The stages that `make test-release` adds to CI. Together they would exceed the time limit of a job.
+# The stages that `make test-release` adds to CI, and an hour of `make soak`.
 name: Release tier
 
 on:
@@ -16,9 +16,8 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { python: "3.11", stage: tox-lint }
-          - { python: "3.11", stage: tox-types }
-          - { python: "3.11", stage: tox-docs }
+          - { python: "3.11", stage: tox-manifests }
+          - { python: "3.11", stage: macos }
           - { python: "3.11", stage: packaging }
           - { python: "3.10", stage: tox-py310-native }
           - { python: "3.11", stage: tox-py311-native }
@@ -27,14 +26,14 @@ jobs:
           - { python: "3.14", stage: tox-py314-native }
           - { python: "3.10", stage: tox-py310-pure }
           - { python: "3.11", stage: tox-lowest }
+          - { python: "3.14", stage: newest }
           - { python: "3.11", stage: tox-hostile }
-          - { python: "3.11", stage: tox-fuzz }
           - { python: "3.11", stage: tox-sanitize }
-          - { python: "3.11", stage: tox-crash }
-          - { python: "3.11", stage: faults }
+          - { python: "3.11", stage: arm64 }
           - { python: "3.12", stage: tox-commands }
+          - { python: "3.11", stage: soak }
     runs-on: ubuntu-24.04
-    timeout-minutes: 360
+    timeout-minutes: 120
     container:
       # As in ci.yml.
       image: python:${{ matrix.python }}-bookworm

@@ -10,11 +10,8 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Collection
 from pathlib import Path
 from typing import TextIO
-
-import pubsub
 
 __all__ = ["SWITCH", "Checkout", "fingerprint", "readers_environment"]
 
@@ -81,19 +78,10 @@ class Checkout:
         """Put a directory first on ``PATH``."""
         self.environment["PATH"] = f"{programs}{os.pathsep}{self.environment['PATH']}"
 
-    def borrow_installation(self) -> None:
-        """Use the Python and the compiled modules of the tests, which saves minutes."""
-        package = Path(pubsub.__file__).parent
-        for module in package.rglob("*.so"):
-            shutil.copy(module, self.directory / "pubsub" / module.relative_to(package))
-        self.prefer(Path(sys.executable).parent)
-        # for servers that are started in other directories
-        self.environment["PYTHONPATH"] = str(self.directory)
-
-    def run(self, command: str, statuses: Collection[int] = (0,)) -> str:
+    def run(self, command: str) -> str:
         """Run shell commands; print their output while they run, and return it.
 
-        :raises AssertionError: the exit status is not one of ``statuses``.
+        :raises AssertionError: the exit status is not 0.
         """
         with self.log.open("ab", buffering=0) as log:
             self._note(f"\n$ {command}\n[in {self.directory}, log: {self.log}]")
@@ -110,7 +98,7 @@ class Checkout:
                 finally:
                     _end(process)
         self._note(f"[exit status {process.returncode} after {time.monotonic() - started:.0f} s]")
-        assert process.returncode in statuses, (
+        assert process.returncode == 0, (
             f"exit status {process.returncode}, see {self.log}:\n{output[-_SHOWN:]}"
         )
         return output

@@ -16,12 +16,15 @@ __all__ = ["NOT_RUN", "OWN_TEST", "PAGES", "commands", "documented", "for_sessio
 Part = int | str
 Test = TypeVar("Test", bound=Callable[..., None])
 
-_STAGE = "a release stage of .ci/run, which would otherwise run twice"
+_STAGE = "make test-release or make soak runs these tests"
+_MEASUREMENT = "its figures need an idle machine; the tests in tests/bench run the programs briefly"
 
 #: page: a part that no test runs: the reason, and what is tested instead
 NOT_RUN: dict[str, dict[Part, str]] = {
     "CONTRIBUTING.md": dict.fromkeys((".venv/bin/tox", 3, 4), _STAGE),
     "docs/internals/fault-testing.rst": dict.fromkeys(range(2), _STAGE),
+    "bench/README.rst": {2: _MEASUREMENT},
+    "docs/topics/workers.rst": {0: _MEASUREMENT},
     "docs/howto/deploy.rst": {
         1: "needs docker and its registry; no test builds the image",
     },
@@ -56,8 +59,7 @@ OWN_TEST: dict[str, dict[Part, str]] = {
         0: "test_browser_opens_the_dashboard",
         1: "test_npm_has_the_committed_plotting_library",
     },
-    "bench/README.rst": {0: _SHORT, 1: _SHORT, 2: "test_bench_rewrites_the_published_results"},
-    "docs/topics/workers.rst": {0: "test_bench_measures_workers"},
+    "bench/README.rst": {0: _SHORT, 1: _SHORT},
 }
 
 

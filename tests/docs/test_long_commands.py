@@ -1,7 +1,7 @@
-"""Documented commands that install from PyPI, or take minutes or hours: ``tox run -e commands``.
+"""Documented commands that install from PyPI: ``tox run -e commands``.
 
 Each runs as written, in a copy of the tracked files. tests/docs/commands.py:OWN_TEST assigns the
-commands to the tests. The figures of benchmarks are not checked, since the machine may be busy.
+commands to the tests.
 
 ``PUBSUB_LONG_COMMANDS_DIR`` names a directory for the logs and the installations. Later runs use
 these installations again, unless a tracked file has changed.
@@ -13,32 +13,23 @@ import os
 import re
 import shutil
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from bench.results import Results, load
-from bench.rows import Row, select
-from bench.servers import peer_server
-from tests.bench.test_cloud import needs_disk
 from tests.docs.checkout import SWITCH, Checkout, fingerprint
-from tests.docs.commands import commands, documented, lines
+from tests.docs.commands import commands, documented
 from tests.docs.terminal import Terminal, need
 from tests.docs.test_examples import ROOT
-from tests.router.recording import native_backend
 
 pytestmark = [
     pytest.mark.skipif(
         not os.environ.get(SWITCH), reason=f"takes long: tox run -e commands, or set {SWITCH}=1"
     ),
-    # the longest, the published benchmarks, takes about an hour on two cores
-    pytest.mark.time_limit(6 * 3600),
+    pytest.mark.time_limit(3600),
 ]
 
-#: exit statuses of ``python -m bench`` on a busy machine: success, or a missed target
-MEASURED = (0, 3)
-NATIVE = "pubsub native"
 Installed = Callable[..., Checkout]
 
 
@@ -81,42 +72,6 @@ def installed(place: Path, log: Path) -> Installed:
 @pytest.fixture
 def contributor(installed: Installed) -> Checkout:
     return installed(commands("CONTRIBUTING.md")[0])
-
-
-@pytest.fixture
-def built(tmp_path: Path, log: Path) -> Checkout:
-    """A copy with the compiled modules of the tests."""
-    native_backend()
-    for program in ("make", "cc"):
-        need(program, "apt-get install build-essential")
-    copy = Checkout(tmp_path / "checkout", log)
-    copy.copy(ROOT)
-    copy.borrow_installation()
-    return copy
-
-
-@pytest.fixture
-def peer() -> str:
-    """The name in the tables of the nats-server on ``PATH``."""
-    need("nats-server", "apt-get install nats-server")
-    return peer_server("nats-server").label
-
-
-@pytest.fixture
-def current_peer(built: Checkout, tmp_path: Path) -> str:
-    """As ``peer``, but the commands find the program of ``NATS_SERVER`` first on ``PATH``."""
-    (tmp_path / "bin").mkdir()
-    link = tmp_path / "bin" / "nats-server"
-    link.symlink_to(_current_server())
-    built.prefer(link.parent)
-    return peer_server(str(link)).label
-
-
-def _current_server() -> Path:
-    found = shutil.which(os.environ.get("NATS_SERVER", ""))
-    if found is None:
-        pytest.skip("NATS_SERVER names no program: tox run -e commands builds a current one")
-    return Path(found).absolute()
 
 
 def _serves(directory: Path, program: str | Path) -> None:
@@ -198,36 +153,3 @@ def test_onefile_is_built_and_starts(command: str, tmp_path: Path, log: Path) ->
     shutil.move(copy.directory / "dist/pubsub-server", tmp_path)
     shutil.rmtree(copy.directory)
     _serves(tmp_path, "./pubsub-server")
-
-
-def _saved(output: str, rows: Sequence[Row], *peers: str) -> Results:
-    """Return the results that ``python -m bench`` has saved, which must be complete."""
-    (path,) = re.findall(r"saved as (.*\.json) and", output)
-    results = load(Path(path))
-    assert [server.label for server in results.servers] == [NATIVE, "pubsub python", *peers]
-    assert not any(results.failures.values())
-    assert {*results.runs, *results.skipped} == {row.name for row in rows}
-    for row in results.runs.keys() - results.skipped.keys():
-        assert len(results.runs[row]["native"]) == results.settings["rounds"], row
-    assert "native" in Path(path).with_suffix(".md").read_text(encoding="utf-8")
-    return results
-
-
-@needs_disk
-@documented
-def test_bench_rewrites_the_published_results(
-    command: str, built: Checkout, current_peer: str
-) -> None:
-    need("go", "see https://go.dev/dl/")
-    for line in lines(command):
-        built.run(line, MEASURED)
-    for name in ("README.md", "docs/topics/performance.rst", "bench/RESULTS.rst"):
-        text = (built.directory / name).read_text(encoding="utf-8")
-        assert text != (ROOT / name).read_text(encoding="utf-8")
-        assert current_peer.split()[-1] in text
-
-
-@documented
-def test_bench_measures_workers(command: str, built: Checkout, peer: str) -> None:
-    rows = select(["workers", "flow-1-1-128", "reconnect-64"])
-    assert not _saved(built.run(command, MEASURED), rows, peer).skipped

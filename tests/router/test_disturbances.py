@@ -7,6 +7,7 @@ of freed memory.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from contextlib import suppress
 
@@ -63,7 +64,8 @@ def test_router_survives_any_action_in_any_callback(
     kinds = _talk(backend, 0, None)
     assert len(kinds) > 300
     # each deed starts at another call, so together they cover half of the calls
-    step = rounds(11, 1)
+    # Any call could leave an invalid pointer behind, so the sanitizers see all of them.
+    step = 1 if "PUBSUB_SANITIZED" in os.environ else rounds(11, 1)
     sample = range(1 + DEEDS.index(deed) % step, len(kinds) + 1, step)
     for at in sorted({*sample, *(kinds.index(kind) + 1 for kind in REACHED)}):
         assert len(_talk(backend, at, deed)) >= at

@@ -92,15 +92,14 @@ def main(arguments: list[str]) -> int:
         "ASAN_OPTIONS": ADDRESS,
         "LD_PRELOAD": runtime(),
         "PUBSUB_EXPECT": "native",
-        # each call of a plugin could leave an invalid pointer behind
-        "PUBSUB_THOROUGH": "1",
         "PUBSUB_SANITIZED": str(BUILD / "control"),
         "PYTHONMALLOC": "malloc",  # else most objects share blocks that are never freed
-        "PYTHONPATH": str(package),
+        # With tox_site, a test that is rerun does not import the checkout either.
+        "PYTHONPATH": os.pathsep.join([str(package), str(ROOT / "tests" / "tox_site")]),
         "UBSAN_OPTIONS": UNDEFINED,
     }
     # `python -m pytest` would import the checkout, and pytest's faulthandler would hide reports.
-    pytest = [str(Path(sys.executable).with_name("pytest")), "-p", "no:faulthandler"]
+    pytest = [str(Path(sys.executable).with_name("pytest")), "-p", "no:faulthandler", "--slow"]
     # Beside AddressSanitizer, GCC reports undefined behaviour on descriptor 2, not in log_path.
     pytest.append("--capture=sys")
     if not any(Path(argument.partition("::")[0]).exists() for argument in arguments):
