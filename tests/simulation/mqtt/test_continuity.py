@@ -17,6 +17,7 @@ from pubsub.mqtt.channel import NEARBY
 from pubsub.mqtt.clients.store_channel import StoreChannel
 from pubsub.mqtt.names import STATE_STREAM
 from pubsub.mqtt.store.checkpoint import Checkpoint
+from pubsub.mqtt.store.queues import Queues
 from pubsub.mqtt.store.records import Records
 from pubsub.mqtt.store.service import SessionService
 from pubsub.mqtt.store.sessions import SessionStore
@@ -222,6 +223,11 @@ def _impatiently(original: Any, channel: StoreChannel) -> None:
     original(channel)
 
 
+def _with_dup(original: Any, queues: Queues, attachment: Any, run: list[Any]) -> None:
+    original(queues, attachment, run)
+    run[:] = [(packet_id, flags | 8, *rest) for packet_id, flags, *rest in run]
+
+
 def _slow(*control: object) -> object:
     return pytest.param(*control, marks=pytest.mark.slow)
 
@@ -230,10 +236,11 @@ def _slow(*control: object) -> object:
     ("event", "owner", "name", "fault", "finding"),
     [
         ("step_down", Checkpoint, "read", _nothing, "30: .* twice"),
-        ("kill", Records, "_write", _without_the_queue, "31: .* lacks"),
+        _slow("kill", Records, "_write", _without_the_queue, "31: .* lacks"),
         _slow("step_down", Checkpoint, "_flights", _nothing, "30: .* twice"),
         _slow("kill", SessionStore, "keep_member", _nothing, "31: .* is disconnected"),
         _slow("kill", SessionStore, "rejoin", _start, "31: .* twice"),
+        _slow(channels_end, Queues, "_repeat", _with_dup, "14: .* DUP"),
         _slow(lists_are_overtaken, StoreChannel, "_take", _strictly, "30"),
         _slow(a_list_is_cut_between_its_pieces, pieces.Pieces, "save", _nothing, "30"),
         _slow(the_successor_reads_for_long, StoreChannel, "tick", _impatiently, "30"),
