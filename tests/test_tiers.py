@@ -105,4 +105,5 @@ def test_workflows_cover_each_release_stage_and_python() -> None:
     assert jobs["newest"] == VERSIONS[-1]
     assert matrix("ci", "linux")["shard"] == ["1/2", "2/2"]
     assert [jobs[f"tox-py{each.replace('.', '')}-native"] for each in VERSIONS] == [*VERSIONS]
-    assert matrix("release", "wheels")["python"] == [*VERSIONS]
+    minors = ",".join(each.removeprefix("3.") for each in VERSIONS)
+    assert f'build = "cp3{{{minors}}}-*"' in (TESTS.parent / "pyproject.toml").read_text()
