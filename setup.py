@@ -9,6 +9,7 @@ The compiled router is optional. ``PUBSUB_EXTENSIONS`` decides:
 
 The Raft library, which JetStream needs in a cluster, is built with the ``go`` on PATH under the
 same rules. Unless nothing is compiled, ``PUBSUB_RAFT`` can set another of these values for it.
+A Go that is too old only downloads the toolchain that ``go.mod`` names.
 """
 
 from __future__ import annotations
@@ -17,12 +18,16 @@ import compileall
 import contextlib
 import functools
 import gc
+import json
 import multiprocessing
 import os
+import platform
+import re
 import runpy
 import shutil
 import subprocess
 import sys
+import tempfile
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
@@ -53,6 +58,10 @@ RAFT_LIBRARY = f"{ENGINE}/libraft.so"
 #: In its place, if it could not be built: the reason, for the error of a server that needs it.
 RAFT_FAILURE = f"{ENGINE}/build-failure.txt"
 RAFT_UNWANTED = "PUBSUB_EXTENSIONS=no" if WANTED == "no" else "PUBSUB_RAFT=no"
+#: Without a C compiler and CGO_ENABLED, Go would leave out the binding and not name the cause.
+GO_VARIABLES = {"CGO_ENABLED": "1", "GO111MODULE": "on", "GOWORK": "off"}
+#: The installer and the source are known only after the installation.
+REBUILD = "`pubsub-server --version` prints the command that rebuilds."
 
 NATIVE = "pubsub/router/native"
 #: The folders with compiled modules; later ones use the declarations of earlier ones.
@@ -271,34 +280,103 @@ def translate(modules: list[Extension], jobs: int) -> None:
             progress.advance()
 
 
-def run_go(library: Path, temporary: Path) -> str:
+class GoFailed(Exception):
+    """The Raft library cannot be built; the text says why, in one line."""
+
+
+def call_go(*command: str | Path, cwd: Path, **variables: str) -> str:
+    """Run a command of Go, and return its standard output."""
+    try:
+        done = subprocess.run(
+            command,
+            cwd=cwd,
+            # By default, a Go that is new enough would still download the toolchain of go.mod.
+            env={"GOTOOLCHAIN": "local", **os.environ, **GO_VARIABLES, **variables},
+            capture_output=True,
+            text=True,
+            errors="replace",
+        )
+    except OSError as error:
+        raise GoFailed(f"{command[0]} cannot be run: {error.strerror}") from error
+    print(done.stderr, end="", file=sys.stderr)
+    if not done.returncode:
+        return done.stdout
+    lines = done.stderr.strip().splitlines() or [""]
+    # General advice follows the line about a checksum.
+    reason = next((line for line in lines if "checksum mismatch" in line), lines[-1])
+    with contextlib.suppress(ValueError, KeyError):
+        reason = json.loads(done.stdout)["Error"].partition("\n")[0]
+    reason = " ".join(reason.split())
+    raise GoFailed(f"go failed with exit status {done.returncode}: {reason}".removesuffix(": "))
+
+
+def release_of(version: str) -> list[int]:
+    """The numbers of a version such as ``go1.19.8``; none if it has another form."""
+    found = re.search(r"\d+(\.\d+)+", version)
+    return [int(number) for number in found[0].split(".")] if found else []
+
+
+def fetch_toolchain(scratch: Path) -> Path | None:
+    """Return the root of the pinned toolchain, or None if the Go on PATH is new enough.
+
+    Go can switch toolchains by itself only from 1.21 on, and some distributions disable that. But
+    each version downloads a module into its cache, and verifies it against a go.sum.
+    """
+    text = (HERE / ENGINE / "go.mod").read_text(encoding="utf-8")
+    wanted = dict(re.findall(r"^(go|toolchain) (\S+)", text, re.MULTILINE))
+    # An empty module: an old Go cannot parse our go.mod.
+    (scratch / "go.mod").write_text("module scratch\n", encoding="ascii")
+    shutil.copyfile(HERE / ENGINE / "toolchain.sum", scratch / "go.sum")
+    answer = call_go("go", "env", "GOVERSION", "GOHOSTOS", "GOHOSTARCH", cwd=scratch)
+    found, _, host = answer.partition("\n")
+    if release_of(found) >= release_of(wanted["go"]):
+        return None
+    too_old = f"{found or 'go'} is older than Go {wanted['go']} (https://go.dev/dl/)"
+    name = f"{wanted['toolchain']}.{'-'.join(host.split())}"
+    if os.environ.get("GOTOOLCHAIN") in ("local", "path"):
+        raise GoFailed(f"{too_old}, and the variable GOTOOLCHAIN forbids a download")
+    tell(f"pubsub: {found} is too old; fetching {name} into Go's module cache", end=" ")
+    module = f"golang.org/toolchain@v0.0.1-{name}"
+    # Go asks the database only for a system that toolchain.sum lacks. No setting may skip that.
+    database = {"GOSUMDB": "sum.golang.org", "GONOSUMDB": "none"}
+    try:
+        answer = call_go("go", "mod", "download", "-json", module, cwd=scratch, **database)
+        root = Path(json.loads(answer)["Dir"])
+        # Modules have no file modes. bin/go is last, since Go takes it as a sign for all others.
+        for program in (*root.glob("pkg/tool/*/*"), root / "bin/gofmt", root / "bin/go"):
+            if not os.access(program, os.X_OK):
+                program.chmod(program.stat().st_mode | 0o111)
+    except (GoFailed, OSError) as error:
+        raise GoFailed(f"{too_old}, and cannot fetch it: {error}") from error
+    return root
+
+
+def run_go(library: Path) -> str:
     """Build the Raft library; return why that has failed, or ``""``."""
     if not shutil.which("go"):
         return "there is no program go"
-    tell("pubsub: building the Raft library with Go; the first time takes a minute", end=" ")
-    # Go writes a C header beside it
-    built = temporary.absolute() / library.name
-    built.parent.mkdir(parents=True, exist_ok=True)
     options = ["-buildmode=c-shared", "-buildvcs=false", "-trimpath", "-ldflags=-s -w"]
-    done = subprocess.run(
-        ["go", "build", *options, "-o", built, "."],
-        cwd=HERE / ENGINE,
-        # Without a C compiler, Go would leave out the binding and not name the cause.
-        env={**os.environ, "CGO_ENABLED": "1", "GOWORK": "off"},
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-        errors="replace",
-    )
-    print(done.stdout, end="", file=sys.stderr)
-    if done.returncode:
-        last = " ".join(done.stdout.strip().rpartition("\n")[2].split())
-        return f"go failed with exit status {done.returncode}: {last}".removesuffix(": ")
-    shutil.move(built, library)
+    with tempfile.TemporaryDirectory() as scratch:
+        # Go writes a C header beside it
+        built = Path(scratch, library.name)
+        try:
+            go, variables = "go", {}
+            if root := fetch_toolchain(Path(scratch)):
+                go, variables = root / "bin/go", {"GOROOT": str(root), "GOTOOLCHAIN": "local"}
+            tell("pubsub: building the Raft library with Go; the first time takes a minute", " ")
+            call_go(go, "build", *options, "-o", built, ".", cwd=HERE / ENGINE, **variables)
+        except GoFailed as error:
+            return str(error)
+        shutil.move(built, library)
     return ""
 
 
-def build_raft(root: Path, temporary: Path, *, force: bool) -> None:
+def advice_for(tools: str) -> str:
+    command = runpy.run_path(str(HERE / "pubsub" / "extensions.py"))["tools_command"]()
+    return f"It needs {tools}: {command}".removesuffix(": ")
+
+
+def build_raft(root: Path, *, force: bool) -> None:
     """Put the Raft library below a directory, or a note that says why it is missing."""
     library, note = root / RAFT_LIBRARY, root / RAFT_FAILURE
     sources = [*(HERE / ENGINE).glob("*.go"), *(HERE / ENGINE).glob("go.*")]
@@ -311,22 +389,19 @@ def build_raft(root: Path, temporary: Path, *, force: bool) -> None:
     if RAFT_WANTED == "no":
         note.write_text(f"{RAFT_UNWANTED}\n", encoding="utf-8")
         return
-    reason = run_go(library, temporary)
+    reason = run_go(library)
     if not reason:
         return
-    advice = (
-        "To build it, install Go 1.26 or newer (https://go.dev/dl/) and a C compiler, then install "
-        "pubsub again."
-    )
+    advice = advice_for("Go 1.19 or newer and a C compiler")
     if RAFT_WANTED == "yes":
         raise SystemExit(
             f"pubsub: the Raft library could not be built: {reason}\n"
-            f"  {advice} To do without it, set PUBSUB_RAFT=no."
+            f"  {advice}\n  To do without it, set PUBSUB_RAFT=no."
         )
     note.write_text(f"{reason}\n", encoding="utf-8")
     tell(
         "pubsub: the Raft library could not be built; the server works without it, but refuses "
-        f"JetStream in a cluster.\n  Reason: {reason}\n  {advice}"
+        f"JetStream in a cluster.\n  Reason: {reason}\n  {advice}\n  {REBUILD}"
     )
 
 
@@ -347,7 +422,7 @@ class BuildExtensions(build_ext):
 
     def run(self) -> None:
         root = HERE if self.inplace else Path(self.build_lib)
-        build_raft(root, Path(self.build_temp), force=bool(self.force))
+        build_raft(root, force=bool(self.force))
         if self.inplace and not self.force:
             self.keep_current_modules()
         super().run()
@@ -418,11 +493,11 @@ class BuildExtensions(build_ext):
             reason = self.failures[0]
             note.parent.mkdir(parents=True, exist_ok=True)
             note.write_text(f"{reason}\n", encoding="utf-8")
+            advice = advice_for("a C compiler and Python's headers")
             tell(
                 "pubsub: the compiled router could not be built; the server works without it, but "
                 f"handles fewer messages per second.\n  Reason: {reason}\n"
-                "  To build it, install a C compiler and Python's header files (on Debian and "
-                "Ubuntu: apt-get install gcc python3-dev), then install pubsub again."
+                f"  {advice}\n  {REBUILD}"
             )
 
 
@@ -492,6 +567,13 @@ TEST = [
 DOCS = ["sphinx>=7", "furo"]
 # the pictures
 BENCH = ["matplotlib"]
+
+# Installers ask for the metadata before they build the dependencies.
+if "dist_info" in sys.argv and (sys.platform, platform.machine()) == ("darwin", "x86_64"):
+    tell(
+        "pubsub: cryptography has no wheel for Intel Macs, and building it needs Rust and OpenSSL. "
+        "See docs/howto/install.rst."
+    )
 
 setup(
     name="txpubsub",

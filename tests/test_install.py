@@ -153,6 +153,8 @@ def test_make_run_installs_once_and_serves_streams(clone: Path, free_port) -> No
             make.terminate()
             make.communicate(timeout=PATIENCE)
     assert "installing the libraries" in log
+    assert "the Raft library was not built (PUBSUB_EXTENSIONS=no)" in log
+    assert f"PUBSUB_RAFT=yes make -C {clone} compile\n" in log
     assert any((clone / "data").iterdir())
     assert "pip" not in run("make", "-C", clone, "--dry-run", "run").replace(str(clone), "")
     (clone / "setup.py").touch()

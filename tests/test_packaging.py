@@ -7,6 +7,7 @@ import importlib
 import inspect
 import os
 import re
+import runpy
 import shutil
 import subprocess
 import sys
@@ -15,6 +16,7 @@ import zipfile
 from importlib.machinery import EXTENSION_SUFFIXES
 from importlib.metadata import distribution
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -101,7 +103,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, set[str]]:
 def test_sdist_has_every_source(sdist: set[str]) -> None:
     """Without a .pxd, the wheel built from the sdist would be untyped and slow."""
     assert _sources(".py", ".pyx", ".pxd", ".pyi", ".h") | PAGE <= sdist
-    assert _sources(".go", "go.mod", "go.sum", "LICENSES.txt") <= sdist
+    assert _sources(".go", "go.mod", ".sum", "LICENSES.txt") <= sdist
     assert {*PLUGINS, "pubsub/py.typed", "LICENSE"} <= sdist
 
 
@@ -257,13 +259,16 @@ WORKING_GO = 'while [ "$1" != -o ]; do shift; done; echo library > "$2"'
 FAILING_GO = "echo 'go: downloading'; echo 'go: no network' >&2; exit 3"
 
 
-def _with_go(tree: Path, script: str | None, wanted: str) -> dict[str, str]:
+def _with_go(
+    tree: Path, script: str | None, wanted: str, host: str = "go1.26.0 linux amd64"
+) -> dict[str, str]:
     """An environment whose only program is this one in place of Go."""
     programs = tree.parent / "programs"
     shutil.rmtree(programs, ignore_errors=True)
     programs.mkdir()
     if script is not None:
-        (programs / "go").write_text(f"#!/bin/sh\n{script}\n")
+        answer = f"[ $1 != env ] || {{ printf '%s\\n' {host}; exit; }}"
+        (programs / "go").write_text(f"#!/bin/sh\n{answer}\n{script}\n")
         (programs / "go").chmod(0o755)
     return {"PATH": str(programs), "PUBSUB_RAFT": wanted}
 
@@ -314,6 +319,62 @@ def test_checkout_builds_the_raft_library_when_its_source_has_changed(tmp_path: 
     assert status == 1
     assert "the Raft library could not be built: there is no program go" in output
     assert not built.exists(), "an outdated library may disagree with the Python code"
+
+
+def _setup(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
+    """Run setup.py without building, and return its names."""
+    monkeypatch.setenv("PUBSUB_EXTENSIONS", "no")
+    monkeypatch.setattr("setuptools.setup", lambda **_: None)
+    # On a terminal, setup.py writes only to standard error.
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+    return runpy.run_path(str(ROOT / "setup.py"))
+
+
+@pytest.mark.parametrize(
+    ("host", "toolchain", "result"),
+    [
+        ("go1.26.0 linux amd64", "", "library"),
+        ("'go1.100.1 (Red Hat 1.100.1-1)' plan9 amd64", "local", "library"),
+        ("go1.19.8 linux amd64", "", "pinned"),
+        ("go1.22.2 linux arm64", "auto", "pinned"),
+        ("go1.25.9 darwin arm64", "", "pinned"),
+        ("go1.25.9 linux amd64", "local", "GOTOOLCHAIN forbids a download"),
+        ("go1.25.9 plan9 amd64", "", "pinned"),
+    ],
+)
+def test_only_an_old_go_fetches_the_pinned_toolchain(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, host: str, toolchain: str, result: str
+) -> None:
+    """test_debian.py has a real download, and one with a wrong checksum."""
+    run_go = _setup(monkeypatch)["run_go"]
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin/gofmt").touch()
+    (tmp_path / "bin/go").write_text(f"#!/bin/sh\n{WORKING_GO.replace('library', 'pinned')}")
+    download = f"""[ $GOSUMDB != off ] && echo '{{"Dir": "{tmp_path}"}}'"""
+    script = f"if [ $1 = mod ]; then {download}; else {WORKING_GO}; fi"
+    monkeypatch.setenv("PATH", _with_go(tmp_path / "tree", script, "yes", host)["PATH"])
+    monkeypatch.setenv("GOTOOLCHAIN", toolchain)
+    monkeypatch.setenv("GOSUMDB", "off")
+    assert result in (run_go(tmp_path / "built") or (tmp_path / "built").read_text().split())
+
+
+def test_checksums_are_those_of_the_pinned_release_of_go() -> None:
+    """Go 1.21 and 1.22 take the name literally, so it needs all three numbers."""
+    pinned = re.search(r"^toolchain (go1\.\d+\.\d+)$", (ROOT / ENGINE / "go.mod").read_text(), re.M)
+    sums = (ROOT / ENGINE / "toolchain.sum").read_text()
+    assert {*re.findall(r"-(go[\d.]+)\.", sums)} == {pinned[1]}
+
+
+@pytest.mark.parametrize("machine", ["x86_64", "arm64"])
+def test_intel_mac_is_told_what_cryptography_needs(machine: str, monkeypatch, capsys) -> None:
+    # The first run imports the libraries for the real system.
+    _setup(monkeypatch)
+    with monkeypatch.context() as mac:
+        mac.setattr(sys, "argv", ["setup.py", "dist_info"])
+        mac.setattr(sys, "platform", "darwin")
+        mac.setattr("platform.machine", lambda: machine)
+        _setup(mac)
+    assert ("Rust and OpenSSL" in capsys.readouterr().err) == (machine == "x86_64")
 
 
 def test_raft_library_is_there_if_it_is_required() -> None:

@@ -62,7 +62,7 @@ NO_REPEATS = (
 #: The last two are skipped outside of their tox environments.
 RELEASE = ("bench", "sanitize", "docs/test_long_commands.py")
 #: Their slow tests build and install distributions, and belong to ``release``.
-PACKAGING = ("test_install.py", "test_onefile.py", "test_packaging.py")
+PACKAGING = ("test_debian.py", "test_install.py", "test_onefile.py", "test_packaging.py")
 
 
 def _is_within(name: str, *entries: str) -> bool:
