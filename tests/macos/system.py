@@ -36,12 +36,21 @@ def install() -> None:
         for name in names:
             vars(module).pop(name, None)
     socket.TCP_KEEPALIVE = vars(socket).pop("TCP_KEEPIDLE")
-    for name in "accepting", "poller":
-        sys.modules[f"pubsub.router.native.{name}"] = None
+    sys.meta_path.insert(0, _UnbuiltModules)
     # Like the original, this is no Python call, which some tests count, and no method in a class.
-    time.monotonic = map(float(-SLEPT).__add__, iter(time.monotonic, None)).__next__
+    readings = map(float(-SLEPT).__add__, iter(time.monotonic, None))
+    time.monotonic = update_wrapper(partial(next, readings), time.monotonic)
     _hide_kernel_files()
     _restrict_sockets()
+
+
+class _UnbuiltModules:
+    """Hides the compiled modules that are built only on Linux."""
+
+    @staticmethod
+    def find_spec(name, path=None, target=None) -> None:
+        if name in ("pubsub.router.native.accepting", "pubsub.router.native.poller"):
+            raise ModuleNotFoundError(f"No module named {name!r}", name=name)
 
 
 def _rename_platform() -> None:

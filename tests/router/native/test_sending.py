@@ -31,7 +31,7 @@ class Devices:
 
 
 @pytest.fixture
-def devices(sockets: Sockets) -> Devices:
+def devices(many_descriptors: None, sockets: Sockets) -> Devices:
     return Devices(sockets)
 
 
