@@ -7,7 +7,7 @@ deliveries. The consumer is gone only if the refusal arrives before any of them.
 
 from __future__ import annotations
 
-__all__ = ["Liveness"]
+__all__ = ["OriginLiveness"]
 
 #: Seconds without any message after which the consumer is created again, and the number of missing
 #: heartbeats if these take longer.
@@ -22,7 +22,7 @@ _STALLED = 3
 _BURST = 0.5
 
 
-class Liveness:
+class OriginLiveness:
     """The liveness of one reader's consumers. All times are seconds of a monotonic clock.
 
     :ivar heard: when the origin has last sent anything; ``None`` for never.

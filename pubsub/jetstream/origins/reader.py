@@ -51,7 +51,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.limits import MAX_SEQ
 from pubsub.jetstream.origins.held import BlockedOrigins, HeldMessages
 from pubsub.jetstream.origins.identity import SHARED
-from pubsub.jetstream.origins.liveness import Liveness
+from pubsub.jetstream.origins.liveness import OriginLiveness
 from pubsub.jetstream.origins.names import Delivered, read_delivered
 from pubsub.jetstream.origins.requests import LEVELS, ConsumerAnswer, OriginStart
 from pubsub.jetstream.origins.retries import RetryPolicy
@@ -161,7 +161,7 @@ class OriginReader:
         self._inbox = self._probe_reply = b""
         self._requested_name = ""
         self._level = LEVELS[0]
-        self._retries, self._liveness = RetryPolicy(), Liveness()
+        self._retries, self._liveness = RetryPolicy(), OriginLiveness()
         #: whether the origin checks positions, and so also knows rare heartbeats
         self._is_checked = False
         #: whether messages after the held ones were dropped, and whether a mirror has passed some
