@@ -30,8 +30,8 @@ STRAINS = ("nothing", "long_links", "equally_slow_disks", "upload", "large_messa
 
 #: Seconds after which a fault of one server must not matter any more.
 _BOUND = 10.0
-#: A leader whose disk makes progress also waits for two commits, each behind another sync.
-_HANDOVER_SYNCS = 4
+#: Seconds that a handover may add to this. The small files of simulations need many syncs.
+_HANDOVER = 40.0
 #: Seconds in which a prompt answer arrives: less than one sync of a slow disk takes.
 _PROMPT = 0.5
 #: Seconds after a hand-over in which an election counts as planned.
@@ -40,6 +40,11 @@ _PLANNED = 15.0
 
 def _succeeded(answers: list[Received]) -> bool:
     return any(each.payload and "error" not in each.json for each in answers)
+
+
+def _is_handing_over(machine: Machine) -> bool:
+    replicas = machine.server.jetstream.cluster.homes.replicas()
+    return any(each._handover._is_resigning for each in replicas if each.account_name == "B")
 
 
 class Trial:
@@ -112,11 +117,12 @@ class Trial:
         client = self._cluster.client(self._chance.choice(self._cluster.others(faulty)), "B")
         config = {"name": "BULK", "subjects": ["BULK.>"], "num_replicas": 3}
         end, prompt, late = self._now + _BOUND, 0, 0
-        if (sync := faulty.disk_seconds("")) < math.inf:
-            end += _HANDOVER_SYNCS * sync
         while prompt < 4:
             self.meanwhile()
             began = self._now
+            # A handover from a disk that makes progress waits for its commits, as none may be lost.
+            is_slow = 0 < faulty.disk_seconds("") < math.inf
+            is_excused = is_slow and began < end + _HANDOVER and _is_handing_over(faulty)
             update = json.dumps(config | {"description": str(began)}).encode()
             published = client.begin("PROBE.a")
             updated = client.begin("$JS.API.STREAM.UPDATE.BULK", update)
@@ -127,7 +133,7 @@ class Trial:
                 prompt += 1
             else:
                 # one may meet a planned hand-over, or bad luck with all delays
-                prompt, late = 0, late + (began > end)
+                prompt, late = 0, late + (began > end and not is_excused)
                 what = f"an update gets {updated}" if is_prompt else "a publish is late"
                 require(late < 2, 17, f"{what}, although only {faulty} has had a fault, for long")
 

@@ -73,8 +73,6 @@ _DOUBTS = {
 _PATIENCE, _HURRY = 2.0, 0.3
 #: Seconds to wait where giving up loses messages: for the stream's backlog, and for the election.
 _BACKLOG = 10.0
-#: Seconds for either on a slow disk: some syncs that are almost long enough to count as hung.
-_SLOW = 15.0
 #: Seconds that a tap lasts: enough for all steps on overloaded servers.
 _LIFETIME = 60.0
 #: The waiting pulls that move with a stream, in one turn. If there are more, all get a status.
@@ -112,9 +110,17 @@ class Handover:
         )
 
     def _soon(self, condition: Callable[[], object], seconds: float = _PATIENCE) -> Deferred[bool]:
-        if self._site.host.is_slow:
-            seconds = _HURRY if self._site.host.is_hung else _SLOW
+        host = self._site.host
+        seconds = _HURRY if host.is_slow and host.is_hung else seconds
         return wait_until(self._site.clock, condition, seconds)
+
+    async def _after_commits(self, condition: Callable[[], object], seconds: float) -> bool:
+        """The same, but wait for a slow disk as long as it makes progress."""
+        host = self._site.host
+        await wait_until(
+            self._site.clock, lambda: condition() or host.is_hung or not host.is_slow, _LIFETIME
+        )
+        return await self._soon(condition, seconds)
 
     def _begin(self, steps: Steps[Result]) -> Deferred[Result]:
         return self._site.slices.begin(urgently(self._site.clock, steps))
@@ -204,7 +210,9 @@ class Handover:
         hosted.stream.context.work.run_request(hold).addErrback(lambda it: it.trap(ApiError))
         try:
             # the stream may still be replaying the previous handover
-            if not await self._soon(lambda: (is_held and self.tap is None) or not replica.hosted):
+            if not await self._after_commits(
+                lambda: (is_held and self.tap is None) or not replica.hosted, _PATIENCE
+            ):
                 if may_begin is not None or self.tap is not None:
                     return False
                 self._warn("a request about the stream does not end")
@@ -303,7 +311,7 @@ class Handover:
         replica, stream = self._replica, hosted.stream
         digests, early = tap.cut(entrances)
         drained = self._site.slices.run(hosted.drained())
-        await self._soon(lambda: stream.context.closed or drained.called, _BACKLOG)
+        await self._after_commits(lambda: stream.context.closed or drained.called, _BACKLOG)
         if drained.called:
             await self._soon(lambda: stream.context.closed or self._successor([successor]))
         if replica.hosted is not hosted:
