@@ -318,9 +318,9 @@ class OriginReader:
     def _position(self) -> int:
         """The sequence that the origin must have reached; 0 if that is unknown."""
         copier = self._copier
-        is_reached = (
-            copier.identity or copier.epochs
-        ) and copier.seq >= copier.source.opt_start_seq
+        # The configured start may be ahead of the origin. A restore can move the position below it.
+        is_at_start = copier.seq + 1 == copier.source.opt_start_seq and not copier.landmark.seq
+        is_reached = (copier.identity or copier.epochs) and not is_at_start
         # a migration lets a stream be ahead of its local origin, which has no epochs then
         seq: int = copier.seq if self._is_external or copier.epochs else copier.landmark.seq
         return seq if is_reached and not copier.obstacle else 0

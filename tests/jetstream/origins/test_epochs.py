@@ -170,6 +170,18 @@ def test_restarts_repeat_nothing_and_keep_few_epochs(
     assert (pair.copies, pair.error, pair.logged("was restored")) == (pair.sent, "", 0)
 
 
+@pytest.mark.parametrize("count", [1, 3])
+def test_restores_below_the_configured_start_are_detected(pair: Pair, count: int) -> None:
+    pair.start()
+    pair.store(1)
+    image = pair.save()
+    pair.store(4)
+    pair.copy(sources=[_SITE | {"opt_start_seq": 5}])
+    for _ in range(2):
+        pair.restore(deepcopy(image), count)
+    assert (pair.copies, pair.logged("was restored")) == (pair.sent[4:], 2)
+
+
 def test_sequences_that_a_purge_skips_are_no_restore(pair: Pair) -> None:
     pair.start()
     pair.copy(mirror=_SITE)
