@@ -30,6 +30,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from zope.interface import Attribute, Interface
 
 from pubsub.router_interfaces import (
+    IDeliverySteps,
     IInterestListener,
     ILink,
     ILinkExtras,
@@ -103,6 +104,7 @@ __all__ = [
     "IClient",
     "IClientObserver",
     "IConnectionHook",
+    "IDeliverySteps",
     "IEditingRouter",
     "IHeaderEditor",
     "IInterestListener",

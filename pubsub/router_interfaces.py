@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from pubsub.steps import Steps
 
 __all__ = [
+    "IDeliverySteps",
     "IInterestListener",
     "ILink",
     "ILinkExtras",
@@ -169,6 +170,15 @@ class ILinkExtras(Interface):
         The router may do other work between two of them. The iterator yields every subscription
         that exists from its start to its end; it may yield one twice.
         """
+
+
+class IDeliverySteps(Interface):
+    """A router that can spread the delivery of one message over several turns. Without this, a
+    stream can lose such a message during a handover, or store it twice."""
+
+    def advance_delivery() -> bool:
+        """Continue an interrupted delivery for at most a turn; return whether there was one.
+        Messages that wait behind it do not begin, and no input is parsed."""
 
 
 class ISenderReports(Interface):

@@ -50,6 +50,7 @@ from pubsub.steps import wait_until
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
+    from pubsub.cluster.deliveries import InterruptedDeliveries
     from pubsub.cluster.round_trips import SynchronizedConnection
     from pubsub.connection.deadlines import Deadlines
 
@@ -104,10 +105,11 @@ class MarkerRelay:
         server_id: str,
         clock: IReactorTime,
         deadlines: Deadlines,
+        deliveries: InterruptedDeliveries,
         *,
         has_workers: bool,
     ) -> None:
-        self.sources = sources
+        self.sources, self.deliveries = sources, deliveries
         self.watchers: dict[bytes, Callable[[Any, bytes, bytes], object]] = {}
         self._clock, self._deadlines = clock, deadlines
         self._id, self._has_workers = server_id[-12:].encode(), has_workers
@@ -246,6 +248,7 @@ class MarkerRelay:
     def _mark(self, token: bytes) -> None:
         if token in self._tokens and not self._tokens[token].is_marked:
             self._tokens[token].is_marked = True
+            self.deliveries.complete()
             self._pass_on(None, b"", self._id, token)
 
     def _pass_on(

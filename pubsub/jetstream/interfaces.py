@@ -90,6 +90,10 @@ class LinkFlush(Protocol):
         :return: whether all have answered in time, and whether all can write such markers.
         """
 
+    def complete_deliveries(self) -> None:
+        """Complete the deliveries that the router has interrupted. A stream and a tap may change
+        places only between two messages."""
+
     def hubs(self) -> Collection[object]:
         """The connections of this server to hubs."""
 

@@ -49,6 +49,10 @@ class InterestFlush:
         assert relay is not None
         return relay
 
+    def complete_deliveries(self) -> None:
+        """See :mod:`pubsub.cluster.deliveries`."""
+        self.relay.deliveries.complete()
+
     def hubs(self) -> list[SynchronizedConnection]:
         """The connections of this server to hubs."""
         return [each for each in self.relay.sources() if each.kind is LEAFNODE]

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from twisted.internet.defer import gatherResults
 
+from pubsub.cluster.deliveries import InterruptedDeliveries
 from pubsub.cluster.local_interest import LocalInterest
 from pubsub.cluster.relay import MarkerRelay
 from pubsub.errors import ClosedState
@@ -83,7 +84,12 @@ class ServerLinks(ServerPart):
         self.cluster.name.listen(self._renamed)
         table = self.gateways.table
         relay = MarkerRelay(
-            self._sources, access.server_id, clients.clock, clients.deadlines, has_workers=shared
+            self._sources,
+            access.server_id,
+            clients.clock,
+            clients.deadlines,
+            InterruptedDeliveries(self.cluster.context.router, clients.clock),
+            has_workers=shared,
         )
         self.cluster.context.relay = relay
         if self.leafs.context is not None:

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from pubsub.interfaces import PeerKind
+from pubsub.interfaces import IDeliverySteps, PeerKind
 from tests.router.recording import QUIET, World
 from tests.router.test_turns import Turns
 
@@ -53,6 +53,24 @@ def test_another_link_is_answered_during_a_delivery(stepwise: World, turns: Turn
     turns.finish()
     assert received(stepwise, "reader") == [(sid, b"x") for sid in range(1, 6)]
     assert stepwise.output("publisher") == b"PONG\r\n"
+
+
+@pytest.mark.parametrize("closes", [False, True])
+def test_only_interrupted_deliveries_are_advanced(
+    stepwise: World, turns: Turns, closes: bool
+) -> None:
+    subscribe(stepwise, "reader", *[b"a"] * 5)
+    for name in "one", "two":
+        stepwise.attach(name)
+        stepwise.feed(name, b"PUB a 1\r\nx\r\nPUB a 1\r\ny\r\nPING\r\n")
+    if closes:
+        stepwise.peers["one"].link.close()
+    while IDeliverySteps(stepwise.router).advance_delivery():
+        stepwise.router.flush()
+    assert [payload for _, payload in received(stepwise, "reader")] == [b"x"] * 10
+    turns.finish()
+    assert len(received(stepwise, "reader")) == (15 if closes else 20)
+    assert stepwise.output("two") == b"PONG\r\n"
 
 
 def test_all_subscribers_get_the_messages_of_a_publisher_in_order(

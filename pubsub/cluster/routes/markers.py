@@ -29,12 +29,15 @@ _LONGEST: Final = 32
 class RouteMarkers:
     """Sends and receives the markers of one server.
 
+    :param prepare: called before this server writes a marker.
     :ivar watchers: by token; called with the route of each marker, and ``None`` for this server's.
     """
 
-    def __init__(self, routes: Callable[[], Iterable[RouteProtocol]]) -> None:
+    def __init__(
+        self, routes: Callable[[], Iterable[RouteProtocol]], prepare: Callable[[], object]
+    ) -> None:
         self.watchers: dict[bytes, Callable[[object], object]] = {}
-        self._routes = routes
+        self._routes, self._prepare = routes, prepare
         self._sent: OrderedDict[bytes, None] = OrderedDict()
 
     def send(self, token: bytes) -> None:
@@ -44,6 +47,7 @@ class RouteMarkers:
         self._sent[token] = None
         if len(self._sent) > _REMEMBERED:
             self._sent.popitem(last=False)
+        self._prepare()
         for route in self._routes():
             route.send(b"RS- %b%b%b\r\n" % (b"" if route.account else b"$G ", MARKER, token))
         if token in self.watchers:

@@ -91,7 +91,11 @@ class RouteTable(ConnectionTable["RouteProtocol"]):
         self.resolved: dict[RouteUrl, list[RouteUrl]] = {}
         self.reached: dict[RouteUrl, str] = {}
         self.listeners: list[Callable[[str, bool], object]] = []
-        self.markers = RouteMarkers(self.routes)
+        self.markers = RouteMarkers(self.routes, self._complete_deliveries)
+
+    def _complete_deliveries(self) -> None:
+        if self.context.relay is not None:
+            self.context.relay.deliveries.complete()
 
     def configured(self) -> list[RouteUrl]:
         """The servers of ``routes``; a host name stands for each of its addresses."""

@@ -309,6 +309,7 @@ class Handover:
     ) -> None:
         """Let the stream finish what it has taken, and write the record. It has to stop next."""
         replica, stream = self._replica, hosted.stream
+        self._site.taps.links.complete_deliveries()
         digests, early = tap.cut(entrances)
         drained = self._site.slices.run(hosted.drained())
         await self._after_commits(lambda: stream.context.closed or drained.called, _BACKLOG)
@@ -418,6 +419,7 @@ class Handover:
             if not (yield from tap.skip(*digests)):
                 self._warn_of_duplicates()
         stream.fast_batches.restore(record["batches"])
+        self._site.taps.links.complete_deliveries()
         # a get that is in flight names the queue group only if the tap is in it
         complete(hosted.subscribe(alone=(get_subjects(stream.name)[0], b"") in tap.sids))
         tap.replay(hosted.own_entrances())
@@ -426,6 +428,7 @@ class Handover:
                 if clients and name in clients:
                     target = consumer.sender.push or consumer.sender.pulls
                     target.restore(clients[name], tap.opened)
+                self._site.taps.links.complete_deliveries()
                 hosted.subscribe_consumer(consumer)
                 tap.replay(hosted.consumer_entrances(name))
                 consumer.wake()
@@ -434,6 +437,7 @@ class Handover:
             yield from hosted.pullers.notify()
 
     def _finish(self, tap: Tap, entrances: Sequence[Entrance]) -> None:
+        self._site.taps.links.complete_deliveries()
         if self.tap is tap:
             tap.replay(entrances)
             self.end(refuse=True)

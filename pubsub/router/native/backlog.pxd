@@ -3,7 +3,7 @@ from libc.stdint cimport uint64_t
 
 from pubsub.router.native.long_delivery cimport LongDelivery
 from pubsub.router.native.no_responders cimport OpenRequest
-from pubsub.router.native.types cimport Account, Conn, Message, Result
+from pubsub.router.native.types cimport Account, Conn, Core, Message, Result
 
 # The messages of a link that later turns deliver.
 cdef struct Backlog:
@@ -24,5 +24,6 @@ cdef int deliver_long(
 ) except -1
 cdef int postpone(Account* account, Conn* origin, Message* message) except -1
 cdef int deliver_more(Conn* conn) except -1
+cdef bint advance_interrupted(Core* core) except -1
 cdef object waiting_numbers(Conn* conn)
 cdef void drop_backlog(Conn* conn) noexcept

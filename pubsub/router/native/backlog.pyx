@@ -93,16 +93,11 @@ cdef int postpone(Account* account, Conn* origin, Message* m) except -1:
 cdef int deliver_more(Conn* conn) except -1:
     """Continue with the backlog of a link until the slice is over."""
     cdef Backlog* backlog = <Backlog*>conn.backlog
-    cdef LongDelivery* delivery
     if backlog.running:
         return 0
     try:
         while backlog.first != NULL:
-            delivery = backlog.first
-            backlog.first = delivery.next
-            backlog.size -= delivery.size
-            note_waiting(conn, backlog.first != NULL)
-            if run(backlog, delivery) < 0:
+            if run(backlog, take_first(backlog, conn)) < 0:
                 break
             spend(conn.core, COPYING)
             if slice_over(conn.core):
@@ -110,6 +105,28 @@ cdef int deliver_more(Conn* conn) except -1:
     finally:
         settle(conn)
     return 0
+
+
+cdef bint advance_interrupted(Core* core) except -1:
+    """Continue one delivery that has begun; return whether there was one.
+
+    Its link keeps its place among the waiting ones, and settles the backlog in its turn.
+    """
+    cdef Conn* conn = core.waiting_head
+    cdef Backlog* backlog = NULL
+    while conn != NULL:
+        backlog = <Backlog*>conn.backlog
+        if backlog != NULL and backlog.first != NULL and backlog.first.begun:
+            break
+        conn = conn.waiting_next
+    if conn == NULL:
+        return False
+    core.units = core.units_per_clock_read
+    try:
+        run(backlog, take_first(backlog, conn))
+    finally:
+        note_waiting(conn, backlog.first != NULL)
+    return True
 
 
 cdef object waiting_numbers(Conn* conn):
@@ -151,6 +168,15 @@ cdef void note_waiting(Conn* conn, bint some) noexcept:
     conn.behind = some
     if not conn.capabilities & PARSED:
         conn.account.behind = some
+
+
+cdef LongDelivery* take_first(Backlog* backlog, Conn* conn) noexcept:
+    """Take the first delivery out of the list, which has one."""
+    cdef LongDelivery* delivery = backlog.first
+    backlog.first = delivery.next
+    backlog.size -= delivery.size
+    note_waiting(conn, backlog.first != NULL)
+    return delivery
 
 
 cdef int settle(Conn* conn) except -1:

@@ -15,11 +15,12 @@ from libc.stdlib cimport free, malloc
 from zope.interface import classImplements
 
 from pubsub.deprecation import deprecated
-from pubsub.interfaces import IEditingRouter, ILink, ILinkExtras, IRouter, IRouterExtras
-from pubsub.interfaces import ISenderReports, LinkCounters, LinkOptions, PeerKind, ServerPeer
+from pubsub.interfaces import IDeliverySteps, IEditingRouter, ILink, ILinkExtras, IRouter
+from pubsub.interfaces import IRouterExtras, ISenderReports, LinkCounters, LinkOptions, PeerKind
+from pubsub.interfaces import ServerPeer
 from pubsub.router.adapters import complete_handler
 from pubsub.router.native.accounts import link_order
-from pubsub.router.native.backlog cimport deliver_long, drop_backlog, postpone
+from pubsub.router.native.backlog cimport advance_interrupted, deliver_long, drop_backlog, postpone
 from pubsub.router.native.batches cimport MessageBatch
 from pubsub.router.native.deferred_free cimport assign_object, drop_deferred
 from pubsub.router.native.deferred_free cimport enter_delivery, exit_delivery
@@ -618,8 +619,11 @@ cdef class NativeRouter(NativeGateways):
                     if info.account == account:
                         yield info
 
+    def advance_delivery(self):
+        return advance_interrupted(&self.core)
+
 
 DEFAULT_OPTIONS = LinkOptions()
 DEFAULT_PEER = ServerPeer()
 classImplements(NativeLink, ILink, ILinkExtras, ISenderReports)
-classImplements(NativeRouter, IRouter, IRouterExtras, IEditingRouter)
+classImplements(NativeRouter, IRouter, IRouterExtras, IEditingRouter, IDeliverySteps)

@@ -111,7 +111,7 @@ class LongDelivery:
     :ivar counted: whether it belongs to the request of its backlog.
     """
 
-    __slots__ = ("_router", "_steps", "_trace", "counted", "number", "size")
+    __slots__ = ("_router", "_steps", "_trace", "counted", "has_begun", "number", "size")
 
     def __init__(
         self,
@@ -130,6 +130,7 @@ class LongDelivery:
         self.number = router.next_serial()
         self.size = _OBJECTS + len(message.subject) + len(message.reply) + len(payload)
         self.counted = bool(message.via)
+        self.has_begun = False
 
     def _deliver(
         self,
@@ -152,6 +153,7 @@ class LongDelivery:
     def run(self) -> int | None:
         """Continue until the slice is over; return the number of deliveries if it is finished."""
         router, finished = self._router, True
+        self.has_begun = True
         before, router.trace = router.trace, self._trace
         try:
             while True:
@@ -241,12 +243,23 @@ class Backlog:
         turns.begin_slice()
         try:
             while self._deliveries:
-                delivery = self._deliveries.popleft()
-                self._size -= delivery.size
-                if self._run(delivery) is None or turns.slice_over():
+                if self._run(self._take_first()) is None or turns.slice_over():
                     break
         finally:
             self._settle()
+
+    def advance(self) -> bool:
+        """Continue the first delivery if it has begun; return whether it has. The owner keeps its
+        place among the waiting ones, and settles the backlog in its turn."""
+        if not (self._deliveries and self._deliveries[0].has_begun):
+            return False
+        self._run(self._take_first())
+        return True
+
+    def _take_first(self) -> LongDelivery:
+        delivery = self._deliveries.popleft()
+        self._size -= delivery.size
+        return delivery
 
     def serving_failed(self) -> None:
         """Log the exception. The remaining messages are delivered in later turns."""

@@ -18,6 +18,9 @@ class Waiting(Protocol):
     def serve(self) -> None:
         """Continue its work for one slice."""
 
+    def advance(self) -> bool:
+        """Continue only an interrupted delivery; return whether there was one."""
+
     def serving_failed(self) -> None:
         """Handle the exception that :meth:`serve` has just raised."""
 

@@ -306,6 +306,14 @@ class PythonLink(Link):
             self.throttled = self.waiting
             self.handler.throttle(self.waiting)
 
+    def advance(self) -> bool:
+        """Continue an interrupted delivery, and parse nothing; return whether there was one."""
+        parsing, self.parsing = self.parsing, True
+        try:
+            return self.undelivered is not None and self.undelivered.advance()
+        finally:
+            self.parsing = parsing
+
     def serving_failed(self) -> None:
         """Log the exception, and have the link closed: a part of its input is lost."""
         self._log.failure("Serving {cid} failed", cid=self.cid)

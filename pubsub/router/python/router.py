@@ -14,6 +14,7 @@ from zope.interface import implementer
 
 from pubsub.interfaces import (
     GatewayNames,
+    IDeliverySteps,
     IEditingRouter,
     IHeaderEditor,
     IInterestListener,
@@ -71,7 +72,7 @@ _NOTHING = TrafficCounters(0, 0, 0, 0)
 _PROMPT = 64
 
 
-@implementer(IRouter, IRouterExtras, IEditingRouter)
+@implementer(IRouter, IDeliverySteps, IRouterExtras, IEditingRouter)
 class PythonRouter(Router):
     """See :class:`~pubsub.interfaces.IRouter`.
 
@@ -364,6 +365,10 @@ class PythonRouter(Router):
         """See :meth:`pubsub.interfaces.IRouterExtras.waiting_messages`."""
         backlog = self.known_account(account).undelivered
         return backlog.numbers() if backlog else range(0)
+
+    def advance_delivery(self) -> bool:
+        """See :class:`pubsub.interfaces.IDeliverySteps`."""
+        return any(each.advance() for each in self.turns.waiting)
 
     def share_turns(
         self, scheduler: IReactorTime | None, turn: float = TURN, units: int = 1

@@ -141,6 +141,10 @@ class Link(ABC):
         """Continue its work for one slice."""
 
     @abstractmethod
+    def advance(self) -> bool:
+        """Continue only an interrupted delivery; return whether there was one."""
+
+    @abstractmethod
     def serving_failed(self) -> None:
         """Handle the exception that :meth:`serve` has just raised."""
 
