@@ -57,7 +57,7 @@ def _run(*command: str | Path, **variables: str) -> None:
 
 def _pip_install(target: Path, *arguments: str) -> None:
     shutil.rmtree(target, ignore_errors=True)
-    options = ["--quiet", "--no-compile", "--constraint=tests/constraints.txt", "--target", target]
+    options = ["--quiet", "--constraint=tests/constraints.txt", "--target", target]
     _run(sys.executable, "-m", "pip", "install", *options, *arguments, PUBSUB_EXTENSIONS="no")
 
 
@@ -143,7 +143,8 @@ def run_tests(arguments: list[str]) -> int:
         "PYTHONDONTWRITEBYTECODE": "",
         "PYTHONPATH": str(ROOT / "tests" / "tox_site"),
     }
-    command = [write_launcher(), "-m", "pytest", *arguments]
+    # `python -m pytest` would import the checkout.
+    command = [write_launcher(), next(VENV.glob("lib/*/site-packages/bin/pytest")), *arguments]
     return subprocess.call(command, cwd=ROOT, env=environment)
 
 

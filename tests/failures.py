@@ -133,7 +133,9 @@ class _Failures:
 
     def _passes_alone(self, test: str) -> bool:
         self._show(f"RERUN {test}")
-        command = [sys.executable, "-m", "pytest", "--slow", "--color=no", test]
+        # Like this run: under tox, `-m pytest` would import the checkout instead of the wheel.
+        program = sys.argv[:1] if Path(sys.argv[0]).name == "pytest" else ["-m", "pytest"]
+        command = [sys.executable, *program, "--slow", "--color=no", test]
         done = subprocess.run(command, cwd=self._config.rootpath, stdout=subprocess.PIPE, text=True)
         # a skipped test has status 0, too
         if done.returncode or not re.search(r"\b1 passed", done.stdout):

@@ -94,8 +94,7 @@ def main(arguments: list[str]) -> int:
         "PUBSUB_EXPECT": "native",
         "PUBSUB_SANITIZED": str(BUILD / "control"),
         "PYTHONMALLOC": "malloc",  # else most objects share blocks that are never freed
-        # With tox_site, a test that is rerun does not import the checkout either.
-        "PYTHONPATH": os.pathsep.join([str(package), str(ROOT / "tests" / "tox_site")]),
+        "PYTHONPATH": str(package),
         "UBSAN_OPTIONS": UNDEFINED,
     }
     # `python -m pytest` would import the checkout, and pytest's faulthandler would hide reports.
