@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import select
 import socket
+import sys
 from collections.abc import Iterator
 from typing import Any
 
@@ -76,7 +77,7 @@ class Site(Factory):
 
 
 @pytest.fixture
-def site() -> Iterator[Site]:
+def site(many_descriptors: None) -> Iterator[Site]:
     site = Site()
     yield site
     site.port.connectionLost(connectionDone)
@@ -236,6 +237,7 @@ def test_few_begin_before_the_last_ones_have_shown_their_handshakes(site: Site) 
     assert len(site.begun) == HANDSHAKES + AMONG_HANDSHAKES
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells that a waiting peer has gone")
 def test_handshakes_that_have_begun_go_first_and_are_not_charged_for_waiting(site: Site) -> None:
     peers, pace, done = site.connect(4), HandshakePace(site.clock), []
     busy, gone, new, begun = (each.transport for each in site.begun)
