@@ -311,6 +311,8 @@ class Handover:
         replica, stream = self._replica, hosted.stream
         self._site.taps.links.complete_deliveries()
         digests, early = tap.cut(entrances)
+        if self._site.host.is_slow and (proposals := getattr(stream.store, "proposals", None)):
+            proposals.widen()
         drained = self._site.slices.run(hosted.drained())
         await self._after_commits(lambda: stream.context.closed or drained.called, _BACKLOG)
         if drained.called:

@@ -17,6 +17,8 @@ __all__ = ["Proposals"]
 #: The number of entries that are under way at most. The next ones wait, and grow meanwhile: an
 #: entry costs as much as a hundred messages.
 UNDER_WAY = 4
+#: The same for a leader that leaves a slow disk: enough for all that a stream has uncommitted.
+_WIDE = 64
 #: Commits share an entry up to this number of bytes, and this number of changed messages and
 #: deliveries: a follower applies it in a few milliseconds. A single commit is never divided.
 _SHARED_BYTES = 256 * 1024
@@ -46,6 +48,7 @@ class Proposals:
         #: rises by one for each message that is added or removed
         self._turnover = 2 * index.last_seq - index.messages
         self.size = self._under_way = 0
+        self._window = UNDER_WAY
         self.is_behind = self.is_stopped = False
 
     def add(self, commit: Commit) -> None:
@@ -67,9 +70,14 @@ class Proposals:
         self._added, self.is_behind = commit.number, True
         self.propose()
 
+    def widen(self) -> None:
+        """Let a backlog share few syncs. The usual window commits only 1 MiB with each."""
+        self._window = _WIDE
+        self.propose()
+
     def propose(self) -> None:
         """Propose the entries for which there is room."""
-        while self.is_behind and self._under_way < UNDER_WAY and not self.is_stopped:
+        while self.is_behind and self._under_way < self._window and not self.is_stopped:
             shared: list[Commit] = []
             size = work = 0
             for commit in self._queue.commits:

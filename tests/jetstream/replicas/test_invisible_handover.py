@@ -16,6 +16,7 @@ from pubsub.jetstream.consumers.pull import PullRequests
 from pubsub.jetstream.disk_watch import DiskWatch
 from pubsub.jetstream.replicas import handover
 from pubsub.jetstream.replicas.tap import Tap
+from pubsub.jetstream.store.proposals import Proposals
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams.fast_batches import FastBatches
 from tests.consensus.kit import needs_engine
@@ -274,6 +275,25 @@ def test_a_leader_with_a_slow_disk_hands_over_like_any_other(seconds, is_hurried
         is_exact = [it.json["seq"] for each in answers for it in each] == [*range(2, 301, 2)]
         assert (is_exact, bool(warnings(cluster))) == (not is_hurried, is_hurried)
         assert_clean(cluster)
+
+
+@pytest.mark.parametrize("is_widened", [True, False])
+def test_the_backlog_of_a_slow_disk_is_committed_within_the_handover(is_widened):
+    with Cluster(3) as cluster:
+        # each message fills an entry, as one of 200 kB does
+        cluster.patch.setattr("pubsub.jetstream.store.proposals._SHARED_BYTES", 1)
+        if not is_widened:
+            cluster.patch.setattr(Proposals, "widen", lambda _: None)
+        cluster.client().stream()
+        slow = cluster.leader_of()
+        client, answers = cluster.client(cluster.others(slow)[0]), []
+        slow.slow_syncs(3.0)
+        for _ in range(200):
+            answers.append(client.begin("S.a"))
+            cluster.advance(0.05)
+        cluster.until(lambda: all(answers) or warnings(cluster), 70)
+        is_exact = [it.json["seq"] for each in answers for it in each] == [*range(1, 201)]
+        assert (is_exact, not warnings(cluster)) == (is_widened, is_widened)
 
 
 def test_the_record_of_an_earlier_handover_is_not_replayed():
