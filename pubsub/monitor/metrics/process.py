@@ -9,7 +9,6 @@ from __future__ import annotations
 import gc
 import os
 import sys
-import sys
 import time
 from typing import TYPE_CHECKING, Any
 

@@ -1,6 +1,9 @@
 """All file operations of the store.
 
 The tests replace this layer by one that loses unsynced data, tears writes, and fails.
+
+This is one file because the operations and the cache of their descriptors share the rules for a
+shortage of descriptors.
 """
 
 from __future__ import annotations
