@@ -18,7 +18,7 @@ from twisted.python import usage
 
 from pubsub.config.flags import Action, CommandLine, parse_command_line
 from pubsub.config.help import usage as flags_help
-from pubsub.errors import PubSubError
+from pubsub.errors import PubSubError, UsageError
 from pubsub.extensions import build_report
 from pubsub.process.early import EarlySignals
 from pubsub.text_files import read_file
@@ -43,6 +43,7 @@ class TwistdOptions(usage.Options):
         """Read the flags. Flags such as ``--help`` print text and exit.
 
         :raises twisted.python.usage.UsageError: they are invalid.
+        :raises SystemExit: under twistd, the configuration is invalid.
         """
         refuse_windows(lambda text: SystemExit(f"{PROGRAM}: {text}"))
         try:
@@ -54,7 +55,7 @@ class TwistdOptions(usage.Options):
 
                 check_workers(parsed)
         except PubSubError as error:
-            raise usage.UsageError(str(error)) from error
+            raise self._refusal(error) from error
         action = self.command_line.action
         if action is Action.SIGNAL:
             raise usage.UsageError("twistd cannot send signals: use pubsub-server --signal")
@@ -74,7 +75,13 @@ class TwistdOptions(usage.Options):
         try:
             try_out(self.command_line.options)
         except PubSubError as error:
-            raise usage.UsageError(str(error)) from error
+            raise self._refusal(error) from error
+
+    def _refusal(self, error: PubSubError) -> BaseException:
+        # twistd prints a usage error to standard output, below all flags.
+        if isinstance(self.parent, ServerOptions) and not isinstance(error, UsageError):
+            return SystemExit(f"{PROGRAM}: {error}")
+        return usage.UsageError(str(error))
 
     def getUsage(self, width: int | None = None) -> str:
         """Return the text that twistd shows after a usage error."""

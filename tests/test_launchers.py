@@ -120,6 +120,8 @@ def test_log_limit_files_and_signals(
     ("config", "flags", "reason"),
     [
         ("", "-p {taken}", "already in use"),
+        ("prot: 1", "", "x.conf:2:1"),
+        pytest.param("pid_file: no/pid", "-t", "no/pid", marks=pytest.mark.slow),
         # The store opens in a thread, so this fails only after some turns of the reactor.
         ("pid_file: no/pid", "-js -sd store", "Could not write pidfile"),
         pytest.param("", "-l no/log", "error opening the log", marks=pytest.mark.slow),
@@ -137,6 +139,7 @@ def test_failed_start_exits_with_1(
     output = launcher.read("console") + launcher.read("twistd.log")
     assert reason in output
     assert "Traceback" not in output
+    assert "Usage:" not in output
     wait_for(lambda: not launcher.read("twistd.pid"), "the removal of the pid file")
 
 
