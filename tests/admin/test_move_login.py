@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import os
 from collections.abc import Iterator
@@ -12,15 +13,19 @@ import pytest
 
 from pubsub.admin.main import main
 from pubsub.admin.move.login import Endpoint, connect_arguments, find_endpoints
+from pubsub.credentials.nkeys import KeyKind, KeyPair, encode_seed
 from pubsub.testing.child import ChildServer
 
 SECRET = "k3/9,x@Qw=="
+KEY = KeyPair(encode_seed(KeyKind.USER, bytes(32)))
+DECORATED = f"---BEGIN USER NKEY SEED---\r\n{KEY.seed}\r\n---END USER NKEY SEED---\r\n"
 CONFIG = f"""
 no_auth_user: new
 accounts {{
   NEW {{ jetstream: enabled, users: [{{user: new}}] }}
   OLD {{ jetstream: enabled, streams {{ ORDERS {{}} }}, users: [
     {{user: app, password: "{SECRET}"}}
+    {{nkey: {KEY.public_key}}}
     {{user: narrow, password: "{SECRET}", permissions {{ subscribe: "mine.>" }} }}
   ] }}
 }}
@@ -44,6 +49,7 @@ def _contexts(server: ChildServer, tmp_path: Path, monkeypatch: pytest.MonkeyPat
         "old": {"user": "app", "password": SECRET},
         "narrow": {"user": "narrow", "password": "env://WORD", "inbox_prefix": "mine"},
         "socks": {"socks_proxy": server.url},
+        "jwt": {"user_jwt": "a.b.c", "user_seed": KEY.seed},
         "odd": {"user": 5},
     }.items():
         (tmp_path / f"nats/context/{name}.json").write_text(
@@ -60,6 +66,9 @@ def _contexts(server: ChildServer, tmp_path: Path, monkeypatch: pytest.MonkeyPat
         ("--from-context old", {}, 0, "ORDERS"),
         ("", {}, 0, "ORDERS"),
         ("", {"NATS_CONTEXT": "narrow", "WORD": SECRET}, 0, "ORDERS"),
+        ("", {"NATS_NKEY": "env://SEED", "SEED": KEY.seed}, 0, "ORDERS"),
+        ("", {"NATS_NKEY": "env://SEED", "SEED": DECORATED}, 0, "ORDERS"),
+        ("", {"NATS_NKEY": "env://SEED", "SEED": SECRET}, 1, "not the seed"),
         ("", {"NATS_PASSWORD": "k3"}, 1, "Authorization Violation"),
         (f"--from app:{SECRET}@{{host}}", {}, 2, "percent-encode"),
         ("--from-context narrow", {}, 2, "WORD is not set"),
@@ -83,6 +92,18 @@ def test_defaults_of_the_cli_apply_to_one_side_only(monkeypatch: pytest.MonkeyPa
     source, target = find_endpoints({"to_url": "new"})
     assert (source.password, target) == ("word", Endpoint("new"))
     assert main(["move", "--dry-run"]) == 2
+
+
+def test_token_replaces_the_password_of_a_context_but_not_its_jwt(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("PUBSUB_FROM_TOKEN", "one")
+    monkeypatch.setenv("PUBSUB_TO_TOKEN", "two")
+    endpoints = find_endpoints({"from_context": "old", "to_context": "jwt"})
+    source, target = (connect_arguments("it", each)[0][1] for each in endpoints)
+    assert (source.get("token"), source.get("password")) == ("one", None)
+    assert (target["token"], target["user_jwt_cb"]()) == ("two", b"a.b.c")
+    assert target["signature_cb"]("nonce") == base64.b64encode(KEY.sign(b"nonce"))
 
 
 def test_one_url_with_tls_secures_the_list() -> None:

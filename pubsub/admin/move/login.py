@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import json
 import os
+import re
 import ssl
 from collections.abc import Mapping
 from contextlib import suppress
@@ -88,6 +89,9 @@ def _overridden(below: dict[str, Any], above: dict[str, Any]) -> dict[str, Any]:
     """Merge settings. Another kind of login replaces the one below."""
     if any(name in above and name not in below for name in ("user", "creds", "nkey", "jwt")):
         below = {name: value for name, value in below.items() if name not in _LOGIN}
+    elif "token" in above:
+        # Keys stay, because an auth callout can require both a JWT and a token.
+        below = {name: value for name, value in below.items() if name not in ("user", "password")}
     return below | above
 
 
@@ -150,9 +154,15 @@ def _secret(value: str) -> str:
     return _read(value).decode(errors="replace").rstrip("\r\n") if is_reference else value
 
 
+def _key_pair(text: str) -> KeyPair:
+    """Return the key of a seed, which may be one line among others, as in a ``.creds`` file."""
+    found = re.search(r"(?m)^[ \t]*(S[A-Z2-7]{57,})[ \t\r]*$", text)
+    return KeyPair(found[1] if found else text)
+
+
 def _keys(endpoint: Endpoint) -> dict[str, Any]:
     if endpoint.nkey:
-        return {"nkeys_seed_str": KeyPair(_read(endpoint.nkey).decode(errors="replace")).seed}
+        return {"nkeys_seed_str": _key_pair(_read(endpoint.nkey).decode(errors="replace")).seed}
     if endpoint.creds:
         jwt, seed = split_credentials(_read(endpoint.creds))
     elif endpoint.jwt:
@@ -160,7 +170,7 @@ def _keys(endpoint: Endpoint) -> dict[str, Any]:
     else:
         return {}
     # A bearer JWT has no seed.
-    key = KeyPair(seed) if seed or endpoint.creds else None
+    key = _key_pair(seed) if seed or endpoint.creds else None
     return {
         "user_jwt_cb": jwt.encode,
         "signature_cb": lambda nonce: base64.b64encode(key.sign(nonce.encode()) if key else b""),
