@@ -96,10 +96,7 @@ def isolate(config: _Block, directory: Path, size: int, port: Callable[[str], in
     :param port: returns the port for a listener, always the same.
     :raises pubsub.errors.ConfigError: the configuration cannot work without another system.
     """
-    if _block(config, "leafnodes").get("remotes"):
-        # These may name the JetStream of a hub.
-        _remove(config, "default_js_domain")
-        _remove(_block(config, "mqtt"), "js_domain")
+    _replace_remote_jetstream(config)
     for name, options in _REMOVED.items():
         _remove(_block(config, name) if name else config, options)
     # A test cluster reads the monitoring pages on a port of its own.
@@ -141,6 +138,17 @@ def _remove(block: _Block, names: str) -> bool:
     """Remove options; return whether one of them was set."""
     values = [block.pop(name, None) for name in names.split()]
     return any(values)
+
+
+def _replace_remote_jetstream(config: _Block) -> None:
+    """Let the test server store what the production's server leaves to its peers."""
+    if _block(config, "leafnodes").get("remotes"):
+        # These may name the JetStream of a hub.
+        _remove(config, "default_js_domain")
+        _remove(_block(config, "mqtt"), "js_domain")
+    has_peers = config.keys() & {"leafnodes", "cluster", "gateway"}
+    if has_peers and config.keys() & {"mqtt", "streams", "buckets"}:
+        config.setdefault("jetstream", {})
 
 
 def _copy_resolver(config: _Block, own: Path) -> None:

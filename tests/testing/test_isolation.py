@@ -116,6 +116,16 @@ def test_nats_server_reads_the_result(
         assert {*server.listeners} == {"nats", "monitoring", "websocket", "mqtt", "leafnodes"}
 
 
+@pytest.mark.parametrize("peers", ["leaf { remotes [{url: '%s'}] }", "cluster { routes ['%s'] }"])
+def test_server_replaces_the_jetstream_of_its_peers(tmp_path: Path, peers: str) -> None:
+    text = "server_name: edge, mqtt { port: -1 }, streams { S {} }\n"
+    (tmp_path / "p.conf").write_text(text + peers % "nats://127.0.0.1:1")
+    with ChildServer(tmp_path, tmp_path / "p.conf") as server:
+        assert "mqtt" in server.listeners
+    assert "S is created" in server.log
+    assert "jetstream" not in isolated(text, tmp_path)
+
+
 def test_start_waits_for_the_streams_of_a_text(tmp_path: Path) -> None:
     config = "streams {" + "".join(f"S{number} {{}}\n" for number in range(10)) + "}"
     with ChildServer(tmp_path, config, jetstream=True) as server:
