@@ -52,5 +52,3 @@ jobs:
         env:
           PUBSUB_EXTENSIONS: "yes"
           PUBSUB_RAFT: "yes"
-          # Below the default, the paths of the tests' Unix sockets would exceed 104 bytes.
-          TMPDIR: /tmp
