@@ -25,11 +25,11 @@ _BURST = 0.5
 class OriginLiveness:
     """The liveness of one reader's consumers. All times are seconds of a monotonic clock.
 
-    :ivar heard: when the origin has last sent anything; ``None`` for never.
+    :ivar last_seen: when the origin has last sent anything; ``None`` for never.
     """
 
     def __init__(self) -> None:
-        self.heard: float | None = None
+        self.last_seen: float | None = None
         #: seconds without any message after which the consumer is created again
         self._silence = _SILENCE
         #: since when a message is due in spite of rare heartbeats, and since when it is probed
@@ -42,14 +42,14 @@ class OriginLiveness:
 
     def begin(self, now: float, heartbeat: float) -> None:
         """Watch a new consumer, which has that interval between its heartbeats."""
-        self.heard = self._doubted = now
+        self.last_seen = self._doubted = now
         self._probed = None
         self._silence = max(_SILENCE, _MISSING * heartbeat)
         self.flows()
 
     def received(self, now: float) -> None:
         """A delivery or a heartbeat has arrived."""
-        self.heard, self._doubted, self._probed, self._timeouts = now, None, None, 0
+        self.last_seen, self._doubted, self._probed, self._timeouts = now, None, None, 0
 
     def doubt(self, now: float) -> bool:
         """Expect a message soon, even if heartbeats are rare; return whether that is new."""
@@ -62,7 +62,7 @@ class OriginLiveness:
 
         :param rare: the interval of rare heartbeats; 0.0 for the usual ones.
         """
-        since = (self.heard or 0.0) + 2 * rare if self._doubted is None else self._doubted
+        since = (self.last_seen or 0.0) + 2 * rare if self._doubted is None else self._doubted
         return since + self._silence * (1 << self._timeouts)
 
     @property
@@ -82,7 +82,7 @@ class OriginLiveness:
 
     def give_up(self) -> bool:
         """End a silent consumer; return False if its next rare heartbeat was not due yet."""
-        has_sent = self._doubted != self.heard
+        has_sent = self._doubted != self.last_seen
         self._timeouts = 0 if has_sent else min(self._timeouts + 1, _DOUBLINGS)
         return self._doubted is None or not has_sent
 

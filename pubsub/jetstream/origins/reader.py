@@ -185,9 +185,9 @@ class OriginReader:
     @property
     def active(self) -> int:
         """Nanoseconds since the last message of the origin; -1 if there was none."""
-        if (heard := self._liveness.heard) is None:
+        if (last_seen := self._liveness.last_seen) is None:
             return -1
-        return round((self._seconds() - heard) * 1_000_000_000)
+        return round((self._seconds() - last_seen) * 1_000_000_000)
 
     def _report(self, error: ApiError | None, lasting: bool = False, blocks: bool = False) -> None:
         """Set or end the error, and log a change.
