@@ -171,7 +171,7 @@ class TwistdService(Service):
         # All forks share the epoll descriptor of the reactor that twistd has installed.
         del sys.modules["twisted.internet.reactor"], vars(twisted.internet)["reactor"]
         if self._twistd.get("reactor"):
-            installReactor(self._twistd["reactor"])  # type: ignore[no-untyped-call]
+            installReactor(self._twistd["reactor"])
         if self._server_log is not None:
             # A reload or a rotation may have replaced the file that the supervisor has.
             try:
