@@ -110,7 +110,9 @@ def test_newer_snapshots_that_start_late_give_way(ages: Any, new: int, elections
             cluster.leader_of()
         for _ in range(elections):
             assert cluster.client().request("STREAM.LEADER.STEPDOWN.S")["success"]
-            assert cluster.client("n1", "SYS").request("META.LEADER.STEPDOWN")["success"]
+            # From a third server, the request could reach the successor after its election.
+            (leader,) = (each for each in cluster if each.meta.leads)
+            assert cluster.client(leader, "SYS").request("META.LEADER.STEPDOWN")["success"]
         write_old(cluster)
 
     with Cluster(len(ages)) as cluster:

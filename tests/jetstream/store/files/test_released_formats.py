@@ -122,7 +122,7 @@ def test_only_a_server_outside_a_cluster_keeps_earlier_releases_out(tmp_path: Pa
     store = unpack("file-5", tmp_path)
     config = f'server_name: s, jetstream {{ store_dir: "{tmp_path}" }}\n'
     cluster = "cluster { name: c, listen: 127.0.0.1:-1 }"
-    for more, version in ((cluster, 5), ("", 6), (cluster, 6)):
+    for more, version in ((cluster, 5), ("", 7), (cluster, 7)):
         with ChildServer(tmp_path, config + more):
             pass
         store.start()
