@@ -12,6 +12,7 @@ import subprocess
 import sys
 import sysconfig
 import venv
+from importlib.metadata import distributions
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -52,7 +53,9 @@ def run(*command: str | Path, status: int = 0) -> str:
 
 def environment(path: Path) -> Path:
     """Create an environment with all packages of this one but ours; return its programs."""
-    pytest.importorskip("pip", reason="this environment has no pip: python -m ensurepip")
+    # After an import of pip, later tests could not import setuptools.
+    if not [*distributions(name="pip")]:
+        pytest.skip("this environment has no pip: python -m ensurepip")
     venv.create(path, symlinks=True)
     packages = Path(sysconfig.get_path("purelib", vars={"base": str(path)}))
     ours = shutil.ignore_patterns("*pubsub*", "*.pth", "dropin.cache")

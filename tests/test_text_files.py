@@ -91,9 +91,10 @@ def test_resolver_refuses_authorities_in_utf_16_at_the_start(tmp_path) -> None:
 
 
 def test_no_other_module_reads_a_whole_text_file() -> None:
-    """Those listed read the server's own files, or binary ones."""
+    """Those listed read the server's own files, the kernel's, or binary ones."""
     root = Path(__file__).parent.parent / "pubsub"
     own = (
+        "container.py",
         "http_gateway/routing.py",
         "jetstream/natsfiles/",
         "jetstream/store/postgresql/",

@@ -166,14 +166,15 @@ def _trust_indexes() -> None:
 def _delete_by_name() -> None:
     """Delete all streams with the name of a deleted one, even newer ones."""
 
-    def remove(disk: Disk, directory: str, stream_id: bytes, trash: str) -> None:
+    def remove(self: Any, directory: str) -> None:
         time.sleep(0.2)
+        disk = self._framed
         parent, _, old = directory.rpartition("/")
         for name in disk.list(parent):
             if name.rpartition(".")[0] == old.rpartition(".")[0]:
                 directories._remove_directory(disk, f"{parent}/{name}")
 
-    directories._remove_stream = remove
+    directories.StreamDirectories.remove = remove
 
 
 def _remove_what_is_unknown() -> None:

@@ -43,6 +43,7 @@ _BOUNDS = {
     "jetstream.store.blocks._SMALLEST": BLOCK,
     "jetstream.store.files.cold_reads._KEPT": 256,
     "jetstream.store.files.disk.READ_AHEAD": 64,
+    "jetstream.streams.epochs._MOST": 3,
     "jetstream.streams.republishing._REMEMBERED": 4,
     "mqtt.clients.store_channel._COMMITS": 2,
     "mqtt.store.filters.CACHED": 4,
