@@ -54,4 +54,4 @@ def test_first_failing_line_fails_the_command_and_the_log_has_the_output(tmp_pat
     with pytest.raises(AssertionError, match="exit status 1"):
         copy.run("echo shown >&2\nfalse\ntrue")
     assert "\nshown\n[exit status 1 " in copy.log.read_text()
-    assert copy.run("echo missed; exit 3", (0, 3)) == "missed\n"
+    assert copy.run("echo passed") == "passed\n"

@@ -132,7 +132,7 @@ def test_entries_give_the_messages_of_mirrors_and_the_positions_of_sources() -> 
         play(live, [("create", "T", SOURCE), ("wait", 1.0), ("publish", "d"), ("wait", 1.0)])
         assert live.follower("M").seqs == [1, 3, 4]
         source = live.follower("T")
-        (position,) = source.contents.consumers.all
+        (position,) = {*source.contents.consumers.all} - {"stream.epochs"}
         assert (source.seqs, source.progress(position).delivered) == ([1, 2, 3], (4, 3))
 
 
@@ -176,8 +176,9 @@ def test_entries_give_the_state_while_segments_begin_and_go(in_steps: bool) -> N
             [1, 2, 3, 38, 39],
             [1, 2, 3],
         )
-        # a checkpoint in steps divides the progress of three messages into changes
-        assert (follower.kinds[records.PROGRESS] < segments) == in_steps
+        # a checkpoint in steps divides the progress of three messages into changes; the record of
+        # the epochs has an empty progress in each segment after the first
+        assert (follower.kinds[records.PROGRESS] - (segments - 1) < segments) == in_steps
         play(live, [("restart", True), ("purge", {}), ("wait", 1.0), ("wait", 1.0)])
         assert not any(path.endswith("00000001.log") for path in live.disk.tree)
 
