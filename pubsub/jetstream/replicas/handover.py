@@ -187,7 +187,7 @@ class Handover:
     async def _resign(self) -> None:
         self._is_resigning = True
         try:
-            if (hosted := self._replica.hosted) is not None:
+            if (hosted := self._replica.hosted) is not None and not self._site.host.is_slow:
                 # The request that has moved the stream ends first, however long it takes.
                 with suppress(ApiError):
                     await hosted.stream.context.work.run_request(lambda: None)
@@ -207,7 +207,11 @@ class Handover:
             is_held.append(True)
             yield over
 
-        hosted.stream.context.work.run_request(hold).addErrback(lambda it: it.trap(ApiError))
+        if self._site.host.is_slow and hosted.take_over is None:
+            # Each waiting request would take several slow syncs here.
+            hosted.stream.context.work.run_next(hold)
+        else:
+            hosted.stream.context.work.run_request(hold).addErrback(lambda it: it.trap(ApiError))
         try:
             # the stream may still be replaying the previous handover
             if not await self._after_commits(

@@ -296,6 +296,20 @@ def test_the_backlog_of_a_slow_disk_is_committed_within_the_handover(is_widened)
         assert (is_exact, not warnings(cluster)) == (is_widened, is_widened)
 
 
+def test_requests_that_wait_for_a_slow_disk_go_to_the_successor():
+    with Cluster(3) as cluster:
+        config = cluster.client().stream()["config"]
+        slow = cluster.leader_of()
+        client = cluster.client(cluster.others(slow)[0])
+        slow.slow_syncs(1)
+        for number in range(60):
+            body = json.dumps(config | {"description": str(number)}).encode()
+            answers = client.begin("$JS.API.STREAM.UPDATE.S", body)
+            cluster.advance(0.25)
+        assert (cluster.leader_of() is slow, warnings(cluster)) == (False, [])
+        assert answers[0].json["config"]["description"] == "59"
+
+
 def test_the_record_of_an_earlier_handover_is_not_replayed():
     with failover() as world:
         world.stream()
