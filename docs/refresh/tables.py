@@ -16,10 +16,9 @@ from pubsub.jetstream import errors as api_problems
 from pubsub.jetstream.api.dispatcher import PREFIX, ROWS
 from pubsub.jetstream.consumers import rules as consumer_rules
 from pubsub.jetstream.consumers.config import ACK_EXPLICIT, ConsumerConfig
-from pubsub.jetstream.errors import ApiError, Problem
+from pubsub.jetstream.errors import Problem
 from pubsub.jetstream.fields import JsonFields
 from pubsub.jetstream.limits import ServerLimits
-from pubsub.jetstream.origins import rules as origin_rules
 from pubsub.jetstream.streams import rules as stream_rules
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.monitor.metrics.page import GROUPS
@@ -31,14 +30,11 @@ __all__ = [
     "api_subjects",
     "client_errors",
     "consumer_fields",
-    "consumer_refusals",
     "flags",
     "health_checks",
     "health_conditions",
     "metrics",
-    "stream_changes",
     "stream_fields",
-    "stream_refusals",
     "unsupported_options",
 ]
 
@@ -155,41 +151,44 @@ def consumer_fields() -> list[str]:
     return _fields(ConsumerConfig, complete(filled))
 
 
-def _error_text(problem: Problem, *details: object) -> str:
-    return str(ApiError(problem, *details))
-
-
-def _list(texts: Iterable[str]) -> list[str]:
-    return [f"* ``{text}``" for text in dict.fromkeys(texts)]
-
-
-def stream_refusals() -> list[str]:
-    """What is refused in the configuration of a stream."""
-    rules = [(rule.problem, (rule.text,)) for rule in stream_rules.RULES]
-    return _list(_error_text(problem, *text) for problem, text in (*rules, *origin_rules.PROBLEMS))
-
-
-def stream_changes() -> list[str]:
-    """What an update of a stream cannot change."""
-    return _list(change.text for change in stream_rules.CHANGES)
-
-
-def consumer_refusals() -> list[str]:
-    """What is refused in the configuration of a consumer."""
-    return _list(_error_text(rule.problem, *rule.details) for rule in consumer_rules.RULES)
-
-
 def api_subjects() -> list[str]:
     """The requests, and what they are about."""
     rows = [(f"``{PREFIX}{row.subject}``", f"``{row.type}_response``") for row in ROWS]
     return _table("60 40", ("Subject", "Type of the answer"), rows)
 
 
+#: The names of the errors that have no fixed text.
+_ERROR_NAMES = {
+    api_problems.CLUSTER_NO_PEERS: "No suitable server for a replica or leader",
+    api_problems.CONSUMER_CREATE: "Consumer creation or update failed",
+    api_problems.MIRROR_CONSUMER_SETUP_FAILED: "A mirror cannot read its origin",
+    api_problems.RAFT_GENERAL: "Raft operation rejected",
+    api_problems.SOURCE_CONSUMER_SETUP_FAILED: "A source cannot read its origin",
+    api_problems.STREAM_ASSIGNMENT: "Stream assignment failed",
+    api_problems.STREAM_CREATE: "Stream creation failed",
+    api_problems.STREAM_DELETE: "Stream deletion failed",
+    api_problems.STREAM_GENERAL_ERROR: "General stream error, such as a get from a diverged mirror",
+    api_problems.STREAM_INVALID_CONFIG: "Invalid stream or consumer configuration",
+    api_problems.STREAM_LIMITS: "Stream limits exceeded",
+    api_problems.STREAM_MSG_DELETE_FAILED: "Message deletion failed or not permitted",
+    api_problems.STREAM_TEMPLATE_CREATE: "Stream template creation failed",
+    api_problems.STREAM_TEMPLATE_DELETE: "Stream template deletion failed",
+    api_problems.STREAM_UPDATE: "Stream update failed",
+    api_problems.STREAM_STORE_FAILED: "The stream is full, or its store has failed",
+    api_problems.CONSUMER_INVALID_POLICY: "Invalid consumer policy",
+    api_problems.STREAM_PURGE_FAILED: "Purge invalid or not permitted",
+    api_problems.STREAM_ROLLUP_FAILED: "Rollup invalid or not permitted",
+}
+
+
+def _description(problem: Problem) -> str:
+    if problem.text == "{}":
+        return f"*{_ERROR_NAMES[problem]}*"
+    return problem.text.replace("{}", "…").replace("*", "\\*")
+
+
 def api_errors() -> list[str]:
     """All errors, by number."""
     problems = {each for each in vars(api_problems).values() if isinstance(each, Problem)}
-    rows = [
-        (str(each.number), str(each.code), each.text.replace("{}", "…").replace("*", "\\*"))
-        for each in sorted(problems)
-    ]
-    return _table("15 15 70", ("``err_code``", "``code``", "Text"), rows)
+    rows = [(str(each.number), str(each.code), _description(each)) for each in sorted(problems)]
+    return _table("15 15 70", ("``err_code``", "``code``", "Description"), rows)

@@ -78,6 +78,18 @@ _CHOSEN = {
     "feature_flags": "name",
 }
 
+_TEMPORARY = "``$TMPDIR/nats/jetstream``, usually in ``/tmp``: **a reboot may delete it**"
+#: Defaults that the server derives from its machine at startup.
+_DERIVED = {
+    "store_dir": _TEMPORARY,
+    "jetstream.store_dir": _TEMPORARY,
+    "jetstream.max_file_store": "75% of the sum of free disk space and stored streams",
+    "jetstream.max_memory_store": (
+        "75% of physical memory or of a lower "
+        "`container limit <../howto/deploy.rst#container-limits>`__"
+    ),
+}
+
 
 def options_page() -> str:
     """The page, as reStructuredText."""
@@ -147,6 +159,8 @@ def _value(row: Option) -> str:
 
 
 def _default(row: Option) -> str:
+    if row.path in _DERIVED:
+        return _DERIVED[row.path]
     default = default_of(row)
     if isinstance(default, bool):
         return str(default).lower()

@@ -113,7 +113,7 @@ def test_all_errors_are_reported_together() -> None:
     ]
     assert str(caught.value).splitlines()[:2] == [
         'f:1:1: unknown field "prot"; did you mean port?',
-        "f:2:13: tpm: This part of JetStream is not supported yet by this server",
+        "f:2:13: tpm: TPM key storage is not supported yet by this server",
     ]
     assert (caught.value.file, caught.value.line, caught.value.column) == ("f", 1, 1)
 

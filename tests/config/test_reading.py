@@ -102,7 +102,7 @@ def test_unsupported_option_may_be_turned_off(value: str) -> None:
 
 def test_error_shows_the_key_as_written() -> None:
     error = unsupported(by_path("jetstream.tpm"), "TPM", Token(1, "f", 2, 3))
-    assert str(error).startswith("f:2:3: TPM: This part of JetStream is not")
+    assert str(error).startswith("f:2:3: TPM: TPM key storage is not")
 
 
 def test_map_of_and_list_of_refuse_other_values() -> None:

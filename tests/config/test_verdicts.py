@@ -292,7 +292,7 @@ REFUSED_AT_START = [
 UNSUPPORTED = [
     (
         "jetstream { tpm {} }",
-        "f:1:13: tpm: This part of JetStream is not supported yet by this server",
+        "f:1:13: tpm: TPM key storage is not supported yet by this server",
     ),
     (
         "tls { cert_store: a }",

@@ -76,8 +76,7 @@ def test_requests_and_errors_are_complete() -> None:
     assert [int(row.split()[-1]) for row in rows] == sorted(problems)
 
 
-def test_reasons_for_refusals_are_listed() -> None:
-    assert "* ``max age can not be negative``" in tables.stream_refusals()
-    assert "* ``consumer deliver subject has wildcards``" in tables.consumer_refusals()
-    assert all("{}" not in line for line in tables.consumer_refusals())
-    assert len(tables.stream_changes()) >= 8
+def test_errors_without_a_fixed_text_have_a_name() -> None:
+    lines = tables.api_errors()
+    assert lines[lines.index("   * - 10049") + 2] == "     - *Stream creation failed*"
+    assert "     - …" not in lines

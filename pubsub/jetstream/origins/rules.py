@@ -23,7 +23,7 @@ from pubsub.router.subjects import is_publishable, is_valid, overlaps
 from pubsub.router.transforms import SubjectTransform
 from pubsub.steps import Steps
 
-__all__ = ["PROBLEMS", "FindStream", "check_origins"]
+__all__ = ["FindStream", "check_origins"]
 
 #: Returns the configuration of a stream of the same account, ``None`` if there is none.
 FindStream = Callable[[str], "StreamConfig | None"]
@@ -71,17 +71,6 @@ _SOURCE = _Problems(
     errors.SOURCE_OVERLAPPING_SUBJECT_FILTERS,
     errors.SOURCE_INVALID_STREAM_NAME,
     errors.SOURCE_MAX_MESSAGE_SIZE_TOO_BIG,
-)
-
-
-#: the errors for mirrors and sources, for the reference documentation
-PROBLEMS: Sequence[tuple[Problem, Sequence[str]]] = (
-    *((problem, ()) for _, problem in _NO_MIRROR),
-    (errors.SOURCE_WITH_MSG_SCHEDULES, ()),
-    *((problem, ("invalid subject",)) for problem in (*_MIRROR, *_SOURCE)),
-    (errors.SOURCE_DUPLICATE_DETECTED, ()),
-    (errors.SOURCE_DURABLE_CONSUMER_DUPLICATE_DETECTED, ()),
-    (errors.STREAM_INVALID_CONFIG, ("detected cycle",)),
 )
 
 

@@ -9,7 +9,7 @@ from pubsub.config.row import ValueKind as K
 __all__ = ["ROWS", "WITHOUT_EFFECT"]
 
 #: the name of missing features in error messages
-_MISSING = "This part of JetStream"
+_MISSING = "TPM key storage"
 #: These tune the queues between the threads of nats-server, and its replication. This server stops
 #: reading from publishers instead of queueing, and replicates in another way.
 WITHOUT_EFFECT = (
@@ -113,7 +113,8 @@ ROWS = (
          "Even out the numbers of replicated streams that the servers lead", default=True),
     _stream("max_outstanding_catchup", K.SIZE, _TUNING),
     _stream("max_buffered_size", K.SIZE,
-            "Bytes of messages that may wait for the replicas of a stream; more are refused",
+            "Bytes that a stream queues for a slow disk or slow replicas before it rejects "
+            "messages; also limits the total that a server buffers during leader handovers",
             default=128 * 1024 * 1024),
     _stream("max_buffered_msgs", K.INTEGER, _TUNING),
     _stream("request_queue_limit", K.INTEGER, _TUNING),
