@@ -191,8 +191,8 @@ class RaftHost:
                 entries.reset(index, term)
             else:
                 self._log.warn(
-                    "The Raft log of group {group:x} lacks entry {index}, which was applied. "
-                    "The replica joins anew.",
+                    "The Raft log of group {group:x} lacks entry {index}, which was applied. The "
+                    "replica will rejoin as a new member",
                     group=group,
                     index=index,
                 )
@@ -663,8 +663,8 @@ class RaftHost:
             self._log.info("The Raft log can be written again")
         else:
             self._log.error(
-                "The Raft log cannot be written, so this server confirms no entries and hands "
-                "over its leaderships: {problem}",
+                "The Raft log cannot be written: {problem}. This server stops acknowledging "
+                "entries and transfers its leaderships; check the disk and its free space",
                 problem=problem,
             )
         self.command(Command.FAILING, flag=problem is not None)

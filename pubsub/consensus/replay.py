@@ -286,7 +286,10 @@ class LogReplay:
             number += 1
         aside = f"{lost}/raft-{number}"
         self.lost = f"the Raft log is lost, since {reason}; its files are in {aside}"
-        self._log.error("{text}. This server joins its groups as a new member", text=self.lost)
+        self._log.error(
+            "{text}. This server will rejoin its Raft groups as a new member; check the disk",
+            text=self.lost,
+        )
         # The head goes first, or a crash could leave it beside the empty files of the next log.
         with contextlib.suppress(FileNotFoundError):
             disk.rename(self.head_path, f"{self.directory}/raft-head")

@@ -118,7 +118,9 @@ class DiskWatch:
         if before < _HANGING <= self.age or self._reads.age == _HANGING:
             self._log.error("JetStream: {problem}", problem=self.problems()[0].text)
         elif self.age < _HANGING <= before:
-            self._log.info("JetStream: the disk has ended its sync after {age} s", age=before)
+            self._log.info(
+                "JetStream: the disk is responding again; a sync took {age} s", age=before
+            )
 
     def _store_work(self) -> object:
         """A store in files tells its progress. That of others shows in the commits of a stream."""
@@ -174,7 +176,9 @@ class DiskWatch:
                 text=self._comparison,
             )
         else:
-            self._log.info("JetStream: the disk keeps up with the others; this server may lead")
+            self._log.info(
+                "JetStream: the disk is no longer slow; this server can be a leader again"
+            )
 
 
 def _paces_of_others(meta: MetaGroup) -> list[float]:

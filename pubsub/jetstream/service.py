@@ -568,7 +568,8 @@ class JetStream:
         for failure in failures[:1]:
             assert isinstance(failure, Failure)
             self._log.error(
-                "{count} streams could not write their last changes: {error}",
+                "{count} streams could not write their last changes: {error}. Unsynced changes "
+                "may be lost; check the disk before you restart",
                 count=len(failures),
                 error=failure.getErrorMessage(),
             )

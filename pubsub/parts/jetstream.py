@@ -216,7 +216,7 @@ class Streams(_JetStreamPart):
         if not set(rivals) <= set(self._rivals):
             self._log.error(_RIVALS, names=", ".join(rivals))
         elif self._rivals and not rivals:
-            self._log.info("JetStream resumes: there is no other one in its domain any more")
+            self._log.info("JetStream resumed: no conflicting JetStream remains in its domain")
         self._rivals = rivals
         suspended = bool(rivals or self._refusal)
         if suspended == self._is_suspended:

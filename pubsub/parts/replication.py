@@ -202,8 +202,8 @@ class Replication:
             log = self.meta.log = open_raft_log(*place, keys=keys)
         if not options.server_name:
             self._log.warn(
-                "JetStream: set server_name. Without one, this server cannot take its own place in "
-                "the cluster after the loss of its store_dir"
+                "JetStream: set server_name. Without one, this server cannot rejoin as the same "
+                "member if its store_dir is lost"
             )
         links = (options.cluster, options.gateway)
         if keys is not None and any(each.port and each.tls is None for each in links):
@@ -271,7 +271,10 @@ class Replication:
             # a stopping server has no ticks, and must not seem offline
             self.founding.tick()
             self._log.info("JetStream: waiting for other servers to take over the leaderships")
-        self._log.warn("JetStream: not all leaderships were handed over; the others fail over")
+        self._log.warn(
+            "JetStream: not all leaderships were handed over; the remaining streams will fail "
+            "over, and their in-flight messages may be lost"
+        )
 
     def close(self) -> Deferred[None]:
         """Hand the leaderships over, and close JetStream, the meta group and the log."""

@@ -199,7 +199,7 @@ def test_repair_leaves_a_replica_to_the_others(
         assert (code, "A > S is a replica that lacks 1 message: 3" in output) == (3, True)
         assert "the server rebuilds it" in admin(machine, "repair")[1]
         machine.start()
-        cluster.until(lambda: logged(cluster, "n1 The replica of stream A > S is rebuilt"))
+        cluster.until(lambda: logged(cluster, "n1 The replica of stream A > S is being rebuilt"))
         assert payloads(converge(cluster)) == published(80)
 
 

@@ -35,7 +35,7 @@ ROOT = Path(__file__).parents[2]
 _CONFIG = 'mqtt { listen: "127.0.0.1:-1", stream_replicas: 3 }'
 #: a server logs these when it cannot read what another one has sent, or what it has stored
 _MISREAD = re.compile(
-    r".*(differs from its leader|cannot be applied|unreadable|is rebuilt|malformed|damaged).*"
+    r".*(differs from its leader|cannot be applied|unreadable|rebuilt|malformed|damaged).*"
 )
 
 

@@ -109,7 +109,9 @@ def test_a_server_with_a_bad_disk_leads_nothing_until_it_has_recovered(
         bad.slow_syncs(0)
         cluster.advance(14)
         assert _problems(bad) == ""
-        assert _logged(cluster, "hands over its") == _logged(cluster, "may lead") == [bad.name]
+        assert (
+            _logged(cluster, "hands over its") == _logged(cluster, "no longer slow") == [bad.name]
+        )
         _lead(cluster, bad)
 
 
@@ -237,7 +239,7 @@ def test_a_hanging_sync_of_a_stream_without_replicas_is_reported(servers: int, t
         machine.slow_syncs(0)
         cluster.advance(14)
         assert (_problems(machine), answers[0].json["seq"]) == ("", 17)
-        for text in "JetStream: the disk hangs", "has ended its sync":
+        for text in "JetStream: the disk hangs", "is responding again":
             assert _logged(cluster, text) == [machine.name]
 
 

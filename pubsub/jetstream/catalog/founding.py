@@ -68,8 +68,8 @@ _DUPLICATE = (
     "server's store_dir. Give each server its own server_name and store_dir"
 )
 _REMOVED = (
-    "JetStream is suspended: this server was removed from the cluster. Its streams are kept. It "
-    "can return by a restart, five minutes after its removal"
+    "JetStream is suspended: this server was removed from the cluster. Its streams are kept. To "
+    "rejoin, restart it at least five minutes after its removal"
 )
 _OUTDATED = (
     "JetStream is suspended: its cluster has level {needs}, and this release has level {has}. "
@@ -417,13 +417,17 @@ class Founding:
     async def _join(self, membership: MetaMembership) -> None:
         await self._remember(membership)
         if not self._is_closed:
-            self._log.info("JetStream joins the cluster {id:016x}", id=membership.cluster)
+            self._log.info("Joining JetStream cluster {id:016x}", id=membership.cluster)
             self._membership, self._was_member, self._has_been_current = membership, True, False
             self._open(membership)
 
     async def _found(self, membership: MetaMembership) -> None:
-        what = "a new meta group of the cluster" if membership.generation else "the cluster"
-        self._log.info("JetStream founds {what} {id:016x}", what=what, id=membership.cluster)
+        what = (
+            "a new meta group for JetStream cluster"
+            if membership.generation
+            else "JetStream cluster"
+        )
+        self._log.info("Bootstrapping {what} {id:016x}", what=what, id=membership.cluster)
         others = self.members() if self._was_member else self._able()
         await self.meta.found(membership, [hello.record for hello in (self._hello(), *others)])
         self._membership, self._was_member, self._has_been_current = membership, True, False
@@ -506,7 +510,7 @@ class Founding:
     def _log_trouble(self) -> None:
         problem, now = self.problem, self._clock.seconds()
         if self._logged and not problem:
-            self._log.info("JetStream goes on")
+            self._log.info("JetStream resumed")
         if problem != self._trouble:
             self._trouble, self._troubled, self._logged = problem, now, ""
         if problem != self._logged and (self._inability or now >= self._troubled + _PASSING):

@@ -255,7 +255,10 @@ class MetaOperations:
             reason = "an election is under way"
         if reason:
             raise ApiError(errors.CLUSTER_RESCUE, f"raft: {reason}")
-        self._log.warn("JetStream: the online servers form a new meta group, for a rescue")
+        self._log.warn(
+            "JetStream: rescue requested; bootstrapping a new meta group from the online "
+            "servers. Catalog changes that only the other servers have are lost"
+        )
         self._founding.rescue()
         quorums = {"prev_quorum": before, "new_quorum": needed}
         event = {**self._identity(), **quorums, "cluster": meta.cluster}

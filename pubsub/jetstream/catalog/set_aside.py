@@ -94,7 +94,12 @@ class SetAsideNotices:
         write_file(self._disk, path, data)
 
     def _report(self, path: str, found: StoreProblem) -> None:
-        found = found._replace(text=f"{found.text}. When you have dealt with that, remove {path}")
+        found = found._replace(
+            text=(
+                f"{found.text}. Recover any messages that you need; to clear this error, remove "
+                f"{path}"
+            )
+        )
         if self._problems.get(path) != found:
             self._problems[path] = found
             self._log.error("Stream {account} > {stream}: {text}", **found._asdict())

@@ -113,7 +113,9 @@ class CatalogUpkeep:
         meta = self._meta
         is_removed = server not in meta.catalog.servers
         # An empty stream in its place would hide the loss.
-        reason = "its only replica is on a removed server; let that return, or delete the stream"
+        reason = (
+            "its only replica is on a removed server; bring that server back, or delete the stream"
+        )
         if not is_removed or len(record.wanted) > 1:
             try:
                 return replaced(meta, record, server, self._now())

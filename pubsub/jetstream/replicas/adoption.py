@@ -306,7 +306,9 @@ class Adoption:
         await self._take_consumers(home, store, record, others, is_continued=True)
         copies = tuple(each for each in record.copies if each[0] in others)
         await self._put(self._taken(home, copy, record)._replace(copies=copies))
-        home.warn("this server's copy has all messages of the others, and is the stream")
+        home.warn(
+            "this server's copy is now authoritative: it contains all messages of the other copies"
+        )
         return True
 
     async def _take_consumers(
@@ -322,7 +324,7 @@ class Adoption:
         if names := await self._slices.run(
             take_consumers(store, packed, is_continued=is_continued)
         ):
-            home.warn(f"it gets these consumers from other copies: {', '.join(names)}")
+            home.warn(f"adopted consumers from other copies: {', '.join(names)}")
 
     async def _choose(self, home: Home, store: IStreamStore, record: StreamRecord | None) -> None:
         """Make a marked copy the stream. The other ones are listed, so that they are kept."""
@@ -347,7 +349,10 @@ class Adoption:
         await self._put(taken)
         OwnRecord.CHOSEN.delete(store)
         await store.commit()
-        home.warn("this server's copy was chosen, and is the stream from now on")
+        home.warn(
+            "this server's copy is now authoritative, as forced with pubsub-admin; messages that "
+            "only other copies have are discarded"
+        )
 
     # copies that the catalog has no use for
 

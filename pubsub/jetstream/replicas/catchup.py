@@ -157,7 +157,8 @@ class Recovery:
         if not self._fault:
             self._fault = reason
             self._log.error(
-                "The replica of stream {account} > {stream} is rebuilt from the others: {reason}",
+                "The replica of stream {account} > {stream} is being rebuilt from the other "
+                "replicas: {reason}. Keep their servers running until it completes",
                 account=self._account,
                 stream=self._name,
                 reason=reason,
@@ -191,8 +192,8 @@ class Recovery:
             if not is_stuck():
                 return None
             self._log.warn(
-                "The replica of stream {account} > {stream} is deleted and copied again, as the "
-                "others have removed messages, and its disk has no room to follow them",
+                "The replica of stream {account} > {stream} will be deleted and copied again: "
+                "its disk is too full to apply the leader's deletions. Free disk space",
                 account=self._account,
                 stream=self._name,
             )
@@ -218,8 +219,8 @@ class Recovery:
             if found := consumers.get(name.removeprefix(DOUBTED)):
                 found[1].replace(from_ack_floor(found[1].progress()))
                 self._log.warn(
-                    "Consumer {account} > {stream} > {consumer} repeats the messages after its ack "
-                    "floor: its progress was damaged on all replicas",
+                    "Consumer {account} > {stream} > {consumer}: its state is corrupt on all "
+                    "replicas; messages after its ack floor will be redelivered. Check the disks",
                     account=self._account,
                     stream=self._name,
                     consumer=name.removeprefix(DOUBTED),
@@ -326,7 +327,7 @@ class Recovery:
         """What the replica is doing instead of following; ``''`` if nothing."""
         if not self.busy:
             return ""
-        text = f"is rebuilt ({self._fault})" if self._fault else "is catching up"
+        text = f"is being rebuilt ({self._fault})" if self._fault else "is catching up"
         return f"the replica {text}{self._status and ': '}{self._status}"
 
     @inlineCallbacks
@@ -443,7 +444,8 @@ class Recovery:
             if store is None:
                 return False
             self._log.info(
-                "The replica of stream {account} > {stream} is open, as its disk has room again",
+                "The replica of stream {account} > {stream} was reopened: disk space is "
+                "available again",
                 account=self._account,
                 stream=self._name,
             )
@@ -550,7 +552,7 @@ class Recovery:
             "{size} bytes in {seconds:.1f} s",
             account=self._account,
             stream=self._name,
-            result="is rebuilt" if is_rebuilt else "has caught up",
+            result="was rebuilt" if is_rebuilt else "has caught up",
             donor=self._peers.name(donor),
             size=done.size,
             seconds=seconds,
@@ -559,7 +561,8 @@ class Recovery:
             self.has_lost = True
             ranges = [f"{first}-{last}" for first, last in done.lost.pairs()[:_MOST_RANGES]]
             self._log.error(
-                "Stream {account} > {stream} has lost {count} messages that no replica has: {seqs}",
+                "Stream {account} > {stream} has lost {count} messages that no replica has: "
+                "{seqs}. Republish them from a backup, and restart this server to clear /healthz",
                 account=self._account,
                 stream=self._name,
                 count=len(done.lost),

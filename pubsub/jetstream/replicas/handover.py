@@ -101,12 +101,15 @@ class Handover:
         self._is_resigning = False
 
     def _warn(self, text: str) -> None:
-        self._replica.health.log(f"its handover may lose what is in flight, as a failover: {text}")
+        self._replica.health.log(
+            "its handover (graceful leader transfer) failed; in-flight messages may be lost, so "
+            f"retry them with the same Nats-Msg-Id. Continuing as a failover: {text}"
+        )
 
     def _warn_of_duplicates(self) -> None:
         self._replica.health.log(
-            "its handover may store messages twice: they cannot be told from those that the"
-            " previous leader has stored. Publish with a Nats-Msg-Id to prevent this"
+            "its handover may store messages twice: they are indistinguishable from those that "
+            "the previous leader stored. Publish with a Nats-Msg-Id to prevent this"
         )
 
     def _soon(self, condition: Callable[[], object], seconds: float = _PATIENCE) -> Deferred[bool]:

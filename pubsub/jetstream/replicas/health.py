@@ -123,7 +123,10 @@ class ReplicaHealth:
         """Report that the group has had no leader for :data:`NO_QUORUM` seconds."""
         replica = self._replica
         if replica.account is not None and replica.store is not None and not replica.is_removed:
-            self.log(f"it has had no leader for {NO_QUORUM:g} s, as its replicas have no quorum")
+            self.log(
+                f"no quorum, and no leader for {NO_QUORUM:g} s; the stream is unavailable. Start "
+                "or reconnect a majority of its replicas"
+            )
             replica.site.slices.run(info.advise_all(replica, "QUORUM_LOST"))
 
     def not_started(self, reason: str) -> None:
@@ -133,12 +136,15 @@ class ReplicaHealth:
 
     def group_ended(self, reason: str) -> None:
         """Report that the group has ended with an error."""
-        self.ended = f"its replica has ended, and joins the group again: {reason}"
+        self.ended = f"its replica stopped and will rejoin the group: {reason}"
         self.log(self.ended)
 
     def violated(self, reason: str) -> None:
         """Report a broken invariant."""
-        self.violation = f"a bug has ended its replica until this server restarts: {reason}"
+        self.violation = (
+            "an internal error stopped its replica; restart this server and report the bug: "
+            f"{reason}"
+        )
         self.log(self.violation, LogLevel.error)
         # it knows nothing about the group any more, and must not try to replace that
         self._leaderless = None

@@ -81,8 +81,8 @@ _ALONE = 3.0
 _ELECTION = 1.0
 
 _LOST = (
-    "its only server has lost its data; start that with the right store_dir, or delete the stream "
-    "and create or restore it again"
+    "its only server has lost its data; start that server with the right store_dir, or delete "
+    "the stream and create or restore it again"
 )
 _LEFTOVER = (
     "the cluster does not use this server's copy, which stays in its database, as that has no "
@@ -587,8 +587,9 @@ class Home:
             record = record._replace(copies=(*copies.values(),))
         await meta.write(record)
         self.warn(
-            f"its other replicas {'were removed' if is_removal else 'have lost their data'}, so a "
-            f"new group begins with this one, at last sequence {last_seq}; later messages are lost"
+            f"its other replicas {'were removed' if is_removal else 'have lost their data'}; "
+            f"resuming from this replica at last sequence {last_seq}; later messages are lost, "
+            "even if acknowledged, and must be republished"
         )
         advise(replica, "QUORUM_LOST", last_seq=last_seq)
         return True
@@ -711,7 +712,10 @@ class Home:
         store = self.create_store(MEMORY, record.config, created, first_seq)
         await self._homes.slices.begin(restore_consumers(record, store))
         await self._meta.write(record._replace(created=created, group=0, present=(self._me,)))
-        self.warn("its messages were in memory and are lost; it begins again without them")
+        self.warn(
+            "its messages were in memory and are lost; the stream was recreated empty. Use file "
+            "storage to keep messages across restarts"
+        )
 
     def create_store(self, storage: str, config: bytes, created: int, first: int) -> IStreamStore:
         """Create a single stream without messages, which waits."""

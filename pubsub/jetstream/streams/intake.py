@@ -273,7 +273,7 @@ class Intake:
             yield waiting
 
     def _drop_unprepared(self, refused: Batch) -> None:
-        reason = "it stops before it has read what they depend on"
+        reason = "it is stopping and cannot validate them; publishers should retry"
         self._drop(refused, ApiError(errors.CLUSTER_NOT_AVAIL), reason)
 
     def _drop(self, refused: Batch, error: ApiError, reason: str, code: bytes = b"") -> None:

@@ -155,7 +155,7 @@ def test_fresh_start_gives_a_full_mesh_and_one_jetstream(seed):
         cluster.settle()
         cluster.until(is_complete, 3)
         assert len({each.meta.membership for each in cluster}) == 1
-        assert sum("JetStream founds" in line for line in cluster.log) == 1
+        assert sum("Bootstrapping" in line for line in cluster.log) == 1
         assert cluster.failures == []
 
 

@@ -93,7 +93,7 @@ def test_fresh_start_gives_a_full_mesh_and_one_jetstream(start, tmp_path):
     with started(tmp_path, "members" if start % 2 else "") as pages:
         wait_for(lambda: [each["num_routes"] for each in pages("routez")] == [8] * 3, "the mesh")
         wait_for(lambda: sizes() == [3] * 3 and pages("healthz"), "one JetStream")
-        wait_for(lambda: logs(tmp_path).count("JetStream founds") == 1, "one founder")
+        wait_for(lambda: logs(tmp_path).count("Bootstrapping") == 1, "one founder")
 
 
 def test_certificate_for_the_addresses_but_not_the_name_is_refused(tmp_path):

@@ -25,7 +25,7 @@ from tests.simulation.machine import Machine
 
 pytestmark = needs_engine
 
-FOUNDS = "JetStream founds the cluster"
+FOUNDS = "Bootstrapping JetStream cluster"
 
 
 @pytest.mark.parametrize("pause", [0.0, 0.003, 2.4])

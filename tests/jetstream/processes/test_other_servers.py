@@ -182,7 +182,9 @@ def test_servers_form_one_jetstream_only_with_the_same_database(site: Site) -> N
     for name, others in (("a", "c"), ("b", "c"), ("c", "a, b")):
         wait_for(lambda: f"that of {others} in" in site.health(name), "the report")  # noqa: B023
     site.servers["c"].stop()
-    wait_for(lambda: all("JetStream resumes" in site.servers[name].log for name in "ab"), "the end")
+    wait_for(
+        lambda: all("resumed: no conflicting" in site.servers[name].log for name in "ab"), "the end"
+    )
     assert client.insist("STREAM.INFO.S")["config"]["name"] == "S"
     assert "that of b" not in site.servers["a"].log
 

@@ -66,13 +66,13 @@ def test_it_begins_again_when_a_quorum_has_a_smaller_stream(
         other.pause()
         cluster.client(world.leader()).send("$JS.API.STREAM.PURGE.S", b'{"seq":156}')
         cluster.advance(11)
-        assert not logged(cluster, "is deleted and copied again")
+        assert not logged(cluster, "will be deleted and copied again")
 
         other.pause(False)
         cluster.advance(5)
         world.client.request("STREAM.PURGE.S", {"seq": 156})
         assert payloads(converge(cluster, seconds=15)) == published(160, *range(156))
-        assert len(logged(cluster, "is deleted and copied again")) == 1
+        assert len(logged(cluster, "will be deleted and copied again")) == 1
         assert health(small) == ""
 
 

@@ -281,7 +281,7 @@ def test_a_follower_that_differs_is_rebuilt(world: Failover) -> None:
     assert "differs from its leader" in world.cluster.until(lambda: follower.health.problem)
     world.cluster.until(lambda: not follower.health.problem)
     assert _sizes(world) == {(4, 4)}
-    assert any("is rebuilt from the others" in line for line in world.cluster.log)
+    assert any("is being rebuilt from" in line for line in world.cluster.log)
 
 
 def test_a_replica_without_its_account_follows_but_does_not_lead(world: Failover) -> None:
@@ -401,7 +401,9 @@ def test_a_leader_that_reads_a_damaged_message_lets_another_one_deliver_it(files
     files.cluster.advance(3)
     assert [*dict.fromkeys(each.payload for each in got)] == [b"first", b"vulnerable", b"third"]
     assert files.consumer_info()["num_ack_pending"] == 3
-    assert any(f"{old} The replica" in line and "is rebuilt" in line for line in files.cluster.log)
+    assert any(
+        f"{old} The replica" in line and "being rebuilt" in line for line in files.cluster.log
+    )
     assert _sizes(files) == {(3, 3)}
 
 

@@ -76,7 +76,7 @@ def test_leader_that_reads_a_damaged_message_lets_another_deliver_it(cluster: Cl
         got += [each.payload for each in client.pull({"batch": 5 - len(set(got))}) if each.payload]
     assert set(got) == {text(seq) for seq in range(21, 26)}
     assert payloads(converge(cluster)) == published(LAST)
-    assert logged(cluster, f"{leader} The replica of stream A > S is rebuilt")
+    assert logged(cluster, f"{leader} The replica of stream A > S is being rebuilt")
     assert lost_and_found(leader) == []
 
 
@@ -84,7 +84,7 @@ def test_scrub_finds_the_damage_of_a_follower(cluster: Cluster) -> None:
     leader = cluster.leader_of()
     follower, index = cluster.others(leader)[0], replica_of(leader).group.applied.index
     damage(follower, 3, 60)
-    cluster.until(lambda: logged(cluster, "is rebuilt from the others"))
+    cluster.until(lambda: logged(cluster, "is being rebuilt from"))
     assert payloads(converge(cluster)) == published(LAST)
     assert (cluster.leader_of(), replica_of(leader).group.applied.index) == (leader, index)
 
@@ -119,7 +119,7 @@ def test_damage_in_different_places_of_all_replicas_loses_nothing(
         damage(machine, *seqs)
     if restart:
         restart_all(cluster)
-    cluster.until(lambda: len(logged(cluster, "is rebuilt from the others")) == 3)
+    cluster.until(lambda: len(logged(cluster, "is being rebuilt from")) == 3)
     assert converge(cluster) == before
     publish(cluster, LAST + 1, LAST + 4)
     assert not logged(cluster, "no replica has")
@@ -154,7 +154,7 @@ def test_two_damaged_replicas_go_on_without_the_third(cluster: Cluster) -> None:
     away.power_cut()
     damage(others[0], 30)
     damage(others[1], 31)
-    cluster.until(lambda: len(logged(cluster, "is rebuilt from the others")) == 2)
+    cluster.until(lambda: len(logged(cluster, "is being rebuilt from")) == 2)
     assert payloads(converge(cluster, 2)) == published(LAST)
 
 
@@ -251,7 +251,7 @@ def test_end_that_all_stores_have_lost_comes_from_the_raft_logs(cluster: Cluster
         file.truncate(file.data.index(text(last)))
         file.sync()
     restart_all(cluster)
-    assert len(logged(cluster, "is rebuilt from the others")) == 3
+    assert len(logged(cluster, "is being rebuilt from")) == 3
     assert payloads(converge(cluster)) == published(last)
 
 
@@ -308,4 +308,4 @@ def test_consumer_whose_progress_is_damaged_everywhere_misses_nothing(cluster: C
     converge(cluster)
     got = {each.payload for each in client.pull({"batch": 23})}
     assert got >= {text(seq) for seq in (*range(1, 20, 2), 21, 22, 23)}
-    assert logged(cluster, "repeats the messages after its ack floor")
+    assert logged(cluster, "after its ack floor will be redelivered")

@@ -123,7 +123,7 @@ def test_broken_replica_concerns_only_requests_for_its_stream(cluster: Cluster) 
         replica.recovery.rebuild("it is damaged")
     for query in ("", "account=A", "account=A&stream=S&consumer=c"):
         assert error(machine, query).startswith(
-            f"{NOT_CURRENT}stream catching up: the replica is rebuilt (it is damaged)"
+            f"{NOT_CURRENT}stream catching up: the replica is being rebuilt (it is damaged)"
         )
     assert error(machine, "account=A&stream=T") == error(machine, "js-meta-only=1") == ""
     cluster.until(lambda: not error(machine))

@@ -86,7 +86,10 @@ class Losses:
             return
         self.lost.discard(0, seq - 1)
         if self.last_seq < seq:
-            self._log.info("The stream has passed this damage: {text}", text=self.text)
+            self._log.info(
+                "Corruption cleared: the affected messages were removed. The error was: {text}",
+                text=self.text,
+            )
             self.text, self.last_seq = "", 0
             self._logged.clear()
         self.changed()

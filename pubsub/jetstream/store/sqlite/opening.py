@@ -230,7 +230,11 @@ class OpenDatabase:
 
         :param is_read: whether it can be used as it is.
         """
-        self._log.error("{path} is damaged, and is rebuilt: {text}", path=self._path, text=damage)
+        self._log.error(
+            "{path} is damaged: {text}. Rebuilding it from the readable data; check the disk",
+            path=self._path,
+            text=damage,
+        )
         new = f"{self._path}.new"
         try:
             self._copy(new)
