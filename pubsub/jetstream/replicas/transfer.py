@@ -125,7 +125,11 @@ class Transfer:
                 yield from self._compare(donor, answer, is_exact=is_exact)
                 self._is_compared = True
             before, left = left, state.last_seq - store.last_seq
-            if (yield from self._messages(donor, state)):
+            has_switched = yield from self._messages(donor, state)
+            # An earlier donor may have been ahead of this one, and a later one may be behind it.
+            if store.last_seq == state.last_seq:
+                self._describe(state, answer, state.last_time)
+            if has_switched:
                 # another source may not have removed all that the donor has
                 yield from self._trim(donor, answer, is_exact=False)
             if state.is_kept:
@@ -140,7 +144,6 @@ class Transfer:
         for server in others:
             yield from self._complete(server, state)
         self._note_losses()
-        self._describe(state, answer, state.last_time)
         return state
 
     def _compare(self, donor: int, answer: Piece, *, is_exact: bool) -> Steps[None]:

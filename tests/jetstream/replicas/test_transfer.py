@@ -287,6 +287,26 @@ def test_replica_keeps_the_messages_that_it_has() -> None:
     assert [each.start for each in world.requests if each.kind == PieceKind.MESSAGES] == [500, 501]
 
 
+@pytest.mark.parametrize("kind", [Files, Memory])
+def test_donor_that_is_behind_does_not_set_the_last_time_back(kind: type) -> None:
+    world = Copying(kind)
+    world.fill(3)
+    world.commit()
+    earlier = {"position": world.last, "last_seq": 3, "last_time": world.time}
+    world.fill(1)
+    world.copy_all()
+
+    def outdate(answer: bytes) -> bytes:
+        if world.requests[-1].kind != PieceKind.STATE:
+            return answer
+        piece = Piece.decode(answer)
+        return piece._replace(body=State.decode(piece.body)._replace(**earlier).encode()).encode()
+
+    world.change_answer = outdate
+    world.copy_all()
+    assert world.joiner.store.last_time == world.time
+
+
 def test_holes_cost_no_requests() -> None:
     world = Copying(Files)
     for _ in range(5):
