@@ -437,12 +437,12 @@ class FleetSimulation:
             self.run(chance.uniform(0, 6))
             if chance.random() < 0.8:
                 self.cluster.partition(machine)
+            site.restore(stored)
             for start in range(chance.randint(1, 3)):
                 chance.choice((machine.crash, machine.power_cut))()
                 if not start:
                     self.cluster.note("RESTORE", site.name)
                     machine.disk = image
-                    site.restore(stored)
                 self._set_clock(machine, 0, time - self.now, time - self.now - 3600)
                 self._boot(machine)
                 self._fill(site)

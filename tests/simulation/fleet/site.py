@@ -42,10 +42,12 @@ class Site:
     def __init__(self, fleet: FleetSimulation, machine: Machine) -> None:
         self._fleet, self.machine, self.name = fleet, machine, machine.name
         self.open: list[str] = []
-        self.carried = self.wanted = self.connections = 0
+        self.carried = self.wanted = self.connections = self._last_sent = 0
         self.joined = fleet.now
         #: by stream: the numbers of the messages that the site has acknowledged
         self._stored: dict[str, set[int]] = defaultdict(set)
+        #: for each restore: the messages of ``LOG`` that the limit had removed, and the last one
+        self._evicted: list[tuple[set[int], int]] = []
         #: stream and sequence of the jobs that workers have received, and have acknowledged
         self._taken: set[tuple[str, int]] = set()
         self._finished: set[tuple[str, int]] = set()
@@ -57,6 +59,7 @@ class Site:
 
     def publish(self, stream: str, size: int) -> None:
         fleet, number = self._fleet, self._fleet.count()
+        self._last_sent = number
 
         def answered(message: Received) -> None:
             if message.payload and "error" not in message.json:
@@ -111,6 +114,7 @@ class Site:
 
     def restore(self, stored: dict[str, set[int]]) -> None:
         """Forget the messages and jobs since :meth:`save`."""
+        self._evicted.append((stored["LOG"] - self._kept(), self._last_sent))
         self._stored = stored
         self._taken.clear()
 
@@ -146,6 +150,9 @@ class Site:
 
     def missing(self, stream: str) -> list[int]:
         """The numbers of the acknowledged messages that the hub lacks."""
+        return sorted(self._stored[stream].difference(self._copied(stream)))
+
+    def _copied(self, stream: str) -> list[int]:
         messages = messages_of(
             self._fleet.at_hub("LOG" if stream == "RAW" else stream).stream.store
         )
@@ -154,16 +161,23 @@ class Site:
         copied = [int(payload[len(start) :].partition(b">")[0]) for payload in own]
         text = f"the hub has {self.name} {stream} twice or out of order: {copied}"
         require(copied == sorted(set(copied)), 20, text)
-        return sorted(self._stored[stream].difference(copied))
+        return copied
+
+    def _kept(self) -> set[int]:
+        kept = messages_of(hosted(self.machine, "LOG").stream.store).values()
+        return {int(_TOKEN.findall(each.payload)[0][2]) for each in kept}
+
+    def _is_passed(self, number: int) -> bool:
+        """Whether a message was a gap for the hub before a restore brought it back."""
+        ends = [last for evicted, last in self._evicted if number in evicted]
+        return any(number < each <= last for last in ends for each in self._copied("LOG"))
 
     def uncopied(self, mirrors: Iterable[str] = DOWN) -> str:
         """What has not crossed the link yet, without what a limit of the site has removed."""
         for name in ("RAW", *UP):
             missing = self.missing(name)
             if name == "LOG" and self._fleet.has_gaps:
-                kept = messages_of(hosted(self.machine, name).stream.store).values()
-                numbers = {int(_TOKEN.findall(each.payload)[0][2]) for each in kept}
-                missing = sorted(numbers.intersection(missing))
+                missing = [n for n in sorted(self._kept() & {*missing}) if not self._is_passed(n)]
             if missing:
                 return f"the hub lacks {missing} of {self.name} {name}"
         for name in mirrors:
