@@ -35,21 +35,38 @@ _MOST_RANGES = 10
 _MOST_LOST = 1_000_000
 
 _AT_RISK = """\
-Whatever only other servers have is lost to the cluster, even if it was acknowledged: later
-messages, acknowledgements, consumers and changes of streams. Their sequences are used again.
-Servers that return put their copies of chosen streams into lost+found.
+Data that exists only on other servers is lost, even if it was acknowledged: later messages,
+acknowledgements, consumers and stream updates. The sequence numbers of lost messages are reused.
+Servers that rejoin move their copies of the forced streams to lost+found.
 """
 _DRY_RUN = """\
-Nothing was changed. Compare all servers that are left, and go on with one only: that with the
-highest term, and among those the highest index.
+Nothing was changed. Compare this output on all surviving servers. Then run the command without
+--dry-run on one server only: the one with the highest term or, if equal, the highest index.
 """
+_QUORUM_ADVICE = (
+    "Stop the surviving servers, and run this command with --dry-run on each. Then run it on the "
+    "one with the highest term or, if equal, the highest index, and start that server first. "
+    "If the failed servers can return with their disks, start them instead: that loses no data."
+)
+#: The help of the commands that can discard data ends with these texts.
+_CAUTIONS = {
+    "repair": "Run verify first to see which messages are lost. A repair needs free space for a "
+    "copy of each corrupt stream. A corrupt replica is instead rebuilt from the other replicas at "
+    "the next start.",
+    "choose": "Use this command if a stream has permanently lost its quorum, or if its copies have "
+    f"diverged. {_AT_RISK}{_QUORUM_ADVICE}",
+    "force": "Use this command if the meta group has permanently lost its quorum. "
+    f"{_AT_RISK}{_QUORUM_ADVICE}",
+    "move": "The source is not modified. An earlier copy on the target may be updated or replaced; "
+    "review the plan with --dry-run.",
+}
 #: the flags of each side of a move that name files
 _FILES = {
-    "creds": "a user's JWT and seed",
-    "nkey": "a user's seed",
-    "ca": "the authorities of the server's certificate",
-    "cert": "a client certificate",
-    "key": "its private key",
+    "creds": "credentials file (user JWT and seed)",
+    "nkey": "NKey seed file",
+    "ca": "CA certificates for verifying the server",
+    "cert": "TLS client certificate",
+    "key": "private key of the client certificate",
 }
 _FORCED = "Start this server before the others.\n"
 
@@ -76,56 +93,69 @@ def _parser() -> argparse.ArgumentParser:
     """The commands and their options."""
     parser = argparse.ArgumentParser(
         prog=_PROGRAM,
-        description="Work on the streams in a store directory while no server uses it, "
+        description="Inspect, repair or convert the streams of a stopped server, "
         "or move streams between running systems.",
-        epilog="Exit codes: 0 success, 1 the command failed, 2 wrong arguments, "
-        "3 messages are damaged or lost.",
+        epilog="Exit codes: 0 success, 1 the command failed, 2 invalid arguments, "
+        "3 messages are corrupt or lost.",
     )
     commands = parser.add_subparsers(metavar="COMMAND", required=True)
 
+    def new(name: str, text: str) -> argparse.ArgumentParser:
+        return commands.add_parser(
+            name, help=text, description=f"{text}.", epilog=_CAUTIONS.get(name)
+        )
+
     def add(name: str, run: Callable[[argparse.Namespace], int], text: str) -> None:
-        command = commands.add_parser(name, help=text, description=f"{text}.")
+        command = new(name, text)
         command.set_defaults(run=run)
-        command.add_argument(
-            "-c",
-            "--config",
-            metavar="FILE",
-            default="",
-            help="the server's configuration file: its store_dir, and its encryption key",
-        )
-        if name == "choose":
-            command.add_argument("account", metavar="ACCOUNT", help="such as '$G'")
-            command.add_argument("stream", metavar="STREAM")
-        if name in ("import", "export"):
-            command.add_argument(
-                "theirs", metavar="NATS_STORE_DIR", nargs="?", help="store_dir of nats-server"
-            )
-        command.add_argument(
-            "directory",
-            metavar="DIR",
-            nargs="?",
-            default="",
-            help="store_dir of this server (default: the one in FILE)",
-        )
-        if name == "list":
-            command.add_argument("--json", action="store_true", help="print JSON")
-        if name == "force":
-            text = "also choose this server's replica of each stream"
-            command.add_argument("--streams", action="store_true", help=text)
-        if name in ("choose", "force"):
-            text = "show what this server has, and change nothing"
-            command.add_argument("--dry-run", action="store_true", help=text)
+        _add_offline(command, name)
 
     add("list", _list, "List the streams")
-    add("verify", _verify, "Read all messages, and report damage; nothing is changed")
-    add("repair", _repair, "Copy damaged streams without the damage, and keep the originals")
-    add("import", _import, "Import the streams of nats-server, which must be stopped")
-    add("export", _export, "Write the streams to files of nats-server, which must be stopped")
-    add("choose", _choose, "Make this server's copy of a stream the one of its cluster")
-    add("force", _force, "Make this server's catalog the one of its cluster, which has no quorum")
+    add("verify", _verify, "Check all messages for corruption (read-only)")
+    text = "Drop corrupt messages from streams; keeps the original files in lost+found"
+    add("repair", _repair, text)
+    add("import", _import, "Import the streams of a stopped nats-server")
+    add("export", _export, "Export the streams to the store of a stopped nats-server")
+    text = "Force this replica of a stream to be authoritative; may discard acknowledged messages"
+    add("choose", _choose, text)
+    text = "Force this server's stream catalog to be authoritative; may discard acknowledged data"
+    add("force", _force, text)
     text = "Copy the streams and consumers of an account between running systems"
-    _add_move(commands.add_parser("move", help=text, description=f"{text}."))
+    _add_move(new("move", text))
     return parser
+
+
+def _add_offline(command: argparse.ArgumentParser, name: str) -> None:
+    """Add the arguments of a command that works on a store directory."""
+    command.add_argument(
+        "-c",
+        "--config",
+        metavar="FILE",
+        default="",
+        help="server configuration file, for store_dir and the encryption key",
+    )
+    if name == "choose":
+        command.add_argument("account", metavar="ACCOUNT", help="account name, such as '$G'")
+        command.add_argument("stream", metavar="STREAM", help="stream name")
+    if name in ("import", "export"):
+        command.add_argument(
+            "theirs", metavar="NATS_STORE_DIR", nargs="?", help="store_dir of nats-server"
+        )
+    command.add_argument(
+        "directory",
+        metavar="DIR",
+        nargs="?",
+        default="",
+        help="store_dir of this server (default: the one in FILE)",
+    )
+    if name == "list":
+        command.add_argument("--json", action="store_true", help="print JSON")
+    if name == "force":
+        text = "also force all local replicas; unsafe if a stream has a quorum elsewhere"
+        command.add_argument("--streams", action="store_true", help=text)
+    if name in ("choose", "force"):
+        text = "print this server's Raft term and index, and change nothing"
+        command.add_argument("--dry-run", action="store_true", help=text)
 
 
 def _add_move(command: argparse.ArgumentParser) -> None:
@@ -133,22 +163,22 @@ def _add_move(command: argparse.ArgumentParser) -> None:
     text = "names or patterns of streams; KV_NAME for a bucket, OBJ_NAME for objects (default: all)"
     command.add_argument("streams", metavar="STREAM", nargs="*", help=text)
     modes = command.add_mutually_exclusive_group()
-    for mode, text in (("dry-run", "only print the plan"), ("yes", "go on without a question")):
+    for mode, text in (("dry-run", "only print the plan"), ("yes", "do not ask for confirmation")):
         modes.add_argument(f"--{mode}", dest="mode", action="store_const", const=mode, help=text)
-    text = "of each copy (default: as at the source)"
+    text = "replica count on the target (default: same as the source)"
     command.add_argument("--replicas", type=int, metavar="N", choices=range(1, 6), help=text)
-    text = "leave out the cluster and the tags of each stream"
+    text = "drop each stream's placement (cluster and tags)"
     command.add_argument("--no-placement", action="store_true", help=text)
     for side, title in (("from", "the source"), ("to", "the target")):
-        text = f"A login can also be in PUBSUB_{side.upper()}_USER and _PASSWORD, or _TOKEN."
+        text = f"Credentials can also be in PUBSUB_{side.upper()}_USER and _PASSWORD, or _TOKEN."
         add = command.add_argument_group(title, text).add_argument
-        text = "such as tls://one:4222,tls://two:4222 (default for one side: as the nats CLI)"
+        text = "comma-separated server URLs (one side can default to the nats CLI's settings)"
         add(f"--{side}", dest=f"{side}_url", metavar="URL", help=text)
-        add(f"--{side}-context", metavar="NAME", help="a context of the nats CLI")
+        add(f"--{side}-context", metavar="NAME", help="nats CLI context")
         for name, text in _FILES.items():
             add(f"--{side}-{name}", metavar="FILE", default="", help=text)
-        add(f"--{side}-tls-first", action="store_true", help="begin with the TLS handshake")
-        add(f"--{side}-domain", metavar="NAME", default="", help="the domain of its JetStream")
+        add(f"--{side}-tls-first", action="store_true", help="start TLS before INFO")
+        add(f"--{side}-domain", metavar="NAME", default="", help="JetStream domain")
 
 
 def _move(options: argparse.Namespace) -> int:

@@ -97,7 +97,7 @@ def test_last_server_goes_on_with_all_that_was_acknowledged(admin: Admin, option
         assert code == 0
         assert "last sequence 20, 20 messages, 1 consumers" in output
         assert "1 streams; servers: n1, n2, n3" in output
-        assert "Whatever only other servers have is lost" in output
+        assert "Data that exists only on other servers is lost" in output
         last.start()
         publish(cluster, 21, 24)
         assert cluster.client(last).pull()[0].payload == text(1)
