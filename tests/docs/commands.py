@@ -21,7 +21,7 @@ _MEASUREMENT = "its figures need an idle machine; the tests in tests/bench run t
 
 #: page: a part that no test runs: the reason, and what is tested instead
 NOT_RUN: dict[str, dict[Part, str]] = {
-    "CONTRIBUTING.md": dict.fromkeys((".venv/bin/tox", 3, 4), _STAGE),
+    "CONTRIBUTING.md": {".venv/bin/tox": _STAGE},
     "docs/internals/fault-testing.rst": dict.fromkeys(range(2), _STAGE),
     "bench/README.rst": {2: _MEASUREMENT},
     "docs/topics/workers.rst": {0: _MEASUREMENT},
@@ -48,6 +48,7 @@ OWN_TEST: dict[str, dict[Part, str]] = {
     "CONTRIBUTING.md": {
         0: "test_contributor_installs_the_tools",
         ".venv/bin/tox run -e py312-native -- tests/router": "test_contributor_runs_a_subset",
+        4: "test_npm_has_the_committed_plotting_library",
     },
     "docs/tutorial/index.rst": {0: _INSTALL, 8: "test_signal_reloads_the_only_server"},
     "docs/reference/monitoring.rst": {
@@ -55,10 +56,7 @@ OWN_TEST: dict[str, dict[Part, str]] = {
         1: "test_pprof_shows_a_profile_in_the_browser",
     },
     "docs/howto/deploy.rst": {0: "test_onefile_is_built_and_starts"},
-    "docs/topics/dashboard.rst": {
-        0: "test_browser_opens_the_dashboard",
-        1: "test_npm_has_the_committed_plotting_library",
-    },
+    "docs/topics/dashboard.rst": {0: "test_browser_opens_the_dashboard"},
     "bench/README.rst": {0: _SHORT, 1: _SHORT},
 }
 

@@ -18,6 +18,7 @@ from docutils import nodes
 from docutils.core import publish_doctree
 
 from docs.refresh.pages import COPY, DOCS, PAGES, ROOT, fill, refreshed
+from pubsub import interfaces
 from tests.docs.howtos import reachable
 from tests.releases.surface import MODULES
 
@@ -172,7 +173,14 @@ def test_comment_that_would_never_be_refreshed_is_refused(text: str) -> None:
 
 
 def test_modules_that_are_called_public_are_those_that_releases_keep() -> None:
-    table = next(_tree(DOCS / "reference" / "interfaces.rst").findall(nodes.tbody))
+    section = _tree(DOCS / "reference" / "interfaces.rst").ids["what-is-public"]
+    table = next(section.findall(nodes.tbody))
     named = [each.astext() for each in table.findall(nodes.literal)]
     assert sorted(named) == sorted(MODULES)
     assert all(importlib.import_module(f"pubsub.{name}").__all__ for name in named)
+
+
+def test_every_public_interface_has_a_section() -> None:
+    names = {name.lower() for name in interfaces.__all__ if re.match("I[A-Z][a-z]", name)}
+    assert names
+    assert names - _anchors(DOCS / "reference" / "interfaces.rst") == set()
