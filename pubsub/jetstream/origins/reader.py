@@ -453,7 +453,11 @@ class OriginReader:
             except ApiError as error:
                 self._failed(error)
 
-        how = "restored, so all its messages count as new" if rolled_back else "created again"
+        how = (
+            "restored, so copying restarts and may duplicate messages"
+            if rolled_back
+            else "created again"
+        )
         how = f"restored up to sequence {shared}" if shared else how
         self._log_line(
             f"was {how}; it had been copied up to sequence {self._copier.seq}", always=True
@@ -495,7 +499,7 @@ class OriginReader:
         if 0 < copied < answer.delivered:
             # the origin has removed them, or its consumer is ahead of a stream that was restored
             skipped = f"{copied + 1} to {answer.delivered}"
-            self._log_line(f"does not deliver the sequences {skipped} any more", always=True)
+            self._log_line(f"no longer delivers sequences {skipped}; skipping them", always=True)
             if self._wants_all:
                 self.missed += answer.delivered - copied
                 self._missed_logged += answer.delivered - copied
@@ -842,7 +846,8 @@ class OriginReader:
             # a mirror shows its gaps
             if self._stream.config.mirror is None:
                 text = f"has removed {count} messages that were not copied, before sequence"
-                self._log_line(f"{text} {self._copier.seq}", always=True)
+                remedy = "if its limits removed them, raise those limits"
+                self._log_line(f"{text} {self._copier.seq}; {remedy}", always=True)
         if self._requests.trickles:
             self._requests.trickles = False
             self.retry()

@@ -74,8 +74,8 @@ class SourceCopier:
         if position.since > source.opt_start_time:
             self._log.warn(
                 "Stream {account} > {stream}: the new source {origin} begins at {time}, the time of"
-                " the stream's last message, since the stream may have had the earlier ones;"
-                " opt_start_seq selects them",
+                " the stream's last message. Earlier messages are skipped, because they may have"
+                " been copied before; set opt_start_seq to copy them",
                 account=self._stream.account.name,
                 stream=self._stream.config.name,
                 origin=source.name,

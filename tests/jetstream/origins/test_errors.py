@@ -151,8 +151,8 @@ def test_messages_that_the_origin_has_removed_meanwhile_are_logged(events: Any) 
     origin.deliver(5, 1)
     wait(world, 12)
     origin.answer(origin.requests[1], delivered=9)
-    (line,) = [text for text in map(formatEvent, events) if "does not deliver" in text]
-    assert line == "Stream A > M: its origin O does not deliver the sequences 6 to 9 any more"
+    (line,) = [text for text in map(formatEvent, events) if "no longer delivers" in text]
+    assert line == "Stream A > M: its origin O no longer delivers sequences 6 to 9; skipping them"
 
 
 def test_full_disk(kind: str) -> None:

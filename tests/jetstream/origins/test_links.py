@@ -214,7 +214,11 @@ def test_source_copies_the_new_messages_of_a_restored_site(
     pair.restore(image, later, -8 if site == "without a clock" else 0)
     again = pair.sent[:3] * (site == "older" and retention == "limits")
     assert (pair.copies, pair.error) == (pair.sent[:8] + again + pair.sent[8:], "")
-    how = ", so all its messages count as new" if site == "older" else " up to sequence 3"
+    how = (
+        ", so copying restarts and may duplicate messages"
+        if site == "older"
+        else " up to sequence 3"
+    )
     assert pair.logged(f"O at $JS.site.API was restored{how}") == 1
 
 
