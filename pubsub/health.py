@@ -215,6 +215,12 @@ COPYING_BLOCKED = _row(
     "A message of an origin does not arrive or cannot be stored, or a mirror has diverged.",
     "Raise the limit that the error names, or create the mirror again.",
 )
+DEAD_LETTERS_BLOCKED = _row(
+    "dead_letters_blocked",
+    (),
+    "The dead letters of a consumer cannot be stored, or have no receiver.",
+    "Create or repair the stream for their subject, or raise the limit that the error names.",
+)
 CERTIFICATE_EXPIRED = _row(
     "certificate_expired",
     (),

@@ -13,7 +13,7 @@ from zope.interface import implementer
 
 from pubsub.accounts.registry import Accounts
 from pubsub.connection.rate_limited_log import RateLimitedLog
-from pubsub.health import ACCOUNT_UNKNOWN, PART_FAILED, STORE_FAULT
+from pubsub.health import ACCOUNT_UNKNOWN, DEAD_LETTERS_BLOCKED, PART_FAILED, STORE_FAULT
 from pubsub.interfaces import ISubscriptionListener
 from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import Advisories, describe_client
@@ -258,6 +258,13 @@ class JetStream:
                 condition = STORE_FAULT if hosted.stream.problem and not text else PART_FAILED
                 if text := text or hosted.stream.problem or stored_conflict(hosted.stream.config):
                     problems.append(condition.problem(text, account.name, hosted.stream.name))
+                problems += [
+                    DEAD_LETTERS_BLOCKED.problem(
+                        f"consumer {consumer.name}: {text}", account.name, hosted.stream.name
+                    )
+                    for consumer in hosted.consumers.values()
+                    if (text := consumer.dead_letters.problem())
+                ]
         problems += self.cluster.homes.problems() if assigned and self.cluster else ()
         for name in self._absent_owners():
             if name not in self._owners.ended and self._server.accounts.find(name) is None:

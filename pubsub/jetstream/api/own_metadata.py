@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
-from pubsub.jetstream.consumers.dead_letters import SUBJECT
+from pubsub.jetstream.consumers.dead_letters import MOVE, SUBJECT
 from pubsub.jetstream.consumers.key_rule import LIMIT, TOKENS
+from pubsub.jetstream.consumers.retries import DELAYS
 from pubsub.jetstream.origins.heartbeats import IDLE_HEARTBEAT
 from pubsub.jetstream.streams.config import READS
 
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 __all__ = ["warn_of_unknown_keys"]
 
 _PREFIX = "pubsub."
-_OF_CONSUMERS = (SUBJECT, LIMIT, TOKENS)
+_OF_CONSUMERS = (SUBJECT, MOVE, DELAYS, LIMIT, TOKENS)
 #: The most keys in a warning, and the most characters of each: a client chooses both.
 _MOST, _LONGEST = 5, 64
 

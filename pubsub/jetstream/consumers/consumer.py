@@ -43,6 +43,7 @@ from pubsub.jetstream.consumers.progress import EarlierMessages, Progress
 from pubsub.jetstream.consumers.push import read_last
 from pubsub.jetstream.consumers.record import ConsumerRecord
 from pubsub.jetstream.consumers.removed import RemovedMessages
+from pubsub.jetstream.consumers.retries import delays_of
 from pubsub.jetstream.consumers.rules import check_reset
 from pubsub.jetstream.consumers.subjects import AnswerSubjects
 from pubsub.jetstream.consumers.weak import weakly
@@ -117,7 +118,12 @@ class Consumer:
         self._progress = progress
         wake = weakly(self.wake)
         self._removed = RemovedMessages(self, progress, stream, retention, wake)
-        self._dead_letters = DeadLetters(config, outlet, stream, name, progress)
+        self.dead_letters = DeadLetters(
+            config, outlet, stream, name, progress, partial(weakly(self._plan), soon=True)
+        )
+        self._delays = delays_of(config)
+        if progress.retrying and not self._delays:
+            progress.ignore_retries(stream.account.slices)
         self._earlier = EarlierMessages(progress, weakly(self._done), wake)
         self.sender: Sender = Sender(
             name,
@@ -174,6 +180,8 @@ class Consumer:
     def wake(self) -> None:
         """Deliver all messages that can be delivered."""
         if not self.sender.is_busy:
+            if self._progress.retrying:
+                self._progress.admit_retries(self.config.max_ack_pending, _AT_ONCE)
             self._plan(soon=self.sender.deliver())
 
     # timers
@@ -189,6 +197,8 @@ class Consumer:
             self._waits = sender.push.active if sender.push is not None else bool(sender.pulls)
             stream.filters.set_waiting(self, self._waits)
         now = self._seconds()
+        if self._progress.retrying and not soon:
+            soon = self._progress.admissible_retries(self.config.max_ack_pending) > 0
         times = sender.due_times(now, soon)
         times.append(self._progress.next_deadline())
         self._progress.prune(stream.account.slices)
@@ -227,8 +237,11 @@ class Consumer:
         if self._closed:
             return
         overdue = self._progress.overdue(self._seconds(), _AT_ONCE)
+        if terminated := self.dead_letters.terminated(overdue):
+            overdue = sorted({*overdue}.difference(terminated))
         self._progress.repeat(overdue)
         self._limit_deliveries(overdue)
+        self.dead_letters.resend(terminated)
         self.sender.tick()
         if self._was_paused and not self.sender.is_paused:
             self.announce_pause()
@@ -253,8 +266,7 @@ class Consumer:
         most = self.config.max_deliver
         for seq in seqs if most > 0 else ():
             if (count := self._progress.count(seq)) >= most:
-                abandon = partial(self._abandon, seq, count)
-                self._dead_letters.move(seq, b"max_deliver", count, abandon)
+                self.dead_letters.exhausted(seq, count, partial(self._abandon, seq, count))
 
     def _postpone(self, seqs: list[int], delay: float | None) -> None:
         """Let those of some messages that are pending be due in ``delay`` seconds; for ``None``,
@@ -265,10 +277,24 @@ class Consumer:
             self._stream.commits.touched(len(seqs))
             self._limit_deliveries(due)
 
-    def _abandon(self, seq: int, count: int) -> None:
-        """Stop delivering a message, but keep it in the stream."""
-        if seq in self._progress.pending:
-            self._events.max_deliver_reached(seq, count)
+    def _retry(self, seqs: list[int], delays: Sequence[float]) -> None:
+        """Let rejected messages wait for their next delivery; give up those that have none left."""
+        progress, most = self._progress, self.config.max_deliver
+        self._postpone([seq for seq in seqs if 0 < most <= progress.count(seq)], 0.0)
+        pending = filter(progress.pending.__contains__, seqs)
+        if seqs := [seq for seq in pending if not 0 < most <= progress.count(seq)]:
+            clocks = self._seconds(), self._stream.now()
+            progress.retry(seqs, delays, self.config.wait_after, *clocks)
+            self._stream.commits.touched(len(seqs))
+
+    def _abandon(self, seq: int, count: int, has_dead_letter: bool) -> None:
+        """Stop delivering a message. It stays in the stream, unless its dead letter replaces it."""
+        if seq not in self._progress.pending:
+            return
+        self._events.max_deliver_reached(seq, count)
+        if has_dead_letter and self.dead_letters.moves:
+            self._done_each([seq])
+        else:
             self._progress.stop_redelivery(seq)
             self._stream.commits.touched()
 
@@ -304,7 +330,7 @@ class Consumer:
             return None
         self._inactivity.used()
         apply = partial(self._apply, delivery, ack, reply, headers)
-        check = partial(self._dead_letters.check, delivery, ack, apply)
+        check = partial(self.dead_letters.check, delivery, ack, apply)
         if self.config.ack_policy == ACK_ALL and ack.is_final:
             return self._earlier.before(delivery.stream_seq, delivery.consumer_seq, check)
         check()
@@ -354,28 +380,37 @@ class Consumer:
             self._done(seq, delivery.consumer_seq)
             self._events.terminated(delivery, ack.text.decode(errors="replace"))
         elif ack.kind == AckKind.WITHHELD:
-            self.sender.withheld(seq, delivery.times)
+            if seq not in self._progress.retrying:
+                self.sender.withheld(seq, delivery.times)
         elif ack.kind != AckKind.UNKNOWN:
             self._keep_pending([delivery], ack)
 
     def _keep_pending(self, deliveries: Sequence[tuple[int, int, int]], ack: Ack) -> None:
         """Apply a ``-NAK`` or ``+WPI`` to some deliveries."""
-        progress, delay = self._progress, None
-        if ack.kind == AckKind.NAK:
-            # an earlier limit for each key may have left a pending message below the floor
-            deliveries = [
-                each
-                for each in deliveries
-                if (known := progress.pending.get(each[0])) is not None
-                and (each[1] > progress.floor[0] or each[1] >= known.consumer_seq)
-                and each[1] <= progress.consumer_seq
-            ]
-            self._events.refused(deliveries)
-            delay, longest = ack.delay / _SECOND, progress.longest_delay
-            if deliveries and longest is not None and ack.delay > longest:
-                # doubled, so that growing delays seldom write the record
-                self._store_longest_delay(max(ack.delay, 2 * longest))
-        self._postpone([each[0] for each in deliveries], delay)
+        progress = self._progress
+        if ack.kind != AckKind.NAK:
+            # a late sign of life must not end the wait for a retry
+            retrying = progress.retrying or ()
+            self._postpone([each[0] for each in deliveries if each[0] not in retrying], None)
+            return
+        # an earlier limit for each key may have left a pending message below the floor
+        deliveries = [
+            each
+            for each in deliveries
+            if (known := progress.pending.get(each[0])) is not None
+            and (each[1] > progress.floor[0] or each[1] >= known.consumer_seq)
+            and each[1] <= progress.consumer_seq
+        ]
+        self._events.refused(deliveries)
+        seqs, longest = [each[0] for each in deliveries], progress.longest_delay
+        needed = ack.delay or round(max(self._delays, default=0) * _SECOND)
+        if seqs and longest is not None and needed > longest:
+            # doubled, so that growing delays seldom write the record
+            self._store_longest_delay(max(needed, 2 * longest))
+        if self._delays:
+            self._retry(seqs, [ack.delay / _SECOND] if ack.delay else self._delays)
+        else:
+            self._postpone(seqs, ack.delay / _SECOND)
 
     def _store_longest_delay(self, delay: int) -> None:
         self._progress.longest_delay = delay
@@ -495,6 +530,7 @@ class Consumer:
         self._progress.skipped = min(self._progress.skipped, start - 1)
         self._progress.free(self._stream.account.slices)
         self._progress.start(start)
+        self.dead_letters.cancel()
         self.sender.restart()
         self._last_acked = 0
         if record != self.record:
@@ -615,7 +651,8 @@ class Consumer:
                 # after a restart, the new filters must not apply to what the old ones have passed
                 self._progress.skip_to(sender.cursor.seq)
             self._progress.skipped = self._progress.next_seq - 1
-        self.config = self._dead_letters.config = config
+        self.config = self.dead_letters.config = config
+        self._delays = delays_of(config)
         if before.filters != config.filters:
             self._removed.select(self.sender.cursor.selected)
         self.sender.configure(config)
@@ -647,6 +684,8 @@ class Consumer:
         progress = self._progress
         progress.forget_deadlines(self._stream.account.slices)
         for seqs in (yield from progress.pending_parts()):
+            if progress.retrying:
+                seqs = yield from self._keep_retries(seqs)
             if self._closed:
                 return
             due, others = (seqs, ()) if has_moved else progress.split_repeated(seqs)
@@ -658,8 +697,19 @@ class Consumer:
                 yield
                 if self._closed:
                     return
-        if has_moved or progress.waiting_again:
+        if has_moved or progress.waiting_again or progress.retrying:
             self._stream.commits.changed()
+
+    def _keep_retries(self, seqs: Sequence[int]) -> Steps[Sequence[int]]:
+        """Let an update move no retry among some pending messages; return the others."""
+        for start in range(0, len(seqs), _AT_ONCE):
+            if self._closed:
+                break
+            some, clocks = seqs[start : start + _AT_ONCE], (self._seconds(), self._stream.now())
+            self._progress.keep_retries(some, self.config.wait_after, *clocks)
+            self._stream.commits.touched(len(some))
+            yield
+        return [seq for seq in seqs if seq not in self._progress.retrying]
 
     def state(self) -> dict[str, Any]:
         """The part of ``ConsumerInfo`` that changes with the messages."""
@@ -669,6 +719,7 @@ class Consumer:
             any(self.sender.cursor.advance(self._stream.visible) for _ in range(_PARTS))
             if self.sender.keys is not None and self.sender.keys.step():
                 self._plan(soon=True)
+        retrying = len(self._progress.retrying)
         return {
             "delivered": render_progress(*self._progress.last(), self.sender.last_delivered),
             "ack_floor": render_progress(*self._progress.floor, self._last_acked),
@@ -676,6 +727,8 @@ class Consumer:
             "num_waiting": self.sender.pulls.count(),
             "num_pending": self.sender.left,
             **({} if self.sender.keys is None else {"waiting_keys": self.sender.keys.info()}),
+            **({"num_waiting_retry": retrying} if retrying or self._delays else {}),
+            **self.dead_letters.state(),
         }
 
     def info(self) -> dict[str, Any]:
@@ -726,7 +779,7 @@ class Consumer:
         self._stream.account.clock_watch.discard(self._tick)
         self._closed = True
         self.sender.close()
-        for part in (self._dead_letters, self._earlier, self._removed):
+        for part in (self.dead_letters, self._earlier, self._removed):
             part.close()
         if self._timer is not None:
             self._timer.cancel()

@@ -6,22 +6,25 @@ each application has to fetch the message itself.
 
 A dead letter stays pending until the stream that stores its subject has acknowledged it. So a crash
 loses nothing: the consumer sends the dead letter again, and the stream recognizes a duplicate by
-its message id.
+its message id. If no stream has the subject, the consumer goes on, unless it is to move the message
+out of its own stream.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from itertools import filterfalse
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from twisted.internet.defer import CancelledError
 from twisted.logger import Logger
 
 from pubsub.errors import RequestTimeout
-from pubsub.gojson import InvalidJson, decode_object
+from pubsub.gojson import InvalidJson, decode_object, omit_empty
 from pubsub.jetstream.consumers.acks import AckKind
+from pubsub.jetstream.consumers.config import ACK_EXPLICIT
+from pubsub.jetstream.consumers.dead_letter_headers import dead_letter_headers
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.fetching import NotCached, is_unavailable, load_now
 from pubsub.store_interfaces import StoreFailed
 from pubsub.wire.long_json import LONG
@@ -38,38 +41,50 @@ if TYPE_CHECKING:
     from pubsub.steps import Steps
     from pubsub.store_interfaces import StoredMessage
 
-__all__ = ["SUBJECT", "DeadLetters"]
+__all__ = ["MOVE", "SUBJECT", "DeadLetters"]
 
 #: The key in the metadata of a consumer that configures the subject of dead letters.
 SUBJECT = "pubsub.dead_letter_subject"
+#: The key that lets a stored dead letter acknowledge its message.
+MOVE = "pubsub.dead_letter_move"
 #: Seconds to wait for the stream's acknowledgement. A plain subscriber sends none.
 _PATIENCE = 5.0
 #: Seconds until a dead letter that a stream refused is sent again.
 _RETRY = 30.0
-#: Headers of the original message that a dead letter does not keep: instructions for streams, and
-#: the headers of an earlier failure. Otherwise, a message that fails again and again would grow.
-_REPLACED = (
-    b"Dead-Letter-Reason",
-    b"Dead-Letter-Subject",
-    b"Dead-Letter-Stream",
-    b"Dead-Letter-Consumer",
-    b"Dead-Letter-Sequence",
-    b"Dead-Letter-Deliveries",
-    h.MSG_ID,
-    h.EXPECTED_STREAM,
-    h.EXPECTED_LAST_SEQ,
-    h.EXPECTED_LAST_SUBJECT_SEQ,
-    h.EXPECTED_LAST_SUBJECT_SEQ_SUBJECT,
-    h.EXPECTED_LAST_MSG_ID,
-    h.ROLLUP,
-    h.TTL,
-)
+#: The most characters of an error in a warning: any subscriber can answer.
+_LONGEST_ERROR = 200
+
+
+class _Letter(NamedTuple):
+    """A message that has failed."""
+
+    seq: int
+    reason: bytes
+    deliveries: int
+    #: called at the end, with whether a stream has stored the dead letter
+    done: Callable[[bool], object]
+    is_terminated: bool = False
+
+
+class _Outcome(NamedTuple):
+    """The result of one attempt."""
+
+    #: why the dead letter is not known to be stored; ``""`` if it is
+    error: str = ""
+    #: whether no stream was expected to acknowledge it
+    is_streamless: bool = False
+
+
+_STORED = _Outcome()
+_RECEIVED = _Outcome("no stream acknowledges the subject", is_streamless=True)
+_LOST = _Outcome("nothing receives the subject", is_streamless=True)
 
 
 class DeadLetters:
     """Sends the dead letters of one consumer.
 
     :param client: publishes in the account of the stream.
+    :param changed: called after each attempt, which has made room or has set a deadline.
     """
 
     _log = Logger()
@@ -81,155 +96,212 @@ class DeadLetters:
         stream: StreamContext,
         consumer: str,
         progress: Progress,
+        changed: Callable[[], object],
     ) -> None:
         self.config = config
         self._client = client
         self._stream = stream
         self._consumer = consumer
         self._progress = progress
+        self._changed = changed
         self._closed = False
-        #: by stream sequence: requests without an answer, and the functions to call after it
-        self._sending: dict[int, tuple[Deferred[None], list[Callable[[], object]]]] = {}
+        #: by stream sequence: requests without an answer, and the failures that wait for it
+        self._sending: dict[int, tuple[Deferred[Any], list[_Letter]]] = {}
+        #: Those whose last attempt has failed. Some may not be pending any more.
+        self._unstored: dict[int, _Letter] = {}
+        self._error = ""
+        self._sent = self._lost = 0
+        #: the subject of the last dead letter, if nothing has received that
+        self._lost_on = b""
 
     @property
     def _subject(self) -> bytes:
         return self.config.metadata.get(SUBJECT, "").encode()
 
+    @property
+    def moves(self) -> bool:
+        """Whether a stored dead letter acknowledges its message."""
+        return self.config.metadata.get(MOVE) == "true" and self.config.ack_policy == ACK_EXPLICIT
+
     def check(self, delivery: Delivery, ack: Ack, done: Callable[[], object]) -> None:
-        """Move the message if the client has terminated its delivery, and call ``done``."""
+        """Send the message if the client has terminated its delivery, and call ``done``."""
         if ack.kind == AckKind.TERM:
-            self.move(delivery.stream_seq, ack.text or b"terminated", delivery.times, done)
+            seq, reason = delivery.stream_seq, ack.text or b"terminated"
+            self._attempt(_Letter(seq, reason, delivery.times, lambda _: done(), True))
         else:
             done()
 
-    def move(self, seq: int, reason: bytes, deliveries: int, done: Callable[[], object]) -> None:
-        """Send a message as a dead letter if the consumer is configured to, and call ``done``.
+    def exhausted(self, seq: int, deliveries: int, done: Callable[[bool], object]) -> None:
+        """Send a message that has reached ``max_deliver``, if the consumer has dead letters.
 
-        :param reason: ``b"max_deliver"``, or the reason that the client gave.
-        :param done: called when the dead letter is stored, or at once if none is sent. If a stream
-                refuses the dead letter, it is sent again later, as the message remains pending.
+        :param done: called with whether a stream has stored the dead letter; at once if none is
+            sent. If a stream refuses it, the message remains pending, and is overdue again later.
         """
-        message = None
+        self._attempt(_Letter(seq, b"max_deliver", deliveries, done))
+
+    def terminated(self, seqs: list[int]) -> list[int]:
+        """Those of some overdue messages that need :meth:`resend` instead of a redelivery."""
+        unstored = self._unstored
+        return [seq for seq in filter(unstored.__contains__, seqs) if unstored[seq].is_terminated]
+
+    def resend(self, seqs: list[int]) -> None:
+        """Repeat failed attempts."""
+        for letter in filter(None, map(self._unstored.get, seqs)):
+            self._attempt(letter)
+
+    # sending
+
+    def _attempt(self, letter: _Letter) -> None:
+        seq, message = letter.seq, None
         if self._subject and seq in self._progress.pending:
+            self._progress.wait(seq, self._stream.clock.seconds() + _RETRY)
             try:
                 message = load_now(self._stream.store, seq)
             except NotCached as miss:
-                # if it fails, the message is overdue again later
-                self._progress.wait(seq, self._stream.clock.seconds() + _RETRY)
-                miss.ready.addCallback(self._fetched, seq, reason, deliveries, done)
+                miss.ready.addCallback(self._fetched, letter)
                 return
-            except StoreFailed:
+            except StoreFailed as error:
                 if is_unavailable(self._stream.store, seq):
-                    self._progress.wait(seq, self._stream.clock.seconds() + _RETRY)
+                    self._fetched(error, letter)
                     return
+                self._lost += 1
+                self._warn(f"is lost: message {seq} cannot be read: {error}")
         if message is None:
-            done()
-            return
-        self._progress.wait(seq, self._stream.clock.seconds() + _RETRY)
-        if seq in self._sending:
-            self._sending[seq][1].append(done)
+            self._unstored.pop(seq, None)
+            letter.done(False)
+        elif seq in self._sending:
+            self._sending[seq][1].append(letter)
         else:
-            self._send(message, reason, deliveries, [done])
+            self._send(message, letter)
 
-    def _fetched(
-        self,
-        failed: StoreFailed | None,
-        seq: int,
-        reason: bytes,
-        deliveries: int,
-        done: Callable[[], object],
-    ) -> None:
-        if failed is None and not self._closed:
-            self.move(seq, reason, deliveries, done)
+    def _fetched(self, failed: StoreFailed | None, letter: _Letter) -> None:
+        if self._closed:
+            return
+        if failed is None:
+            self._attempt(letter)
+        else:
+            self._keep(letter, f"message {letter.seq} cannot be read: {failed}")
+        self._changed()
 
-    def _send(
-        self,
-        message: StoredMessage,
-        reason: bytes,
-        deliveries: int,
-        waiting: list[Callable[[], object]],
-    ) -> None:
-        stream, consumer = self._stream.config.name.encode(), self._consumer.encode()
-        # An earlier stream of the same name may have used the same sequence, but at another time.
-        number = b"%b.%b.%d.%d" % (stream, consumer, message.seq, message.time)
-        headers = h.add_headers(
-            h.without_headers(message.headers, _REPLACED),
-            [
-                (h.MSG_ID, number),
-                (b"Dead-Letter-Reason", reason),
-                (b"Dead-Letter-Subject", message.subject),
-                (b"Dead-Letter-Stream", stream),
-                (b"Dead-Letter-Consumer", consumer),
-                (b"Dead-Letter-Sequence", b"%d" % message.seq),
-                (b"Dead-Letter-Deliveries", b"%d" % deliveries),
-            ],
-        )
+    def _send(self, message: StoredMessage, letter: _Letter) -> None:
+        names = self._stream.config.name.encode(), self._consumer.encode()
+        headers, omitted = dead_letter_headers(message, *names, letter.reason, letter.deliveries)
+        if omitted:
+            self._warn(f"has no room for the {omitted} longest headers of message {letter.seq}")
         answer = self._client.request(self._subject, message.payload, _PATIENCE, headers)
         # a request that nothing has received has failed by now
-        sent = answer.addCallbacks(self._is_stored, self._unanswered, errbackArgs=(answer.called,))
-        self._sending[message.seq] = (sent, waiting)  # type: ignore[assignment]
-        sent.addCallback(self._ended, message.seq, waiting)
+        sent = answer.addCallbacks(_read_answer, self._unanswered, errbackArgs=(answer.called,))
+        self._sending[letter.seq] = (sent, [letter])
+        sent.addCallback(self._ended, letter.seq)
         sent.addErrback(lambda reason: reason.trap(CancelledError))
 
-    def _ended(self, stored: bool, seq: int, waiting: list[Callable[[], object]]) -> None:
-        self._sending.pop(seq, None)
-        if stored:
-            for done in waiting:
-                done()
-
-    def _is_stored(self, answer: InternalMessage) -> bool:
-        """Whether the answer is not an error from a stream."""
-        if len(answer.payload) > LONG:
-            return True
-        try:
-            error = decode_object(answer.payload).get("error")
-        except InvalidJson:
-            return True
-        if error is None:
-            return True
-        if self._stream.may_log():
-            self._log.warn(
-                "Dead letters of consumer {stream} > {name} are refused on {subject}: {error}",
-                stream=self._stream.config.name,
-                name=self._consumer,
-                subject=self._subject.decode(errors="replace"),
-                error=str(error),
-            )
-        return False
-
-    def _unanswered(self, reason: Failure, is_lost: bool) -> bool | Deferred[bool]:
+    def _unanswered(self, reason: Failure, is_lost: bool) -> Deferred[_Outcome]:
         reason.trap(RequestTimeout)
-        account = self._stream.account
-        if account.cluster is None:
-            return self._is_done(is_lost)
-        is_done: Deferred[bool] = account.slices.run(self._ask(is_lost))
-        return is_done
+        outcome: Deferred[_Outcome] = self._stream.account.slices.run(self._ask(is_lost))
+        return outcome
 
-    def _ask(self, is_lost: bool) -> Steps[bool]:
-        """Whether no answer was to be expected. A stream may be silent as it has no leader."""
-        catalog = self._stream.account.homes
+    def _ask(self, is_lost: bool) -> Steps[_Outcome]:
+        """Find out whether an answer was to be expected: a stream is silent while it has no leader,
+        or its disk hangs."""
+        account = self._stream.account
         try:
-            names = yield from catalog.names(self._subject.decode(errors="replace"))
-        except ApiError:
-            return False
-        configs = map(catalog.find, names)
-        return all(each is not None and each.no_ack for each in configs) and self._is_done(is_lost)
+            names = yield from account.homes.names(self._subject.decode(errors="replace"))
+        except ApiError as error:
+            return _Outcome(str(error))
+        for name in names:
+            hosted = account.streams.get(name)
+            config = account.homes.find(name) if hosted is None else hosted.stream.config
+            if config is None or not config.no_ack:
+                return _Outcome(f"stream {name} does not answer")
+        return _LOST if is_lost or not self._has_receiver() else _RECEIVED
 
-    def _is_done(self, is_lost: bool) -> bool:
+    def _has_receiver(self) -> bool:
         account = self._stream.account
-        is_lost = is_lost or not account.subscribers.exist(account.name, self._subject)
-        if is_lost and self._stream.may_log():
+        return bool(account.subscribers.exist(account.name, self._subject))
+
+    def _ended(self, outcome: _Outcome, seq: int) -> None:
+        letters = self._sending.pop(seq)[1]
+        if outcome is _STORED or (outcome.is_streamless and not self.moves):
+            self._unstored.pop(seq, None)
+            self._count(outcome)
+            for letter in letters:
+                letter.done(outcome is _STORED)
+        else:
+            self._keep(max(letters, key=lambda each: each.is_terminated), outcome.error)
+        self._changed()
+
+    # reporting
+
+    def _count(self, outcome: _Outcome) -> None:
+        if outcome is _LOST:
+            self._lost, self._lost_on = self._lost + 1, self._subject
+            subject = self._subject.decode(errors="replace")
+            self._warn(f"is lost: nothing receives {subject}. Create a stream for that subject")
+        else:
+            self._sent, self._lost_on = self._sent + 1, b""
+
+    def _keep(self, letter: _Letter, error: str) -> None:
+        """Remember a failed attempt. The deadline of the message brings the next one."""
+        self._unstored[letter.seq], self._error = letter, error
+        if len(self._unstored) > 2 * len(self._progress.pending):
+            self._prune()
+        self._warn(f"is refused on {self._subject.decode(errors='replace')}: {error}")
+
+    def _prune(self) -> None:
+        for seq in [*filterfalse(self._progress.pending.__contains__, self._unstored)]:
+            del self._unstored[seq]
+
+    def _warn(self, text: str) -> None:
+        stream = self._stream
+        # health checks look only at these streams
+        stream.account.failed.add(stream.config.name)
+        if stream.may_log():
             self._log.warn(
-                "Dead letter of consumer {stream} > {name} is lost: nothing receives {subject}",
-                stream=self._stream.config.name,
+                "Dead letter of consumer {stream} > {name} {text}",
+                stream=stream.config.name,
                 name=self._consumer,
-                subject=self._subject.decode(errors="replace"),
+                text=text,
             )
-        return True
+
+    def problem(self) -> str:
+        """Why dead letters are not stored at present; ``""`` if nothing is wrong."""
+        if not (self._unstored or self._lost_on) or not self._subject:
+            return ""
+        self._prune()
+        subject = self._subject.decode(errors="replace")
+        if self._unstored:
+            return f"dead letters cannot be stored on {subject}: {self._error}"
+        if self._lost_on == self._subject and not self._has_receiver():
+            return f"dead letters are lost: nothing receives {subject}"
+        return ""
+
+    def state(self) -> dict[str, Any]:
+        """The field ``dead_letters`` of ``ConsumerInfo``, if the consumer has a subject."""
+        if SUBJECT not in self.config.metadata:
+            return {}
+        error = omit_empty(error=self.problem())
+        numbers = {"sent": self._sent, "lost": self._lost, "blocked": len(self._unstored)}
+        return {"dead_letters": {**numbers, **error}}
+
+    def cancel(self) -> None:
+        """Forget the unfinished dead letters, as their messages are delivered again."""
+        sending, self._sending, self._unstored = self._sending, {}, {}
+        for sent, _ in sending.values():
+            sent.cancel()
 
     def close(self) -> None:
         """Cancel the requests without an answer: after a restart the consumer sends them again."""
         self._closed = True
-        sending, self._sending = self._sending, {}
-        for sent, _ in sending.values():
-            sent.cancel()
+        self.cancel()
+
+
+def _read_answer(answer: InternalMessage) -> _Outcome:
+    """Tell the acknowledgement and the error of a stream from the answer of a plain subscriber."""
+    try:
+        fields = decode_object(answer.payload if len(answer.payload) <= LONG else b"{}")
+    except InvalidJson:
+        return _RECEIVED
+    if (error := fields.get("error")) is not None:
+        text = error.get("description") if hasattr(error, "get") else None
+        return _Outcome(" ".join(str(text or error).split())[:_LONGEST_ERROR] or "an error")
+    return _STORED if fields.get("stream") and fields.get("seq") else _RECEIVED

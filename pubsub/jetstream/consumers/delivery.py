@@ -311,8 +311,7 @@ class Sender:
         most, credit = min(run.most, _LONGEST), min(run.credit, _LARGEST)
         acks = self._config.ack_policy != ACK_NONE
         if acks and self._config.max_ack_pending > 0:
-            in_flight = len(progress.pending) - len(progress.withheld)
-            most = min(most, self._config.max_ack_pending - in_flight)
+            most = min(most, self._config.max_ack_pending - progress.in_flight)
         if cursor.horizon and cursor.is_short:
             most = min(most, cursor.left - 1)
         if self.keys is not None:
@@ -381,9 +380,8 @@ class Sender:
 
     def _is_full(self) -> bool:
         """Whether ``max_ack_pending`` messages are waiting for their acknowledgements."""
-        most, progress = self._config.max_ack_pending, self._progress
-        in_flight = len(progress.pending) - len(progress.withheld)
-        return self._config.ack_policy != ACK_NONE and 0 < most <= in_flight
+        most = self._config.max_ack_pending
+        return self._config.ack_policy != ACK_NONE and 0 < most <= self._progress.in_flight
 
     def _next(self) -> tuple[int, bool]:
         """The next message and whether it is a redelivery; 0 if there is none."""

@@ -20,6 +20,7 @@ from itertools import count, islice, takewhile
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.consumers.key_rule import is_mark
+from pubsub.jetstream.consumers.retries import MAX_UNCOUNTED, is_retry_time, retry_time
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.lazy_heap import LazyHeap
 from pubsub.router.large_dicts import SequenceDict
@@ -145,6 +146,8 @@ class Progress:
         earlier release.
     :ivar withheld: the pending messages whose last delivery a deny list has stopped. They are not
         stored as such: after a restart, their next delivery shows it again.
+    :ivar retrying: the pending messages that wait for a retry: for their delay, and then for room
+        among those in flight. None of them is withheld, or marked for redelivery.
     :ivar marks: by sequence, the keys whose messages wait from there on.
     :ivar keys: sets the marks and the floor of a consumer that delivers in order per key.
     """
@@ -162,6 +165,9 @@ class Progress:
         self.pending: SequenceDict[_Pending] = SequenceDict()
         self.counts: SequenceDict[int] = SequenceDict()
         self.withheld: dict[int, None] = {}
+        self.retrying: SequenceDict[bool] = SequenceDict()
+        #: those of them whose delay has ended
+        self._due_retries = _Redeliveries()
         #: whether the store may have lost pending messages
         self.damaged = False
         self._again = _Redeliveries()
@@ -200,7 +206,13 @@ class Progress:
             "num_redelivered": 0 if max_deliver == 1 else len(self.counts),
         }
 
+    @property
+    def in_flight(self) -> int:
+        """The number of messages that count towards ``max_ack_pending``."""
+        return len(self.pending) - len(self.withheld) - min(len(self.retrying), MAX_UNCOUNTED)
+
     def _clear(self) -> None:
+        self.retrying, self._due_retries = SequenceDict(), _Redeliveries()
         self.pending, self.counts, self._again = SequenceDict(), SequenceDict(), _Redeliveries()
         self._deadlines, self.marks, self.withheld, self._shift = LazyHeap(), {}, {}, 0.0
 
@@ -211,6 +223,8 @@ class Progress:
             return
         for items in (self.pending, self.counts, self._again.numbers, self._again.seqs):
             slices.empty(items)
+        for retries in (self.retrying, self._due_retries.numbers, self._due_retries.seqs):
+            slices.empty(retries)
         self._deadlines.free(slices)
         slices.empty(self.marks)
         slices.empty(self.withheld)
@@ -255,7 +269,7 @@ class Progress:
         pending, counts = self.pending, self.counts or None
         groups: dict[float, list[int]] = {}
         group: list[int] = []
-        last_time, last_count, deadline = -1, 0, 0.0
+        last_time, last_count, deadline, is_retry = -1, 0, 0.0, False
         for seq in seqs:
             consumer_seq, time = kept[seq]
             deliveries = 1 if counts is None else counts.get(seq, 1)
@@ -263,12 +277,14 @@ class Progress:
                 if is_mark(time):
                     self.marks[seq] = time
                     continue
-                last_time, last_count = time, deliveries
+                last_time, last_count, is_retry = time, deliveries, is_retry_time(time)
                 waited = 0 if now is None else self._waited(time, now)
                 deadline = seconds - waited / _SECOND + min(wait_after(deliveries), _LONGEST)
                 group = groups.setdefault(deadline, [])
             pending[seq] = _Pending(consumer_seq, time, deadline)
             group.append(seq)
+            if is_retry:
+                self.retrying[seq] = True
         for deadline, group in groups.items():
             heapq.heappush(self._deadlines, (deadline, group[0], group[::-1]))
 
@@ -323,6 +339,7 @@ class Progress:
         consumer sequence of its first delivery, which the floor depends on."""
         pending, write = self.pending, self._store.delivered
         deadline -= self._shift
+        self._end_retries(seqs)
         for seq in seqs:
             known = pending[seq]
             known.time, known.deadline = time, deadline
@@ -379,13 +396,15 @@ class Progress:
         """Set another deadline for a pending message, until the next restart."""
         self.pending[seq].deadline = deadline = deadline - self._shift
         self._again.discard(seq)
+        if self.retrying:
+            self._end_retries([seq])
         heapq.heappush(self._deadlines, (deadline, seq, [seq]))
 
     def shift_waits(self, before: float, wait: float) -> bool:
         """Move all deadlines at once, as the seconds that each message may wait have changed;
-        return whether that was possible. Messages that are due already need new times."""
+        return whether that was possible. Due messages and retries need new times."""
         shift = self._shift + wait - before
-        if self._again or max(before, wait, abs(shift)) > _LONGEST:
+        if self._again or self.retrying or max(before, wait, abs(shift)) > _LONGEST:
             return False
         self._shift = shift
         return True
@@ -479,10 +498,70 @@ class Progress:
         # a message that reached ``max_deliver`` stays until a limit of the stream removes it
         return seq in self.pending or seq in self.counts or (not explicit and seq > self.floor[1])
 
+    # retries
+
+    def retry(
+        self,
+        seqs: Iterable[int],
+        delays: Sequence[float],
+        wait_after: Callable[[int], float],
+        seconds: float,
+        now: int,
+    ) -> None:
+        """Let pending messages wait for a retry. See :meth:`set_waits` for the last arguments.
+
+        :param delays: the seconds after the first, second, … delivery; the last one repeats.
+        """
+        for deliveries, part in self._by_count(seqs).items():
+            delay = min(delays[min(deliveries, len(delays)) - 1], _LONGEST)
+            time = now + round((delay - min(wait_after(deliveries), _LONGEST)) * _SECOND)
+            self._renew(part, deliveries, retry_time(max(time, 0)), seconds + delay)
+            self._await(part)
+            for seq in part:
+                self.retrying[seq] = True
+                self.withheld.pop(seq, None)
+        self._store_position()
+
+    def keep_retries(
+        self, seqs: Iterable[int], wait_after: Callable[[int], float], seconds: float, now: int
+    ) -> None:
+        """Store the times that give waiting messages the same deadlines with other waits."""
+        for seq in filter(self.retrying.__contains__, seqs):
+            left = self.pending[seq].deadline + self._shift - seconds
+            self.retry([seq], [left], wait_after, seconds, now)
+
+    def admissible_retries(self, max_ack_pending: int) -> int:
+        """The number of due retries that have room. No waiting message counts here, or too many of
+        them would block each other."""
+        due = len(self._due_retries)
+        room = max_ack_pending - len(self.pending) + len(self.withheld) + len(self.retrying)
+        return due if max_ack_pending <= 0 else max(min(due, room), 0)
+
+    def admit_retries(self, max_ack_pending: int, most: int) -> None:
+        """Mark up to ``most`` of them for redelivery."""
+        for _ in range(min(self.admissible_retries(max_ack_pending), most)):
+            seqs = [self._due_retries.first()]
+            self._end_retries(seqs)
+            self._again.add(seqs)
+
+    def ignore_retries(self, slices: Slices) -> None:
+        """Let all recalled messages count as in flight, as the consumer has no retry delays."""
+        slices.empty(self.retrying)
+        self.retrying = SequenceDict()
+
+    def _end_retries(self, seqs: Sequence[int]) -> None:
+        if self.retrying:
+            for seq in seqs:
+                self.retrying.pop(seq, None)
+            self._due_retries.discard_all(seqs)
+
     # redelivery
 
-    def repeat(self, seqs: Iterable[int]) -> None:
-        """Mark pending messages for redelivery."""
+    def repeat(self, seqs: Sequence[int]) -> None:
+        """Mark pending messages for redelivery; retries wait for :meth:`admit_retries`."""
+        if retrying := self.retrying:
+            self._due_retries.add(filter(retrying.__contains__, seqs))
+            seqs = [seq for seq in seqs if seq not in retrying]
         self._again.add(seqs)
 
     def split_repeated(self, seqs: Sequence[int]) -> tuple[list[int], Sequence[int]]:
@@ -548,6 +627,8 @@ class Progress:
             done: list[int] = acknowledge_all(self, seqs)
             for seq in done if self.withheld else ():
                 self.withheld.pop(seq, None)
+            if self.retrying:
+                self._end_retries(done)
             return done
         return [seq for seq in seqs if self.acknowledge(seq)]
 
@@ -579,6 +660,7 @@ class Progress:
         known = self.pending.pop(seq, None)
         self.withheld.pop(seq, None)
         self._again.discard(seq)
+        self._end_retries([seq])
         if known is not None:
             count = self.counts.setdefault(seq, 1)
             self._move_floor(known.consumer_seq, seq)
@@ -661,6 +743,8 @@ class Progress:
         self.counts.pop(seq, None)
         self.withheld.pop(seq, None)
         self._again.discard(seq)
+        if self.retrying:
+            self._end_retries([seq])
 
     def _move_floor(self, consumer_seq: int, seq: int) -> None:
         """After an acknowledgement, raise the floor to just before the first pending message."""

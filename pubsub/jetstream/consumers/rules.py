@@ -27,8 +27,9 @@ from pubsub.jetstream.consumers.config import (
     PINNED_CLIENT,
     ConsumerConfig,
 )
-from pubsub.jetstream.consumers.dead_letters import SUBJECT
+from pubsub.jetstream.consumers.dead_letters import MOVE, SUBJECT
 from pubsub.jetstream.consumers.key_rule import read_rule
+from pubsub.jetstream.consumers.retries import DELAYS, read_delays
 from pubsub.jetstream.errors import ApiError, Problem
 from pubsub.jetstream.limits import ServerLimits
 from pubsub.jetstream.names import is_reserved, is_valid_name
@@ -44,12 +45,14 @@ from pubsub.jetstream.streams.rules import (
 from pubsub.router.subjects import has_line_break, has_wildcard, is_publishable, is_subset, is_valid
 from pubsub.steps import Steps
 from pubsub.values.jetstream import JetStreamLimits
+from pubsub.values.levels import LEVEL_4
 
 __all__ = [
     "GROUP_NAME",
     "RULES",
     "check_consumer",
     "check_consumer_update",
+    "check_level",
     "check_reset",
     "consumer_tier",
     "fit_replicas",
@@ -256,6 +259,23 @@ _DEAD_LETTERS: tuple[_Rule, ...] = (
         (f"{SUBJECT} must not be a subject of the same stream",),
     ),
 )
+_MOVING: tuple[_Rule, ...] = (
+    _Rule(
+        lambda c, s: c.metadata[MOVE] != "true",
+        errors.STREAM_INVALID_CONFIG,
+        (f"{MOVE} must be true or false",),
+    ),
+    _Rule(
+        lambda c, s: SUBJECT not in c.metadata,
+        errors.STREAM_INVALID_CONFIG,
+        (f"{MOVE} requires {SUBJECT}",),
+    ),
+    _Rule(
+        lambda c, s: c.ack_policy != ACK_EXPLICIT,
+        errors.STREAM_INVALID_CONFIG,
+        (f"{MOVE} requires the ack policy explicit",),
+    ),
+)
 
 _WITH_PRIORITY: tuple[_Rule, ...] = (
     _Rule(lambda c, s: c.is_push, errors.CONSUMER_PUSH_WITH_PRIORITY_GROUP),
@@ -284,6 +304,7 @@ RULES = (
     *_REST,
     *_LAST,
     *_DEAD_LETTERS,
+    *_MOVING,
     *_WITH_PRIORITY,
     *_WITHOUT_PRIORITY,
 )
@@ -354,13 +375,28 @@ def check_consumer(
     _test(_LAST, config, stream)
     if SUBJECT in config.metadata:
         _test(_DEAD_LETTERS, config, stream)
+    if config.metadata.get(MOVE, "false") != "false":
+        _test(_MOVING, config, stream)
     try:
         read_rule(config)
+        read_delays(config)
     except ValueError as error:
         raise ApiError(errors.STREAM_INVALID_CONFIG, str(error)) from None
     prioritized = config.priority_policy != NO_PRIORITY
     _test(_WITH_PRIORITY if prioritized else _WITHOUT_PRIORITY, config, stream)
     return config
+
+
+def check_level(config: ConsumerConfig, level: int, before: ConsumerConfig | None = None) -> None:
+    """Reject new metadata that a server of the cluster would ignore as the next leader.
+
+    :param before: the configuration of the consumer, if it exists.
+    :raises ApiError: the level of the cluster is too low.
+    """
+    for key in (DELAYS, MOVE) if level < LEVEL_4 else ():
+        if config.metadata.get(key) not in (None, "false", before and before.metadata.get(key)):
+            text = f"{key} can not be used until all servers are upgraded (cluster level {LEVEL_4})"
+            raise ApiError(errors.STREAM_INVALID_CONFIG, text)
 
 
 #: Fields in which negative values count as 0.

@@ -17,6 +17,7 @@ from pubsub.jetstream.consumers.record import ConsumerRecord
 from pubsub.jetstream.consumers.rules import (
     check_consumer,
     check_consumer_update,
+    check_level,
     consumer_tier,
     fit_replicas,
     wanted_replicas,
@@ -200,6 +201,7 @@ class AccountConsumers:
         config = yield from check_consumer(requested, stream, *limits, pedantic=pedantic)
         name = config.durable_name or config.name
         known = hosted.consumers.get(name)
+        check_level(config, self._account.level, known.config if known else None)
         if known is not None:
             yield from self._change(hosted, known, config, action)
             return known

@@ -5,10 +5,16 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from twisted.internet.defer import Deferred
 
+from pubsub.health import DEAD_LETTERS_BLOCKED, classified
+from pubsub.jetstream.consumers.dead_letter_headers import dead_letter_headers
+from pubsub.jetstream.streams.headers import MAX_HEADERS, read_headers
+from pubsub.store_interfaces import StoredMessage
 from tests.jetstream.world import START, World
 
 SUBJECT = "pubsub.dead_letter_subject"
+MOVE = "pubsub.dead_letter_move"
 
 
 @pytest.fixture
@@ -45,6 +51,7 @@ def test_message_that_was_delivered_too_often_is_moved_with_the_reason(orders: W
     assert (letter.subject, letter.payload) == ("dead.orders", b"5 apples")
     assert letter.headers == [
         "NATS/1.0",
+        "Dead-Letter-Original-Msg-Id: 7",
         "Colour: red",
         f"Nats-Msg-Id: ORDERS.c.1.{START}",
         "Dead-Letter-Reason: max_deliver",
@@ -144,3 +151,93 @@ def test_unusable_subjects_are_refused(orders: World, subject: str) -> None:
     before = orders.request("CONSUMER.INFO.ORDERS.c")["config"]
     body = {"stream_name": "ORDERS", "config": {**before, "metadata": {SUBJECT: subject}}}
     assert orders.refused("CONSUMER.CREATE.ORDERS.c", body) == 10052
+
+
+def warnings(world: World) -> list[str]:
+    problems = [*map(classified, world.jetstream.problems())]
+    assert all(each.condition is DEAD_LETTERS_BLOCKED for each in problems)
+    return [each.text for each in problems]
+
+
+def counts(world: World) -> Any:
+    found = world.request("CONSUMER.INFO.ORDERS.c")["dead_letters"]
+    return found["sent"], found["blocked"], found["lost"]
+
+
+def test_refused_dead_letter_is_a_warning_and_its_terminated_job_stays_away(orders: World) -> None:
+    config = orders.stream("DEAD", "dead.>", max_msg_size=1)["config"]
+    orders.consumer(stream="ORDERS", ack_wait=10**12, metadata={SUBJECT: "dead.orders"})
+    got = orders.pull({"batch": 5}, stream="ORDERS")
+    confirmations = orders.send(got[0].reply, b"+TERM")
+    orders.advance(31)
+    reason = "cannot be stored on dead.orders: message size exceeds maximum allowed"
+    assert warnings(orders) == [f"consumer c: dead letters {reason}"]
+    assert (counts(orders), confirmations) == ((0, 1, 0), [])
+    orders.request("STREAM.UPDATE.DEAD", {**config, "max_msg_size": -1})
+    orders.advance(31)
+    assert (warnings(orders), counts(orders), stored(orders)) == ([], (1, 0, 0), 1)
+    assert (len(got), len(confirmations)) == (1, 1)
+
+
+@pytest.mark.parametrize(
+    "api", ["STREAM.PURGE.ORDERS", "CONSUMER.DELETE.ORDERS.c", "CONSUMER.RESET.ORDERS.c"]
+)
+def test_warning_ends_with_its_job(orders: World, api: str) -> None:
+    orders.stream("DEAD", "dead.>", max_msg_size=1)
+    fail_twice(orders)
+    assert len(warnings(orders)) == 1
+    orders.request(api)
+    assert warnings(orders) == []
+
+
+def test_lost_dead_letter_is_a_warning_until_its_subject_has_a_receiver(orders: World) -> None:
+    fail_twice(orders)
+    assert warnings(orders) == ["consumer c: dead letters are lost: nothing receives dead.orders"]
+    orders.stream("DEAD", "dead.>")
+    assert (warnings(orders), counts(orders)) == ([], (0, 0, 1))
+
+
+@pytest.mark.parametrize("answer", [b"-NAK", b"+TERM"])
+@pytest.mark.parametrize("receiver", ["none", "silent", "answering"])
+def test_only_a_stream_lets_a_job_move(orders: World, receiver: str, answer: bytes) -> None:
+    orders.consumer(stream="ORDERS", max_deliver=1, metadata={SUBJECT: "dead.a", MOVE: "true"})
+    client, replies = orders.client(), [b"{}"] * (receiver == "answering")
+    if receiver != "none":
+        client.subscribe(b"dead.a", lambda it: replies and client.publish(it.reply, replies.pop()))
+    orders.send(orders.pull(stream="ORDERS")[0].reply, answer)
+    orders.advance(6)
+    assert (stored(orders, "ORDERS"), len(warnings(orders))) == (1, 1)
+    orders.stream("DEAD", "dead.>")
+    orders.advance(30)
+    assert (stored(orders, "ORDERS"), stored(orders), warnings(orders)) == (0, 1, [])
+
+
+@pytest.mark.parametrize("no_ack", [False, True])
+def test_silence_of_a_stream_is_a_failure_unless_it_never_answers(
+    orders: World, no_ack: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    orders.stream("DEAD", "dead.>", no_ack=no_ack)
+    intake = orders.jetstream.accounts["A"].streams["DEAD"].stream._intake
+    monkeypatch.setattr(intake, "starting", Deferred())
+    orders.send(orders.pull(stream="ORDERS")[0].reply, b"+TERM")
+    orders.advance(6)
+    assert stored(orders, "ORDERS") == len(warnings(orders)) == (not no_ack)
+
+
+@pytest.mark.parametrize(
+    ("subject", "block", "omitted"),
+    [
+        (b"a", b"NATS/1.0\r\nNats-Rollup: all", 0),
+        (b"a", b"Nats-TTL: 1\r\n\r\nNats-TTL: 2\r\n", 0),
+        (b"a", b"NATS/1.0 %b\r\n\r\n" % (b"x" * 65_500), 1),
+        (b"a", b"NATS/1.0\r\n%b\r\n" % (b"Nats-TTL:\r\n" * 5900), 3489),
+        (b"a" * 65_535, b"", 1),
+    ],
+    ids=["unterminated", "malformed", "long status", "many instructions", "long subject"],
+)
+def test_any_headers_fit_into_a_stream(subject: bytes, block: bytes, omitted: int) -> None:
+    message = StoredMessage(seq=1, time=2, subject=subject, headers=block, payload=b"")
+    headers, count = dead_letter_headers(message, b"S", b"c", b"no", 1)
+    assert (read_headers(headers), count) == ({b"Nats-Msg-Id": b"S.c.1.2"}, omitted)
+    assert headers.startswith(b"NATS/1.0\r\n")
+    assert headers.index(b"\r\n\r\n") + 4 == len(headers) <= MAX_HEADERS
