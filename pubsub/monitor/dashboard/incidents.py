@@ -75,14 +75,17 @@ def _stuck(consumer: Consumer, now: int, uptime: float) -> dict[str, Any] | None
     if config.direct or consumer.sender.is_paused:
         return None
     state = consumer.state()
-    unacknowledged = state["num_ack_pending"]
-    if not (lag := state["num_pending"] + unacknowledged):
+    retrying = state.get("num_waiting_retry", 0)
+    unacknowledged, lag = state["num_ack_pending"], state["num_pending"] + state["num_ack_pending"]
+    # retries are meant to wait, and so are the later messages of their keys
+    behind = state.get("waiting_keys", {}).get("num_pending", 0) if retrying else 0
+    if lag <= retrying + behind:
         return None
     delivered, acknowledged = (
         parse_moment(state[name].get("last_active", NO_TIME)) for name in ("delivered", "ack_floor")
     )
     # deliveries are no progress while they are repeated
-    is_repeating = unacknowledged and state["num_redelivered"]
+    is_repeating = unacknowledged > retrying and state["num_redelivered"]
     last = max(consumer.created, config.pause_until, acknowledged, 0 if is_repeating else delivered)
     idle = min((now - last) / _SECOND, uptime)
     if idle <= max(_STUCK, config.ack_wait / _SECOND if unacknowledged else 0):

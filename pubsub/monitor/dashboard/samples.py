@@ -10,7 +10,7 @@ from twisted.logger import Logger
 
 from pubsub.monitor.combined import combined
 from pubsub.monitor.varz import varz
-from pubsub.traffic import all_traffic, slow_consumers
+from pubsub.traffic import slow_consumers
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from pubsub.server_interfaces import IServerState
     from pubsub.steps import Slices
 
-__all__ = ["FIGURES", "KEPT", "SAMPLE_SECONDS", "Sampler", "figures"]
+__all__ = ["KEPT", "SAMPLE_SECONDS", "Sampler", "figures", "figures_of"]
 
 #: Seconds between two samples.
 SAMPLE_SECONDS = 1.0
@@ -90,7 +90,7 @@ class Sampler:
             self._add(lag, figures(self._state))
             return
         pages = self._slices.run(combined(self._state, varz))
-        pages.addCallback(lambda page: self._add(lag, {name: page[name] for name in FIGURES}))
+        pages.addCallback(lambda page: self._add(lag, figures_of(page)))
         pages.addErrback(lambda reason: self._log.failure("Error in the dashboard", reason))
 
     def _add(self, lag: float, sums: dict[str, Any]) -> None:
@@ -108,16 +108,22 @@ class Sampler:
         self._added(sample)
 
 
-#: The figures of a sample. Counters begin with the server; the page computes the rates.
-FIGURES = (
-    "in_msgs", "out_msgs", "in_bytes", "out_bytes", "connections", "subscriptions",
-    "slow_consumers", "cpu", "mem",
-)  # fmt: skip
+#: The figures of a sample, with their names in ``/varz``. Counters begin with the server; the page
+#: computes the rates. Traffic is that of clients: replication would multiply it.
+_FIGURES = {
+    **{f"{way}_{of}": f"{way}_client_{of}" for way in ("in", "out") for of in ("msgs", "bytes")},
+    **{name: name for name in ("connections", "subscriptions", "slow_consumers", "cpu", "mem")},
+}
+
+
+def figures_of(page: dict[str, Any]) -> dict[str, Any]:
+    """The figures in ``/varz``."""
+    return {name: page[field] for name, field in _FIGURES.items()}
 
 
 def figures(state: IServerState) -> dict[str, Any]:
     """The same as in ``/varz``, which has much more."""
-    usage, traffic = state.usage(), all_traffic(state)
+    usage, traffic = state.usage(), state.router.counters()
     return {
         "in_msgs": traffic.in_msgs,
         "out_msgs": traffic.out_msgs,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from pubsub._release import VERSION
 from pubsub.health import CATCHING_UP, STREAM_UNAVAILABLE, STREAM_UNOPENED
 from pubsub.monitor.combined import combined
-from pubsub.monitor.dashboard.samples import FIGURES, figures
+from pubsub.monitor.dashboard.samples import figures, figures_of
 from pubsub.monitor.dashboard.streams import storage
 from pubsub.monitor.healthz import HealthFinding, HealthzOptions, findings
 from pubsub.monitor.varz import varz
@@ -50,7 +50,7 @@ def own_server(state: IServerState) -> Steps[dict[str, Any]]:
     found = [each for each in found if (each.condition, each.account, each.stream) not in symptoms]
     errors = [each for each in found if each.condition.fails] or errors[:1]
     warnings = [each for each in found if not each.condition.fails]
-    sums = figures(state) if state.workers is None else (yield from combined(state, varz))
+    page = None if state.workers is None else (yield from combined(state, varz))
     return {
         "name": state.info.server_name,
         "version": VERSION,
@@ -65,7 +65,7 @@ def own_server(state: IServerState) -> Steps[dict[str, Any]]:
         "warnings": _with_remedies(warnings),
         "total_warnings": len(warnings),
         "is_leaving": state.control.lame_duck,
-        **{name: sums[name] for name in FIGURES},
+        **(figures(state) if page is None else figures_of(page)),
         "uptime": state.now() - state.start,
         "storage": storage(state),
         "sync": _sync_seconds(service) if service is not None else 0.0,

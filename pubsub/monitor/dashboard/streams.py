@@ -9,6 +9,7 @@ from pubsub.monitor.copies import StreamCopy, find_copy, stream_copies
 from pubsub.monitor.dashboard.rates import RateMeter
 from pubsub.monitor.dashboard.sources import source_counts
 from pubsub.monitor.dashboard.table import Row, Table
+from pubsub.monitor.fullness import reached_limit
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
@@ -182,6 +183,7 @@ class StreamTable(Table[StreamKey]):
             **counts._asdict(),
             "replicas": _replicas(copy.replica) if copy.replica is not None else None,
             # sources and consumers run on the leader
+            **({"full": limit} if hosted and (limit := reached_limit(hosted)) else {}),
             "sources": source_counts(hosted) if hosted is not None else None,
             "lag": (yield from _lag(hosted)) if hosted is not None else None,
         }
@@ -226,6 +228,8 @@ class _ConsumerCounts(NamedTuple):
     unacknowledged: int
     redelivered: int
     waiting: int
+    #: ``None`` without retry delays
+    retrying: int | None
 
 
 class ConsumerTable(Table[str]):
@@ -236,6 +240,7 @@ class ConsumerTable(Table[str]):
         "rate": lambda key, rates, counts: rates[0],
         "unacknowledged": lambda key, rates, counts: counts.unacknowledged,
         "redelivered": lambda key, rates, counts: counts.redelivered,
+        "retrying": lambda key, rates, counts: counts.retrying or 0,
     }
     no_rates = (0.0, 0.0)
 
@@ -255,6 +260,7 @@ class ConsumerTable(Table[str]):
                         now["num_ack_pending"],
                         now["num_redelivered"],
                         now["num_waiting"],
+                        now.get("num_waiting_retry"),
                     ),
                 )
 
@@ -291,4 +297,5 @@ class ConsumerTable(Table[str]):
             "acknowledged_rate": rates[1],
             **counts._asdict(),
             **({} if keys is None else {"waiting_keys": keys.info()}),
+            **consumer.dead_letters.state(),
         }

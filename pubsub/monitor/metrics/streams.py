@@ -10,6 +10,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING
 
 from pubsub.monitor.copies import StreamCopy
+from pubsub.monitor.fullness import reached_limit
 from pubsub.monitor.jsz import stream_totals
 from pubsub.monitor.metrics.table import (
     COUNTER,
@@ -217,6 +218,11 @@ STREAMS = MetricGroup(
             "The limit max_bytes; -1 for none.",
             lambda hosted: hosted.stream.config.max_bytes,
         ),
+        Metric(
+            "pubsub_stream_full",
+            "1 while a limit makes it reject a further message of average size.",
+            lambda hosted: int(bool(reached_limit(hosted))),
+        ),
     ),
     _stream_rows,
     lambda state: sum(len(account.streams) for account in _accounts(state)),
@@ -349,6 +355,28 @@ CONSUMERS = MetricGroup(
             "ack_floor_stream_seq",
             "Sequence up to which all messages are acknowledged.",
             "ack_floor.stream_seq",
+        ),
+        Metric(
+            "pubsub_consumer_waiting_retries",
+            "Messages that wait for a retry; only with retry delays.",
+            field_of("num_waiting_retry"),
+        ),
+        Metric(
+            "pubsub_consumer_dead_letters_total",
+            "Dead letters that a stream or a subscriber has received; only with their subject.",
+            field_of("dead_letters.sent"),
+            COUNTER,
+        ),
+        Metric(
+            "pubsub_consumer_dead_letters_lost_total",
+            "Dead letters that had no receiver, or whose message was corrupt.",
+            field_of("dead_letters.lost"),
+            COUNTER,
+        ),
+        Metric(
+            "pubsub_consumer_dead_letters_blocked",
+            "Messages that stay pending because their dead letters could not be stored.",
+            field_of("dead_letters.blocked"),
         ),
     ),
     _consumer_rows,

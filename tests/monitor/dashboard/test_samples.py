@@ -54,8 +54,8 @@ def test_sample_of_several_workers_has_their_sums(server: FakeServer, logged_fai
     page = {
         name: number
         for number, name in enumerate(
-            ("in_msgs", "out_msgs", "in_bytes", "out_bytes", "connections", "subscriptions",
-             "slow_consumers", "cpu", "mem", "cores")
+            ("in_client_msgs", "out_client_msgs", "in_client_bytes", "out_client_bytes",
+             "connections", "subscriptions", "slow_consumers", "cpu", "mem", "cores")
         )
     }  # fmt: skip
 

@@ -9,6 +9,7 @@ import { exact, moment, several } from "./format.js";
 import { MessagePages, bounds } from "./pages.js";
 import { Reader } from "./reader.js";
 import { deadLetter, storedItem } from "./stored.js";
+import { deadLetterCounts } from "./streams.js";
 import { View, link, tabs } from "./view.js";
 
 const TABS = { details: "Details", delivered: "In flight", pending: "Pending", dead: "Dead letters" };
@@ -50,6 +51,8 @@ const facts = (info) => [
   ["Last delivered", position(info.delivered)], ["Acknowledgement floor", position(info.ack_floor)],
   ["Pending", exact(info.num_pending)], ["Unacknowledged", exact(info.num_ack_pending)], ["Redelivered", exact(info.num_redelivered)],
   info.config.deliver_subject ? ["Has a subscriber", info.push_bound ? "yes" : "no"] : ["Waiting requests", exact(info.num_waiting)],
+  info.num_waiting_retry !== undefined && ["Waiting for a retry", exact(info.num_waiting_retry)],
+  info.dead_letters && ["Dead letters sent", deadLetterCounts(info.dead_letters)], info.dead_letters?.error && ["Warning", info.dead_letters.error],
   info.waiting_keys && ["Waiting keys", exact(info.waiting_keys.num_keys)], ["Created", moment(info.created)],
 ];
 

@@ -56,6 +56,7 @@ const CONSUMER = [
   ["ack_wait", "Wait for an acknowledgement", DURATION],
   ["max_deliver", "Maximum deliveries", NUMBER],
   ["max_ack_pending", "Maximum unacknowledged", NUMBER],
+  ["pubsub.retry_delays", "Retry delays", { ...TEXT, hint: "such as 1s,30s,10m" }, { within: "metadata" }],
   [DEAD_LETTERS, "Subject for dead letters", TEXT, { within: "metadata" }],
 ];
 

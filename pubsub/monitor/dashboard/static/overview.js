@@ -45,7 +45,7 @@ function recent(samples, name) {
 const local = (samples) => ({ rate: (name) => recent(samples, name), value: (name) => samples.at(-1)[name] });
 
 const traffic = (title, way) => new Figure(title, (sums) => [perSecond(sums.rate(`${way}_msgs`)), `msg/s · ${bytes(sums.rate(`${way}_bytes`))}/s`],
-  { tip: "Includes the messages between servers" });
+  { tip: "The traffic of clients, without that of routes, gateways and leaf nodes" });
 
 const figures = () => [
   traffic("Received", "in"),

@@ -13,7 +13,7 @@ const BEHIND = 10000;
 
 const place = (row) => new URLSearchParams({ account: row.account, stream: row.name });
 
-export const mark = (rows) => rows.map((row) => ({ ...row, alarm: row.lag > BEHIND || Boolean(row.replicas?.problem || row.sources?.failing) }));
+export const mark = (rows) => rows.map((row) => ({ ...row, alarm: row.lag > BEHIND || Boolean(row.replicas?.problem || row.sources?.failing || row.full || row.dead_letters?.error) }));
 
 const STATES = {
   current: "follows, and could take over",
@@ -52,7 +52,7 @@ const figure = (format, name, unit = "") => (row) => (row[name] === undefined ? 
 
 export const columns = [
   { title: "Stream", class: "name", tip: (row) => row.subjects.join(", "),
-    show: twoLines((row) => row.name, (row) => `${row.account} · ${row.subjects.join(", ")}`, (row) => `#consumers?${place(row)}`) },
+    show: twoLines((row) => row.name, (row) => `${row.full ? `Full (${row.full}), rejects publishes · ` : ""}${row.account} · ${row.subjects.join(", ")}`, (row) => `#consumers?${place(row)}`) },
   { title: "Replicas", class: "replicas", show: showReplicas },
   { title: "Sources", class: "sources", show: showSources },
   { title: "New/s", text: figure(perSecond, "rate"), sort: "rate", numeric: true, tip: () => "New messages per second" },
@@ -71,6 +71,9 @@ const longestWaiting = ({ num_pending, longest }) => [
   ...longest.map((each) => `${each.key}: ${exact(each.num_pending)} from sequence ${each.next_seq}`),
 ].join("\n");
 
+export const deadLetterCounts = ({ sent, blocked, lost }) =>
+  [count(sent), blocked && `${count(blocked)} blocked`, lost && `${count(lost)} lost`].filter(Boolean).join(" · ");
+
 const consumerColumns = [
   { title: "Consumer", class: "name", tip: (row) => row.name,
     show: twoLines((row) => row.name, (row) => `${row.push ? "push" : "pull"} · ${row.durable ? "durable" : "ephemeral"}`) },
@@ -82,6 +85,10 @@ const consumerColumns = [
   { title: "Waiting requests", text: (row) => exact(row.waiting), numeric: true, minor: true },
   { title: "Waiting keys", text: (row) => (row.waiting_keys ? count(row.waiting_keys.num_keys) : "–"), numeric: true, minor: true,
     tip: (row) => (row.waiting_keys ? longestWaiting(row.waiting_keys) : "It has no limit for each key") },
+  { title: "Retries", text: (row) => (Number.isInteger(row.retrying) ? count(row.retrying) : "–"), sort: "retrying", numeric: true, minor: true,
+    tip: (row) => (Number.isInteger(row.retrying) ? "Messages that wait for a retry" : "It has no retry delays") },
+  { title: "Dead letters", text: (row) => (row.dead_letters ? deadLetterCounts(row.dead_letters) : "–"), numeric: true, minor: true,
+    tip: (row) => (row.dead_letters ? row.dead_letters.error ?? "Since the last restart or leader change" : "It has no subject for dead letters") },
 ];
 
 const used = (name, size, most) => `${name} ${bytes(size)}${most ? ` of ${bytes(most)}` : ""}`;
