@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Collection, Coroutine
 from contextlib import suppress
 from dataclasses import dataclass
@@ -25,6 +26,7 @@ from pubsub.jetstream.fields import InvalidField, JsonFields, is_empty
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.streams.config import Placement
 from pubsub.jetstream.streams.headers import REQUIRED_API_LEVEL
+from pubsub.values.levels import LEVEL_4
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
@@ -45,6 +47,11 @@ _BARRED = 300 * 10**9
 _GLANCE = 0.02
 #: The longest request in bytes; it has a few names.
 _LONGEST = 65_536
+#: All servers get a request to step down, and the successor may get it after its election. So the
+#: leader first publishes here which request it has taken, on the route of its Raft frames.
+_TAKEN = b"$NRG.STEPDOWN"
+#: The number of such requests and notices that a server remembers.
+_REMEMBERED = 64
 
 
 @dataclass(frozen=True)
@@ -124,6 +131,10 @@ class MetaOperations:
         }
         for subject, row in rows.items():
             self._client.subscribe(f"$JS.API.{subject}".encode(), partial(self._received, *row))
+        #: The reply subjects of step-downs of which only the request, or only the notice, is here.
+        self._requested: deque[bytes] = deque(maxlen=_REMEMBERED)
+        self._taken: deque[tuple[bytes, float]] = deque(maxlen=_REMEMBERED)
+        self._client.subscribe(_TAKEN, self._note_taken)
         self._meta.watch(self._changed)
 
     def close(self) -> None:
@@ -154,9 +165,34 @@ class MetaOperations:
         is_foreign = get_header(message.headers, b"Nats-Request-Info") is not None
         if is_foreign or not self._is_addressed(self._server.router.requester()):
             return
+        if kind == "meta_leader_stepdown" and not self._take_step_down(message.reply):
+            return
         if self._meta.leads or (kind == "meta_rescue" and self._meta.membership is not None):
             answering = ensureDeferred(self._answer(kind, operation, message))
             answering.addErrback(lambda failure: self._log.failure("A request failed", failure))
+
+    def _take_step_down(self, reply: bytes) -> bool:
+        """Return whether a request to step down is this server's; if so, tell the others."""
+        meta = self._meta
+        for taken in self._taken:
+            if taken[0] == reply and self._server.clock.seconds() < taken[1]:
+                self._taken.remove(taken)
+                return False
+        if not meta.leads:
+            self._requested.append(reply)
+        elif meta.level >= LEVEL_4:
+            self._client.publish(_TAKEN, b"%d %b" % (meta.server, reply))
+        return meta.leads
+
+    def _note_taken(self, notice: InternalMessage) -> None:
+        server, _, reply = notice.payload.partition(b" ")
+        if server == b"%d" % self._meta.server:
+            return
+        if reply in self._requested:
+            self._requested.remove(reply)
+        else:
+            # The request may be lost, and its client may use the reply subject again.
+            self._taken.append((reply, self._server.clock.seconds() + PATIENCE))
 
     async def _answer(self, kind: str, operation: _Operation, message: InternalMessage) -> None:
         answer: dict[str, Any] = {"type": f"io.nats.jetstream.api.v1.{kind}_response"}
