@@ -82,8 +82,9 @@ class GroupLog:
 
     def weight(self, after: int, until: int) -> int:
         """The bytes that the entries between two indexes count for."""
-        count = len(self.entries)
-        start, end = (min(max(index - self.base, 0), count) for index in (after, until))
+        start, end, count = after - self.base, until - self.base, len(self.entries)
+        if not 0 <= start <= end <= count:
+            start, end = min(max(start, 0), count), min(max(end, 0), count)
         return self._sums[end] - self._sums[start]
 
     def memory_after(self, index: int) -> int:

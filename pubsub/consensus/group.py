@@ -46,6 +46,8 @@ _PROGRESS: Final = struct.Struct("<QQ????B")
 _RETRY_TICKS: Final = 3
 #: the ticks that the machine on a hung disk has to finish its work before the group hands over
 _DRAIN_TICKS: Final = 15
+#: the weight of the committed entries that a follower may collect: it applies them in a millisecond
+_COLLECTED: Final = 32 << 10
 
 #: what to call when a read may be answered, and when it is refused
 _Read = tuple[Callable[[], object], Callable[[], object]]
@@ -84,19 +86,21 @@ class RaftGroup:
         #: Entries up to this index may be applied, and these of them change the members.
         self.committed = 0
         self._changes: dict[int, bytes] = {}
-        self._declines = self.is_paused = False
+        self._declines = self.is_paused = self.may_lag = False
         #: whether applying waits for the disk
         self._is_fetching = False
         #: The log begins after ``applied``, or the leader's log begins after this one.
         self._is_cut_off = self._is_behind = False
         #: whether the log has durably noted that the machine may get ahead of it
         self._may_restore = False
-        #: The reads of each turn: with the number of their question to the leader, and then with
+        #: The reads that share a question to the leader: with its number, and then with
         #: the index that has to be applied. An answer also holds for all earlier questions.
         self._asked: deque[tuple[int, list[_Read]]] = deque()
         self._answered: deque[tuple[int, list[_Read]]] = deque()
         #: The last question, and its turn. An answer to an earlier opening must match none.
         self._question, self._question_turn = host.random.getrandbits(62), 0
+        #: whether the last of ``_asked`` waits for the answer to the one before it
+        self._is_question_held = False
         #: the result, the server and the last tick of each transfer
         self._transfers: list[tuple[Deferred[bool], int, int]] = []
         #: the tick at which a leader stops waiting for its machine; 0 unless its disk hangs
@@ -169,13 +173,14 @@ class RaftGroup:
     @property
     def is_current(self) -> bool:
         """Whether it is a voter that has a leader, and all that was committed a moment ago."""
+        index = self.committed if self in self._host.collecting else self.applied.index
         return (
             self.leader != 0
             and self._is_applying
             and self.applied.term == self.term
             and self.replica in self.members.voters
             and self.members.has_vote(self.replica)
-            and 0 < self._host.status(self)[0] <= self.applied.index
+            and 0 < self._host.status(self)[0] <= index
         )
 
     def followers(self) -> Sequence[Follower]:
@@ -205,7 +210,8 @@ class RaftGroup:
         if not 0 < len(body) <= MAX_BODY:
             raise ValueError(f"an entry cannot have {len(body)} bytes")
         self._proposed.append(body)
-        self._host.command(Command.PROPOSE, self.handle, self._leading_term, len(body))
+        may_lag = self.may_lag and self._host.is_busy
+        self._host.command(Command.PROPOSE, self.handle, self._leading_term, len(body), 0, may_lag)
 
     def confirm(self, done: Callable[[], object], refused: Callable[[], object]) -> None:
         """Call ``done`` when all that was committed before the call is applied."""
@@ -214,12 +220,16 @@ class RaftGroup:
             self.leads and (self.leader, self.term) != (self.replica, self._leading_term)
         ):
             refused()
-        elif self._asked and self._question_turn == self._host.turns:
+        elif self._asked and (self._is_question_held or self._question_turn == self._host.turns):
+            # The answer to a question that has left may be older than this call.
             self._asked[-1][1].append((done, refused))
         else:
-            self._question, self._question_turn = self._question + 1, self._host.turns
+            # Between near servers, another question in flight costs more time than it saves.
+            self._is_question_held = bool(self._asked) and self._host.is_near
+            self._question += 1
             self._asked.append((self._question, [(done, refused)]))
-            self._request_read_index()
+            if not self._is_question_held:
+                self._request_read_index()
 
     def read(self) -> Deferred[None]:
         """Like :meth:`confirm`."""
@@ -364,6 +374,16 @@ class RaftGroup:
         self.compaction.renew(replica)
         return maybeDeferred(self._machine.answer, replica, request)
 
+    def may_collect(self) -> bool:
+        """Whether nothing waits for the committed entries, so that more may join them."""
+        return (
+            self.may_lag
+            and self.leader != self.replica
+            and self.applied.term == self.term
+            and not (self._answered or self._changes)
+            and self._entries.weight(self.applied.index, self.committed) < _COLLECTED
+        )
+
     def takes_entries(self) -> bool:
         """A follower bounds its memory and its log by ignoring appends; the leader then stops."""
         if self._host.budget.is_exceeded and not self._is_applying:
@@ -448,6 +468,8 @@ class RaftGroup:
         if kind == Event.READ:
             while self._asked and self._asked[0][0] <= a <= self._question:
                 self._answered.append((b, self._asked.popleft()[1]))
+            if self._is_question_held and len(self._asked) == 1:
+                self._request_read_index()
             self._host.attend_soon(self)
         elif kind == Event.STATE:
             self._entries.write_state(a, b, c)
@@ -619,7 +641,8 @@ class RaftGroup:
             self._catch_up()
 
     def _request_read_index(self) -> None:
-        self._read_tick = self._host.ticks
+        self._read_tick, self._question_turn = self._host.ticks, self._host.turns
+        self._is_question_held = False
         self._host.command(Command.READ, self.handle, self._question)
         if self.leader != self.replica:
             # A leader repeats its heartbeats by itself.

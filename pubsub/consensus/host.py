@@ -67,6 +67,10 @@ _SYNC_TICKS: Final = 10
 _MINUTE: Final = 600
 #: about the memory that an entry takes beside its body
 _ENTRY_SIZE: Final = 512
+#: With so many entries in a tick, followers collect committed entries for so many seconds. Applying
+#: ten at once takes about twice the time of one.
+_BUSY_ENTRIES: Final = 32
+_COLLECTING: Final = 0.2
 #: far more than any cluster has
 _MAX_PEERS: Final = 1024
 _COUNTERS: Final = (
@@ -116,7 +120,7 @@ class RaftHost:
         self.groups: dict[int, RaftGroup] = {}
         self.problem: str | None = None
         self.failure = ""
-        self.is_slow = self.is_hung = False
+        self.is_slow = self.is_hung = self.is_near = False
         self.ticks = self.turns = 0
         self.requests = ReplicaRequests(self)
         self.sync_slots = SyncSlots()
@@ -135,6 +139,10 @@ class RaftHost:
         self._frames: list[bytes] = []
         self.sending: dict[RaftPeer, None] = {}
         self._attending: dict[RaftGroup, None] = {}
+        #: the groups that collect entries, with the time at which each one has to apply them
+        self.collecting: dict[RaftGroup, float] = {}
+        #: whether the last tick had many entries, and the count of all entries at its end
+        self.is_busy, self._entries_before = False, 0
         self._calls: deque[tuple[Callable[..., object], tuple[Any, ...]]] = deque()
         self._reminders: dict[int, list[RaftGroup]] = {}
         self._turn_call = EndOfTurnCall(clock, self._run)
@@ -461,10 +469,15 @@ class RaftHost:
             self._sync()
         if self._calls:
             self._make_calls()
-        attending = self._attending
+        attending, collecting = self._attending, self.collecting
+        for group, due in collecting.items():
+            if self.is_busy and due > self.clock.seconds():
+                break
+            attending[group] = None
         while attending and budget > 0:
             group = next(iter(attending))
             del attending[group]
+            collecting.pop(group, None)
             try:
                 budget = group.attend(budget)
             except Exception as error:  # noqa: BLE001 - the other groups go on
@@ -549,8 +562,7 @@ class RaftHost:
                     if kind == Event.ENTRY:
                         self._append(group, LoggedEntry(a, b, flag, data), c, sources)
                     elif kind == Event.COMMITTED:
-                        group.committed = a
-                        self._attending[group] = None
+                        self._commit(group, a)
                     elif kind == Event.APPEND:
                         self._send_append(group, a, b, c, data)
                     else:
@@ -562,6 +574,13 @@ class RaftHost:
                     group.end(f"an event has failed: {error!r}", not group.is_durable)
             elif kind == Event.APPEND:
                 self.peer(a >> 32).refund(c)
+
+    def _commit(self, group: RaftGroup, index: int) -> None:
+        group.committed = index
+        if not (self.is_busy and group.may_collect()):
+            self._attending[group] = None
+        elif group not in self.collecting:
+            self.collecting[group] = self.clock.seconds() + _COLLECTING
 
     def _handle_own(self, kind: int, number: int, data: bytes) -> None:
         if kind == Event.MESSAGES:
@@ -690,6 +709,9 @@ class RaftHost:
         try:
             for peer in self._peers.values():
                 peer.tick()
+            self.is_near = not any(peer.is_distant for peer in self._peers.values())
+            before, self._entries_before = self._entries_before, self._counts["entries"]
+            self.is_busy = self._entries_before - before >= _BUSY_ENTRIES
             for group in self._reminders.pop(self.ticks, ()):
                 group.review_soon()
             self.sync_slots.offer()

@@ -231,6 +231,9 @@ class IGroup(Interface):
     log_range = Attribute("tuple[int, int]: the index before the log's first entry, and its last")
     members = Attribute("Members: the voters and learners at ``applied``")
     is_current = Attribute("bool: whether it is a voter that has a leader and its commits")
+    may_lag = Attribute(
+        "bool: set by the machine if busy followers may apply entries a moment late, many at once"
+    )
     is_settled = Attribute("bool: whether the members are the wanted ones, and all of them vote")
 
     def followers() -> Sequence[Follower]:
@@ -332,6 +335,7 @@ class IHost(Interface):
     )
     groups = Attribute("Mapping[int, IGroup]: the open groups by their id")
     problem = Attribute("str | None: why the log cannot be written at present")
+    is_near = Attribute("bool: whether the round trips to all servers in reach are short")
     is_slow = Attribute("bool: as set by ``rate_disk``")
     is_hung = Attribute("bool: as set by ``rate_disk``")
     failure = Attribute("str: the first exception after which a group may be stuck; else ``''``")

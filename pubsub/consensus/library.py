@@ -43,7 +43,7 @@ class Command:
     #: flag: the members are unknown; a: applied index; b: last leader; c: condition; data: members
     START: Final = 3
     CLOSE: Final = 4
-    #: a: term of the leadership; b: size of the body
+    #: a: term of the leadership; b: size of the body; flag: followers may learn of its commit late
     PROPOSE: Final = 5
     #: a: term of the leadership; b: applied index; data: pairs of a kind and a replica
     CHANGE: Final = 6

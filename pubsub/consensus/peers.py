@@ -43,6 +43,10 @@ _CREDIT_PORTION: Final = 512 << 10
 _MAX_RECORD: Final = MAX_BODY + (64 << 10)
 #: Positions start below half of this, so they never get here.
 _MAX_POSITION: Final = 1 << 63
+#: A server is near for so many ticks after a round trip of at most so many seconds. Most take far
+#: longer than the link needs, since a confirmation waits for the next frame.
+_NEAR_TICKS: Final = 300
+_NEAR_SECONDS: Final = 0.003
 
 
 class RaftPeer:
@@ -65,6 +69,9 @@ class RaftPeer:
         #: the positions of what was received, and of what was reported so
         self._received = self._reported = 0
         self._gauge = LinkGauge(self._sent)
+        #: the end and the time of the frame whose round trip is being measured
+        self._timed: tuple[int, float] | None = None
+        self._near_until = 0
         #: the ticks by which frames are late, as the engine knows; 0 unless that is unusual
         self.delay = 0
         #: Small records with their sizes. They overtake the others, and are dropped when the window
@@ -78,6 +85,11 @@ class RaftPeer:
     def queued(self) -> int:
         """The bytes that wait to be sent."""
         return self._lanes.size
+
+    @property
+    def is_distant(self) -> bool:
+        """Whether the server is in reach, and no recent round trip was short."""
+        return self.reach == Reach.REACHABLE and self._host.ticks >= self._near_until
 
     def send_urgent(self, kind: int, data: bytes) -> None:
         """Queue a small record, which may overtake others."""
@@ -152,6 +164,8 @@ class RaftPeer:
                 host.server, self.server, self._deaf, self._sent, self._received, parts
             )
             self._sent += size
+            if size and self._timed is None:
+                self._timed = self._sent, host.clock.seconds()
             self._reported, self._sent_tick, self._owes_frame = self._received, host.ticks, False
             host.send_frame(self.server, frame)
             if not urgent and not lanes.size:
@@ -174,6 +188,10 @@ class RaftPeer:
         self._received = position + len(data)
         if self._confirmed < confirmed <= self._sent:
             self._confirmed = confirmed
+            if self._timed is not None and self._timed[0] <= confirmed:
+                if self.last_time - self._timed[1] <= _NEAR_SECONDS:
+                    self._near_until = host.ticks + _NEAR_TICKS
+                self._timed = None
             if self._lanes.size:
                 host.sending[self] = None
         if self._received - self._reported > min(host.limits.window // 8, CONFIRMED_AT_ONCE):

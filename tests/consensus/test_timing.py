@@ -196,6 +196,46 @@ def test_a_read_does_not_wait_for_the_timer_of_a_busy_follower() -> None:
     assert len(follower.bodies) == 50
 
 
+@pytest.mark.parametrize(("latency", "questions"), [(0.001, 2), (0.02, 5)])
+def test_reads_wait_for_a_confirmation_in_flight_only_between_near_servers(
+    latency: float, questions: int
+) -> None:
+    cluster = RaftCluster()
+    cluster.latency = lambda: latency
+    group = cluster.create(7)["a"].group
+    for _ in range(3):
+        cluster.wait(group.read())
+    cluster.run(0.1)
+    first, reads = group._question, []
+    for _ in range(5):
+        reads.append(group.read())
+        cluster.run(0.0002)
+    cluster.until(lambda: all(read.called for read in reads))
+    assert group._question - first == questions
+
+
+@pytest.mark.parametrize("may_lag", [False, True])
+@pytest.mark.parametrize("end", ["time", "read", "election"])
+def test_a_busy_follower_collects_entries_until_they_are_needed(may_lag: bool, end: str) -> None:
+    cluster = RaftCluster()
+    machines = cluster.create(7)
+    for machine in machines.values():
+        machine.group.may_lag = may_lag
+    follower, lags = machines["b"], []
+    for count in range(4, 404, 4):
+        cluster.commit(7, *[b"x"] * 4)
+        lags.append(count - len(follower.bodies))
+    assert (max(lags) > 32, max(lags) < 80, follower.group.is_current) == (may_lag, True, True)
+    if end == "time":
+        cluster.run(0.5)
+    elif end == "read":
+        cluster.wait(follower.group.read(), 0.01)
+    else:
+        machines["a"].group.transfer(cluster["b"].key)
+        cluster.until(lambda: follower.leads, 0.05)
+    assert len(follower.bodies) == 400
+
+
 def test_the_leader_sends_before_its_own_sync_has_ended() -> None:
     cluster = RaftCluster()
     cluster.create(7)

@@ -30,6 +30,8 @@ type delays struct {
 	// the last committed entry that the caller knows of, and the bytes of those after it
 	reported, collected uint64
 	delaying            bool // listed in host.delaying
+	// The last proposal has said that nothing on the followers waits for its commit.
+	mayLag bool
 }
 
 func (g *group) isBusy() bool {
@@ -89,6 +91,11 @@ func (h *host) endDelays() {
 		g.report()
 		g.delaying = false
 		for _, f := range g.followers {
+			if f.commit != nil && g.mayLag && f.progress().Match >= f.commit.GetIndex() {
+				// The next entry or heartbeat carries the index. A follower that lacks entries
+				// still gets the append, whose refusal shows that they were lost.
+				f.commit = nil
+			}
 			if f.commit != nil && f.aged {
 				f.enqueue(plain, f.commit)
 				h.timerDoublings = 0

@@ -172,6 +172,7 @@ func (g *group) execute(r record) {
 		panic("the group is not started")
 	case r.kind == commandPropose && g.leadsIn(r.a):
 		g.wake()
+		g.mayLag = r.flag != 0
 		g.proposals = append(g.proposals, &pb.Entry{Data: le.AppendUint32(nil, uint32(r.b))})
 	case r.kind == commandChange && g.leadsIn(r.a):
 		g.change(r.b, r.data)

@@ -353,6 +353,8 @@ class Replica:
     def _update_reads(self) -> None:
         follows = self.state is FOLLOWING and self.group is not None and not self._is_unfit
         self._reads.update(is_following=follows and not self._is_retired)
+        if self.group is not None:
+            self.group.may_lag = not (self._following.has_local_reads or self._is_unfit)
 
     def headers_applied(
         self, messages: Sequence[Headed], added: Sequence[tuple[str, bytes]]
@@ -462,6 +464,8 @@ class Replica:
         else:
             self.group.propose(body)
             self._proposed += 1
+            if proposals := getattr(self.store, "proposals", None):
+                proposals.is_near = self.site.host.is_near
 
     def follow(self) -> None:
         """Stop the stream at once."""

@@ -19,6 +19,9 @@ __all__ = ["Proposals"]
 UNDER_WAY = 4
 #: The same for a leader that leaves a slow disk: enough for all that a stream has uncommitted.
 _WIDE = 64
+#: With fewer uncommitted bytes, near replicas get one entry at a time: more would only queue for
+#: their disks.
+_LITTLE = 64 * 1024
 #: Commits share an entry up to this number of bytes, and this number of changed messages and
 #: deliveries: a follower applies it in a few milliseconds. A single commit is never divided.
 _SHARED_BYTES = 256 * 1024
@@ -33,6 +36,7 @@ class Proposals:
     :param salt: that of the records.
     :ivar size: the bytes of the records that are not committed.
     :ivar is_behind: whether some of them are not proposed either.
+    :ivar is_near: set by the owner while the round trips to the other replicas are short.
     :ivar is_stopped: whether nothing is proposed, and no commit succeeds that begins now.
     """
 
@@ -49,7 +53,7 @@ class Proposals:
         self._turnover = 2 * index.last_seq - index.messages
         self.size = self._under_way = 0
         self._window = UNDER_WAY
-        self.is_behind = self.is_stopped = False
+        self.is_behind = self.is_near = self.is_stopped = False
 
     def add(self, commit: Commit) -> None:
         """Take the last commit, which has its records; and propose what is due."""
@@ -77,7 +81,9 @@ class Proposals:
 
     def propose(self) -> None:
         """Propose the entries for which there is room."""
-        while self.is_behind and self._under_way < self._window and not self.is_stopped:
+        is_narrow = self.is_near and self.size < _LITTLE and self._window != _WIDE
+        window = 1 if is_narrow else self._window
+        while self.is_behind and self._under_way < window and not self.is_stopped:
             shared: list[Commit] = []
             size = work = 0
             for commit in self._queue.commits:

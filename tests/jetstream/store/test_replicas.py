@@ -87,6 +87,19 @@ def test_commits_share_an_entry_while_too_many_are_under_way(group: Group) -> No
     assert state_of(group.members[1].stream) == state_of(group.stream)
 
 
+@pytest.mark.parametrize(("size", "in_flight"), [(100, 1), (100_000, 3)])
+def test_near_replicas_get_small_entries_one_at_a_time(
+    group: Group, size: int, in_flight: int
+) -> None:
+    group.stream.proposals.is_near = True
+    for _ in range(3):
+        group.stream.append(CREATED, b"a", b"", bytes(size))
+        group.stream.commit()
+    assert len(group.proposed) == in_flight
+    group.commit()
+    assert state_of(group.members[1].stream) == state_of(group.stream)
+
+
 def test_shared_entries_are_bounded_in_bytes_and_in_removals(
     group: Group, monkeypatch: pytest.MonkeyPatch
 ) -> None:

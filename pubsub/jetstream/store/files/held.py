@@ -45,9 +45,11 @@ __all__ = ["HeldWrites", "Unstamped"]
 _SYNC_AFTER = 10.0
 #: Seconds until a failed write is repeated.
 _AGAIN = 1.0
-#: Released writes wait for others for so many seconds, and up to so many bytes in the whole store:
-#: if the disk is full by then, they have to fit into its reserve.
+#: Released writes wait for others for so many seconds, and up to so many bytes of one stream. If
+#: the disk is full by then, those of all streams have to fit into its reserve.
 _LATE, _MOST = 0.25, BASE // 2
+#: The seconds once the reserve has grown for many replicas, each of which gets few entries.
+_LATER = 1.0
 
 _place = attrgetter("place")
 
@@ -187,10 +189,14 @@ class HeldWrites:
         if reserve.applied > reserve.next_look:
             reserve.watch(self._group.backlog.size)
         if self._write_timer is None:
-            self._write_timer = self._group.clock.callLater(_LATE, self._write_released)
+            delay = _LATER if reserve.most_promised > _MOST else _LATE
+            self._write_timer = self._group.clock.callLater(delay, self._write_released)
         if self._sync_timer is None and at < end:
             self._sync_timer = self._group.clock.callLater(_SYNC_AFTER, self._sync_late)
-        return reserve.promised > _MOST or reserve.is_short or self._awaited > self._pending.target
+        if reserve.promised > reserve.most_promised:
+            reserve.add_replica(self)
+            return True
+        return self._promised > _MOST or reserve.is_short or self._awaited > self._pending.target
 
     # writing
 
@@ -318,6 +324,7 @@ class HeldWrites:
         """Drop the writes that are not released, or cannot be written."""
         self.is_broken = True
         self._group.reserve.promised -= self._promised
+        self._group.reserve.remove_replica(self)
         self._group.troubles.pop(self, None)
         for timer in (self._write_timer, self._sync_timer):
             if timer is not None:

@@ -16,7 +16,6 @@ from functools import partial
 from itertools import groupby, islice, takewhile
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple
-from zlib import crc32
 
 from twisted.internet.defer import CancelledError, inlineCallbacks
 from twisted.logger import Logger
@@ -31,6 +30,7 @@ from pubsub.jetstream.store.files.rollover import MOST_SEQUENCES
 from pubsub.jetstream.store.files.upkeep import Job
 from pubsub.store_interfaces import StoreProblem
 from pubsub.values.links import TURN
+from pubsub.wire.crc32 import crc32
 
 if TYPE_CHECKING:
     from collections.abc import Generator

@@ -35,6 +35,11 @@ __all__ = ["Reserve"]
 BASE = 256 * 1024
 #: More bytes for each stream, but only for so many: two blocks of a file system.
 _EACH, _MOST_STREAMS = 8 * 1024, 512
+#: More bytes for each full set of so many replicas, up to a limit. They hold as much back from
+#: their files, so that each write has many entries.
+_HELD, _REPLICAS, _MOST_HELD = 512 * 1024, 8, 4 * 1024 * 1024
+#: The free bytes that a disk must have for that.
+_ROOMY = 16 * _MOST_HELD
 #: The bytes that only removals may use, whatever else clients have asked for before. While a job
 #: has borrowed the rest, only a quarter of them is kept from other writes.
 _LAST = 64 * 1024
@@ -155,6 +160,9 @@ class Reserve:
         self.waiting: dict[Callable[[], object], None] = {}
         #: the bytes that replicas have applied but not written: these cannot be refused any more
         self.promised = 0
+        #: The replicas that have had to write early, and the bytes that the file has for them.
+        self._replicas: set[object] = set()
+        self._held = 0
         #: All bytes that replicas have ever applied; and the value of that at which to look at the
         #: free space again.
         self.applied = self.next_look = 0
@@ -214,10 +222,31 @@ class Reserve:
         if shrinks or self._file.size < wanted or self.is_short:
             self.fill()
 
+    def add_replica(self, replica: object) -> None:
+        """Make room for the held writes of a replica, if the disk has plenty."""
+        if replica not in self._replicas and self._file.free > _ROOMY:
+            self._replicas.add(replica)
+            if self._wanted_held > self._held:
+                self.fill()
+
+    def remove_replica(self, replica: object) -> None:
+        """Forget a replica that holds no writes any more."""
+        self._replicas.discard(replica)
+        self._held = min(self._held, self._wanted_held)
+
+    @property
+    def most_promised(self) -> int:
+        """The limit of ``promised``."""
+        return BASE // 2 + self._held
+
+    @property
+    def _wanted_held(self) -> int:
+        return min(len(self._replicas) // _REPLICAS * _HELD, _MOST_HELD)
+
     @property
     def _wanted(self) -> int:
         streams = min(len(self._needs), _MOST_STREAMS) * _EACH // BASE * BASE
-        return BASE + streams + max(self._large.values(), default=BASE)
+        return BASE + streams + self._wanted_held + max(self._large.values(), default=BASE)
 
     # using it
 
@@ -331,6 +360,8 @@ class Reserve:
                 # nothing says that the disk is full, and the streams report their own errors
                 text = "cannot set space aside in {path}: {error}"
                 self._log.warn(text, path=self._directory, error=error.strerror)
+            if self._file.size >= self._wanted:
+                self._held = self._wanted_held
             if self.is_short:
                 self._looked(self._file.free, self.applied)
             self._refused, self.is_short = 0, False

@@ -20,9 +20,10 @@ from tests.jetstream.store.stores import CREATED, CompressedFiles, EncryptedFile
 
 class Small(Files):
     disk: Disk  # type: ignore[assignment]
+    capacity = 1_000_000
 
     def open(self) -> None:
-        self.disk = SmallDisk(1_000_000)
+        self.disk = SmallDisk(self.capacity)
         super().open()
 
 
@@ -125,6 +126,28 @@ def test_large_entry_is_answered_first_and_written_next(group: Group) -> None:
     group.stream.commit().addCallback(lambda _: calls.append("answer"))
     group.commit()
     assert calls == ["answer", "write"]
+
+
+@pytest.mark.parametrize(("capacity", "grows"), [(10**7, False), (10**8, True)])
+def test_many_replicas_hold_more_only_if_the_reserve_has_grown(
+    capacity: int, grows: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Small, "capacity", capacity)
+    home = Small()
+    streams = [home.create(f"S{number}") for number in range(20)]
+    for stream in streams:
+        home.settle(stream.set_position(GROUP, FIRST))
+    reserve = streams[0]._reserve
+    before, most = reserve._file.size, 0
+    for seq in range(1, 4):
+        for stream in streams:
+            piece = bytearray()
+            records.add_record(piece, records.MESSAGE, 0, seq, CREATED, b"a", b"", bytes(20_000))
+            stream.apply_piece(bytes(piece), 0)
+            home.settle(reserve.changed())
+            assert reserve.promised <= held._MOST + reserve._file.size - before
+            most = max(most, reserve.promised)
+    assert (most > held._MOST) == grows
 
 
 @pytest.mark.parametrize("control", [False, True])
