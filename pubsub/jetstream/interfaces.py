@@ -184,7 +184,7 @@ class IStreamAccount(Interface):
     streams = Attribute("Container[str]: the names of the streams that run on this server")
     client = Attribute("IInternalClient: subscribes and publishes in the account")
     clock_watch = Attribute("ClockWatch: that of the server")
-    failed = Attribute("set[str]: the names of the streams in which a commit has failed")
+    failed = Attribute("set[str]: the names of the streams in which a commit or dead letter failed")
     open_batches = Attribute("OpenBatches: those of all streams of the server")
 
     def has_stream(name: str) -> bool:
@@ -216,17 +216,24 @@ class IStreamCatalog(Interface):
     They raise :class:`~pubsub.jetstream.errors.ApiError` if these do not answer.
     """
 
-    def refresh() -> Steps[None]:
-        """Read the latest changes of other servers, before :meth:`find`."""
+    refreshes = Attribute("int: the number of reads that :meth:`refresh` has begun")
+
+    def refresh(since: int | None = None) -> Steps[None]:
+        """Read the latest changes of other servers, before :meth:`find`.
+
+        :param since: the value of ``refreshes`` when a request arrived. Any read that began later
+            serves it, so the requests in a queue share one.
+        """
 
     def find(stream: str) -> StreamConfig | None:
         """Return the configuration of a stream on another server; ``None`` if there is none."""
 
-    def names(subject: str) -> Steps[Sequence[str]]:
+    def names(subject: str, since: int | None = None) -> Steps[Sequence[str]]:
         """Return the sorted names of all streams, or of those that can store a message with a
         subject.
 
         :param subject: ``""`` for all streams.
+        :param since: see :meth:`refresh`.
         """
 
     def infos(names: Sequence[str]) -> Steps[StreamInfos]:

@@ -154,7 +154,9 @@ def _restore(request: ApiRequest) -> Steps[dict[str, Any]]:
             return {"deliver_subject": "", "pubsub_copied": copied}
         restore = CopyUpdate(account, hosted, body.pubsub_original, finished)
     else:
-        restored = yield from check_restored(account, with_level(config), request.cluster)
+        restored = yield from check_restored(
+            account, with_level(config), request.cluster, request.refreshes
+        )
         restore = Restore(account, restored, finished)
     _advise(request, "restore_create", name, {"stream": name, "client": client})
     return {"deliver_subject": restore.subject}

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, cast
 from pubsub.consensus.interfaces import server_of
 from pubsub.jetstream import errors
 from pubsub.jetstream import fields as f
-from pubsub.jetstream.api.requests import ApiRequest, Body, Row
+from pubsub.jetstream.api.requests import Answer, ApiRequest, Body, Row
 from pubsub.jetstream.api.streams import describe_stream
 from pubsub.jetstream.catalog.info import peer_id
 from pubsub.jetstream.errors import ApiError
@@ -172,6 +172,12 @@ def _can_move(request: ApiRequest) -> bool:
     return hosted is None or bool(IReplicatedStream.providedBy(hosted.stream.store))
 
 
+def _begin_replacement(request: ApiRequest, *, may_wait: bool) -> Answer:
+    """The streams that do not run here share one queue, which must not wait for other servers."""
+    steps, account = _replace_peer(request, may_wait=may_wait), request.account
+    return steps if request.names[0] in account.streams else account.slices.begin(steps)
+
+
 def _replace_peer(request: ApiRequest, *, may_wait: bool) -> Steps[dict[str, Any]]:
     """Replace a server of a stream. It stays a member until its successor has everything.
 
@@ -257,8 +263,8 @@ def _cancel_move(request: ApiRequest) -> Steps[dict[str, Any]]:
     return describe_stream(hosted)
 
 
-_remove = partial(_replace_peer, may_wait=False)
-_evacuate = partial(_replace_peer, may_wait=True)
+_remove = partial(_begin_replacement, may_wait=False)
+_evacuate = partial(_begin_replacement, may_wait=True)
 
 ROWS = (
     Row("STREAM.LEADER.STEPDOWN.*", "stream_leader_stepdown", _step_down, Body.OPTIONAL),

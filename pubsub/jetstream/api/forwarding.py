@@ -113,7 +113,8 @@ class Forwarding:
             one, two, three = sizes
             two, three = one + two, one + two + three
             message = InternalMessage(rest[:one], rest[one:two], rest[two:three], rest[three:])
-            passage = Passage(str(account), message, {**client}, cluster, now + left, is_imported)
+            describe = {**client}.copy
+            passage = Passage(str(account), message, describe, cluster, now + left, is_imported)
             passage.hops, passage.failed = int(hops), [*map(int, failed)]
             passage.from_hub_at = int(more[0]) if more else 0
         except (ValueError, TypeError, RecursionError):

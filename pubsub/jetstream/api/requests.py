@@ -139,6 +139,8 @@ class ApiRequest:
         self.has_begun = False
         #: when it arrived, in seconds of the reactor's clock
         self.began = account.clock.seconds()
+        #: the number of reads of the catalog that had begun by then, and may be too old for it
+        self.refreshes: int = account.homes.refreshes
         self.hosted: HostedStream | None = None
         #: the number of commits of an existing stream before the request
         self.commits_before = 0

@@ -173,7 +173,8 @@ class RequestRouter:
         self._forwarding.copy_received(account, message)
         requester = self._server.router.requester()
         if _has_entered(requester) and is_addressed(message.subject):
-            client = describe_client(requester, message.headers, account, self._server.server_name)
+            server = self._server.server_name
+            client = partial(describe_client, requester, message.headers, account, server)
             deadline = self._clock.seconds() + _PATIENCE
             passage = Passage(account, message, client, self._meta.cluster, deadline)
             if not self._passes_for_hub(passage, getattr(requester, "link", None)):
@@ -207,7 +208,7 @@ class RequestRouter:
         if self._is_addressed(requester):
             shown = {name: value for name, value in client.items() if name not in ("jwt", "alts")}
             deadline = self._clock.seconds() + _PATIENCE
-            self.route(Passage(account, message, shown, cluster, deadline, is_imported=True))
+            self.route(Passage(account, message, shown.copy, cluster, deadline, is_imported=True))
 
     def _of_operator(self, message: InternalMessage, requester: ILinkHandler | None) -> None:
         """Take a request of the system account itself, if it names the account of its stream."""
@@ -218,7 +219,7 @@ class RequestRouter:
         if account in self._dispatchers or account in self._meta.catalog.accounts:
             client = describe_client(requester, b"", server.system_account, server.server_name)
             deadline = self._clock.seconds() + _PATIENCE
-            self.route(Passage(account, message, client, "", deadline, is_imported=True))
+            self.route(Passage(account, message, client.copy, "", deadline, is_imported=True))
         elif message.reply:
             is_known = server.accounts.find(account) is not None
             error = ApiError(errors.STREAM_NOT_FOUND if is_known else errors.NO_ACCOUNT)
@@ -327,10 +328,10 @@ class RequestRouter:
             if may_pass and self._forwarding.send(passage, verdict):
                 return True
             return is_late and not passage.is_refreshing
-        request = _RoutedRequest(
-            row._replace(answer=verdict), dispatcher.account, found[1], passage.message
-        )
-        request.router, request.passage = self, passage
+        if verdict is not row.answer:
+            row = row._replace(answer=verdict)
+        request = _RoutedRequest(row, dispatcher.account, found[1], passage.message)
+        request.router, request.passage, passage.refreshes = self, passage, request.refreshes
         if passage.is_imported:
             request.outlet = self._client
         dispatcher.answer(request)

@@ -175,7 +175,9 @@ def _created(hosted: HostedStream, request: ApiRequest, did_create: bool = True)
 def _update(request: ApiRequest) -> Steps[Any]:
     config, pedantic = yield from _read_config(request)
     account, name = request.account, request.names[0]
-    hosted = request.hosted = yield from update_stream(account, name, config, pedantic=pedantic)
+    hosted = request.hosted = yield from update_stream(
+        account, name, config, pedantic=pedantic, since=request.refreshes
+    )
     request.has_subscribed = True
     warn_of_unknown_keys(hosted.stream.context, hosted.stream.config.metadata)
     yield from first_time_fetched(hosted.stream.store)
@@ -204,7 +206,7 @@ def _delete(request: ApiRequest) -> Steps[Deferred[dict[str, Any]]]:
 def _page(request: ApiRequest, most: int) -> Steps[Page]:
     """The requested part of the names of all streams."""
     body = request.read(_ListRequest)
-    names = yield from request.account.homes.names(body.subject)
+    names = yield from request.account.homes.names(body.subject, request.refreshes)
     return page(names, body.offset, most)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from zope.interface import Attribute
@@ -31,8 +32,8 @@ class Passage:
 
     account: str
     message: InternalMessage
-    #: nats-server's ``ClientInfo`` of the requester
-    client: Mapping[str, Any]
+    #: returns :attr:`client`, which most requests never need
+    describe_client: Callable[[], Mapping[str, Any]]
     #: the cluster of the requester; ``None`` when the first server of a new stream is chosen
     cluster: str | None
     #: until when it is held for a leader, in seconds of this server's clock
@@ -50,6 +51,13 @@ class Passage:
     may_be_stale: bool = True
     #: the server that has received it from a hub, until duplicates are ruled out; else 0
     from_hub_at: int = 0
+    #: that of its ``ApiRequest``, once it has one
+    refreshes: int | None = None
+
+    @cached_property
+    def client(self) -> Mapping[str, Any]:
+        """nats-server's ``ClientInfo`` of the requester."""
+        return self.describe_client()
 
 
 class IStreamHomes(IStreamCatalog):

@@ -70,6 +70,7 @@ class LocalHomes:
     """Keeps each stream on the server that gets its requests. The account is the only catalog."""
 
     replicates = False
+    refreshes = 0
 
     def __init__(self, account: JetStreamAccount) -> None:
         self._account = account
@@ -213,7 +214,7 @@ class LocalHomes:
         """Return ``None``: the account knows all its streams."""
         return None
 
-    def refresh(self) -> Steps[None]:
+    def refresh(self, since: int | None = None) -> Steps[None]:
         """Do nothing."""
         yield from ()
 
@@ -225,7 +226,7 @@ class LocalHomes:
         """Do nothing."""
         yield from ()
 
-    def names(self, subject: str) -> Steps[Sequence[str]]:
+    def names(self, subject: str, since: int | None = None) -> Steps[Sequence[str]]:
         """Return the sorted names of the streams, which are valid until the next step."""
         account = self._account
         yield from ()

@@ -56,16 +56,20 @@ def check_identical(known: StreamConfig, requested: StreamConfig) -> None:
 
 
 def check_restored(
-    account: JetStreamAccount, requested: StreamConfig, cluster: str | None = None
+    account: JetStreamAccount,
+    requested: StreamConfig,
+    cluster: str | None = None,
+    since: int | None = None,
 ) -> Steps[StreamConfig]:
     """Return the complete configuration of a stream that is restored from an archive.
 
     :param cluster: that of the client; ``None`` if this server is to have the stream.
+    :param since: see :meth:`~pubsub.jetstream.interfaces.IStreamCatalog.refresh`.
     """
     account.check_enabled()
     if requested.name in account.streams or requested.name in account.unserved:
         raise ApiError(errors.STREAM_NAME_EXIST_RESTORE_FAILED)
-    yield from account.homes.refresh()
+    yield from account.homes.refresh(since)
     config = yield from _completed(account, requested, pedantic=False)
     yield from _place(account, config, cluster, is_restore=True)
     check_reservation(account.homes.usages, None, config)
@@ -74,14 +78,20 @@ def check_restored(
 
 
 def update_stream(
-    account: JetStreamAccount, name: str, requested: StreamConfig, *, pedantic: bool
+    account: JetStreamAccount,
+    name: str,
+    requested: StreamConfig,
+    *,
+    pedantic: bool,
+    since: int | None = None,
 ) -> Steps[HostedStream]:
     """Update the configuration of a stream.
 
+    :param since: as for :func:`check_restored`.
     :raises StoreFailed: it could not be stored, and has no effect.
     """
     limits = account.limits, account.server_limits
-    yield from account.homes.refresh()
+    yield from account.homes.refresh(since)
     requested = yield from _completed(account, requested, pedantic=pedantic)
     if requested.name != name:
         raise ApiError(errors.STREAM_MISMATCH)

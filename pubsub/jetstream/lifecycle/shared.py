@@ -24,18 +24,27 @@ class SharedCatalog(ABC):
 
     _account: JetStreamAccount
     _members: CatalogMembers
+    #: the numbers of the last read that has begun, and of the latest one that has succeeded
+    refreshes = _refreshed = 0
+
+    def refresh(self, since: int | None = None) -> Steps[None]:
+        """Read the latest changes, unless a read that began after ``since`` has done so."""
+        if since is None or since >= self._refreshed:
+            number = self.refreshes = self.refreshes + 1
+            yield from self._read_changes()
+            self._refreshed = max(self._refreshed, number)
 
     @abstractmethod
-    def refresh(self) -> Steps[None]:
+    def _read_changes(self) -> Steps[None]:
         """Read the latest changes of the other servers."""
 
     @abstractmethod
     def _listed(self) -> tuple[Collection[str], SubjectClaims]:
         """The names and the subjects of all streams, as far as this server knows them."""
 
-    def names(self, subject: str) -> Steps[Sequence[str]]:
+    def names(self, subject: str, since: int | None = None) -> Steps[Sequence[str]]:
         """Return the sorted names of the streams of all servers."""
-        yield from self.refresh()
+        yield from self.refresh(since)
         names, subjects = self._listed()
         return sorted(subjects.selecting(subject) if subject else names)
 

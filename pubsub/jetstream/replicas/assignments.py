@@ -44,8 +44,8 @@ _RETRY = 0.5
 #: Seconds that a new stream waits for a founder that is offline.
 _ABANDONED = 3.0
 #: The number of streams that a server creates at a time. Each takes some milliseconds of all its
-#: servers; hundreds at once would all exceed their time limits.
-_CREATIONS = 8
+#: servers; hundreds at once would all exceed their time limits. These share their round trips.
+_CREATIONS = 32
 #: Seconds for which an answer waits until other servers have followed, and between two looks. That
 #: is enough to copy a small stream; for a large one, the answer shows the progress.
 _FOLLOWING, _GLANCE = 1.0, 0.003

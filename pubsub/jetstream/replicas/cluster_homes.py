@@ -98,7 +98,7 @@ class ClusterHomes(SharedCatalog):
 
     # the catalog
 
-    def refresh(self) -> Steps[None]:
+    def _read_changes(self) -> Steps[None]:
         """Read the latest changes of the other servers."""
         yield from awaited(self._meta.refresh())
 
@@ -166,7 +166,7 @@ class ClusterHomes(SharedCatalog):
         behind. It has to be current only for a refusal, and for what comes from other streams."""
         assert passage is not None
         if requested.name in self._account.streams:
-            yield from self.refresh()
+            yield from self.refresh(passage.refreshes)
             return (yield from creating)
         if passage.is_refreshed or not (requested.mirror or requested.sources):
             try:
