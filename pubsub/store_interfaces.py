@@ -33,6 +33,7 @@ __all__ = [
     "CatalogRecord",
     "ConsumerProgress",
     "EncryptionKeys",
+    "IAsyncStore",
     "IBinaryRecordStore",
     "ICompressingStore",
     "IConsumerStore",
@@ -375,6 +376,19 @@ class ICompressingStore(IStore):
         """Compress the older messages of a stream from now on, or no further ones.
 
         Called for each stream with ``compression``, also after a restart.
+        """
+
+
+class IAsyncStore(IStore):
+    """A store that can defer the syncs of individual streams. This is optional: without it, new
+    streams with ``persist_mode: async`` are refused."""
+
+    def defer_syncs(stream: IStreamStore) -> None:
+        """Let the commits of a stream succeed as soon as they would survive a killed process. Sync
+        them within ``sync_interval``, or within 2 minutes if that is 0.0, and when the stream
+        closes. Other streams must keep their guarantees.
+
+        Called for each stream with ``persist_mode: async``, also after a restart.
         """
 
 

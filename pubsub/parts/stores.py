@@ -28,6 +28,7 @@ from pubsub.plugins import installed
 from pubsub.process.files import check_directory
 from pubsub.store_interfaces import (
     EncryptionKeys,
+    IAsyncStore,
     ICompressingStore,
     IEncryptionKeyPlugin,
     IExtendedStoreBackend,
@@ -263,7 +264,7 @@ def open_store(
         raise _unusable(directory, error) from None
     label = f"jetstream: the store {backend.name!r}"
     check_object(store, label, IStore, iterated=["recover"])
-    for optional in (ICompressingStore, IReportingStore, IReservingStore):
+    for optional in (IAsyncStore, ICompressingStore, IReportingStore, IReservingStore):
         if optional(store, None) is None and all(hasattr(store, name) for name in optional.names()):
             text = "{label} has the methods of {name}, which are unused until it declares that"
             _log.warn(text, label=label, name=optional.__name__)

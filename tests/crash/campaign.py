@@ -19,12 +19,16 @@ from tests.crash.recording import build_recorder
 from tests.crash.requests import Refused
 from tests.crash.scenario import BACKENDS, ROUTERS, Plan, Scenario
 
-__all__ = ["CONTROLS", "Campaign"]
+__all__ = ["CONTROLS", "MIXED", "Campaign"]
 
 MEGABYTE = 1 << 20
+#: Async and durable streams in one store.
+MIXED = Plan(0, kinds=("async", "large", "queue"), crashes=2, seconds=0.7, regular=True, faults=0.0)
 #: Faults on purpose, which the scenarios have to notice.
 CONTROLS = (
     Plan(0, fault="ignores syncs"),
+    MIXED._replace(fault="acknowledges before writing", power=0.0),
+    MIXED._replace(fault="defers all syncs", power=1.0),
     Plan(0, fault="skips syncs of the journal", pause=0.0, faults=0.0, seconds=1.0, regular=True),
     Plan(0, "python", fault="trusts all bytes", decay=0.45, decaying=(".log",)),
     Plan(0, fault="trusts indexes", decay=0.45, decaying=(".hint",)),

@@ -40,6 +40,7 @@ KINDS: dict[str, dict[str, object]] = {
     "queue": {"retention": "workqueue"},
     "full": {"max_msgs": 2_000, "discard": "new"},
     "memory": {"max_msgs": 500, "storage": "memory"},
+    "async": {"max_msgs": 1_000, "persist_mode": "async", "allow_atomic": False},
 }
 
 
@@ -174,6 +175,10 @@ class Clients:
             if int(metadata.get("revision", 0)) < model.confirmed_revision and not model.damaged:
                 raise Broken(f"update {model.confirmed_revision} was confirmed, and is lost")
             lost = state.get("lost", {}).get("msgs") or []
+            if model.may_rewind:
+                self._totals.add("async messages lost", model.rewind(state["last_seq"]))
+            elif model.is_async:
+                self._totals.add("async messages kept without a sync", len(found))
             model.check(found, state["last_seq"], lost, time.time())
             self._totals.add("messages checked", len(found))
             for sent in model.end_doubts(found):
@@ -243,7 +248,8 @@ class Clients:
                 await asyncio.sleep(0.01)
                 continue
             count = self._chance.choice((1, 1, 1, 5, 30))
-            if slot.models[-1].created and self._chance.random() < self._batches:
+            takes_batches = slot.models[-1].created and slot.models[-1].config["allow_atomic"]
+            if takes_batches and self._chance.random() < self._batches:
                 # before that, the first messages could be lost
                 await self._publish_batch(slot.models[-1], self._chance.choice((5, 30)))
                 continue

@@ -121,6 +121,9 @@ class StreamModel:
         #: the number of the last update that was requested, and of the last confirmed one
         self.revision = self.confirmed_revision = 0
         self._checked_seq = 0
+        self.is_async = config.get("persist_mode") == "async"
+        #: whether an async stream may have lost its latest changes since the last check
+        self.may_rewind = False
 
     @property
     def is_open(self) -> bool:
@@ -177,6 +180,24 @@ class StreamModel:
                 self.by_seq[seq].removed = True
 
     # checks
+
+    def rewind(self, last_seq: int) -> int:
+        """Accept the loss of the latest changes; return the number of lost messages. Those up to
+        the last sequence must still be complete, and erasures must stay."""
+        if last_seq < self._checked_seq:
+            raise Broken(f"the last sequence is {last_seq}, but a start found {self._checked_seq}")
+        lost = [self.by_seq.pop(seq) for seq in [*self.by_seq] if seq > last_seq]
+        for sent in lost:
+            del self.sent[sent.payload]
+        for sent in self.by_seq.values():
+            sent.may_be_gone |= sent.removed
+            sent.removed &= sent.payload.partition(b";")[0] in self.erased
+        for consumer in self.consumers.values():
+            known = consumer.acknowledged.union(consumer.confirmed)
+            consumer.acknowledged = {seq for seq in known if seq <= last_seq}
+            consumer.confirmed.clear()
+        self.may_rewind = False
+        return len(lost)
 
     def check(
         self,

@@ -58,6 +58,7 @@ class Plan(NamedTuple):
     :ivar archived: whether older segments are moved to an archive.
     :ivar crowd: the number of further requests that are under way at all times. With any, segments
         are so small that the work on them never rests.
+    :ivar power: the share of power failures among the crashes.
     :ivar goals: names of totals. While one is zero, further and longer rounds follow.
     """
 
@@ -79,6 +80,7 @@ class Plan(NamedTuple):
     compressed: bool = False
     archived: bool = False
     crowd: int = 0
+    power: float = 0.7
     goals: Sequence[str] = ()
 
 
@@ -97,7 +99,10 @@ class Scenario:
         self.storage.control.delay = plan.delay
         self.storage.control.ignored_syncs = plan.fault == "ignores syncs"
         options = {"compression": "s2"} if plan.compressed else {}
-        self.slots = [Slot(f"S{number}", kind, options) for number, kind in enumerate(plan.kinds)]
+        # only the file store has async streams
+        kinds = ["short" if it == "async" and plan.backend != "file" else it for it in plan.kinds]
+        self.slots = [Slot(f"S{number}", kind, options) for number, kind in enumerate(kinds)]
+        self._failed_syncs = totals.get("failed syncs", 0)
         code = (
             f"import sys; sys.path[:1] = []; sys.path.append({str(ROOT)!r});"
             " from tests.crash.server import main; sys.exit(main())"
@@ -237,13 +242,17 @@ class Scenario:
         control.calls_left = control.full = control.failing_syncs = control.failing_writes = 0
         self._check_log()
         self.storage.catch_up()
-        if self.chance.random() < 0.7:
+        before, self._failed_syncs = self._failed_syncs, self.totals.get("failed syncs", 0)
+        loses_cache = before < self._failed_syncs
+        if self.chance.random() < self.plan.power:
+            loses_cache = True
             self.storage.fail_power(self.chance)
             self.totals.add("power failures")
         self.storage.restore()
         for slot in self.slots:
             for model in slot.models:
                 model.may_be_gone |= not model.on_disk
+                model.may_rewind |= model.is_async and loses_cache
                 for consumer in model.consumers.values():
                     consumer.restarted()
 

@@ -128,6 +128,26 @@ def _acknowledge_early() -> None:
     commit.GroupCommit.commit = early  # type: ignore[method-assign]
 
 
+def _acknowledge_unwritten() -> None:
+    """Let the commits of async streams succeed while they are only in the process."""
+    usual = commit.GroupCommit.commit
+
+    def early(self: commit.GroupCommit, stream: commit.Committed, number: int) -> None:
+        if stream.log.held.is_deferring:
+            stream.commit_queue.durable(number)
+        else:
+            usual(self, stream, number)
+
+    commit.GroupCommit.commit = early  # type: ignore[method-assign]
+
+
+def _defer_all_syncs() -> None:
+    """Treat every stream as an async one."""
+    store.FileStore.compress = (  # type: ignore[method-assign]
+        lambda self, stream, enabled: self.defer_syncs(stream)
+    )
+
+
 def _skip_journal_syncs() -> None:
     """Leave out the syncs of a journal that exists."""
     begin = journal.Journal.begin_write
@@ -310,6 +330,8 @@ def forget_copies(replace: Callable[[Any, str, Any], None] = setattr) -> None:
 FAULTS: dict[str, Callable[[], None]] = {
     "-": lambda: None,
     "acknowledges early": _acknowledge_early,
+    "acknowledges before writing": _acknowledge_unwritten,
+    "defers all syncs": _defer_all_syncs,
     "skips syncs of the journal": _skip_journal_syncs,
     "trusts all bytes": _trust_all_bytes,
     "trusts indexes": _trust_indexes,

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.crash.campaign import CONTROLS
+from tests.crash.campaign import CONTROLS, MIXED
 from tests.crash.clients import Totals
 from tests.crash.lab import Broken
 from tests.crash.recording import build_recorder
@@ -81,6 +81,16 @@ def test_streams_in_postgresql_survive_crashes(tmp_path: Path, router: str) -> N
 def test_encrypted_and_compressed_streams_survive_crashes(tmp_path: Path, router: str) -> None:
     plan = Plan(2, router, crashes=3, seconds=1.0, encrypted=True, compressed=True)
     assert run(tmp_path, plan, "messages checked")["messages checked"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("power", "goal"), [(0.0, "async messages kept without a sync"), (1.0, "async messages lost")]
+)
+def test_only_async_streams_lose_messages_and_only_with_the_power(
+    tmp_path: Path, power: float, goal: str
+) -> None:
+    assert run(tmp_path, MIXED._replace(power=power), goal)[goal]
 
 
 #: This fault takes long to notice, so ``python -m tests.crash`` looks for it. With the

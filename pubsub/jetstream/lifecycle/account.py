@@ -9,6 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, gatherResults
+from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub.gojson import decode_plain
@@ -26,7 +27,7 @@ from pubsub.jetstream.lifecycle.unserved import UnservedStreams
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.origins.held import BlockedOrigins
 from pubsub.jetstream.origins.stream import StreamOrigins
-from pubsub.jetstream.streams.config import StreamConfig
+from pubsub.jetstream.streams.config import ASYNC, StreamConfig
 from pubsub.jetstream.streams.stream import Stream
 from pubsub.jetstream.streams.subject_pages import SubjectPages
 from pubsub.jetstream.subscribers import Subscribers
@@ -41,7 +42,13 @@ from pubsub.jetstream.usage import (
 from pubsub.plugin_objects import check_stored
 from pubsub.router.internal import MessageSink
 from pubsub.steps import complete
-from pubsub.store_interfaces import ICompressingStore, IReservingStore, IStreamStore, StoreFailed
+from pubsub.store_interfaces import (
+    IAsyncStore,
+    ICompressingStore,
+    IReservingStore,
+    IStreamStore,
+    StoreFailed,
+)
 from pubsub.values.levels import LEVEL
 
 if TYPE_CHECKING:
@@ -78,6 +85,8 @@ class JetStreamAccount:
     :param homes: returns the object that decides which server has each stream.
     :ivar in_handover: the streams that move from this server, or to it.
     """
+
+    _log = Logger()
 
     def __init__(
         self,
@@ -237,6 +246,18 @@ class JetStreamAccount:
         if ICompressingStore.providedBy(stores):
             stores.compress(store, config.compression != "none")
 
+    def _defer_syncs(self, config: StreamConfig, store: IStreamStore) -> None:
+        """Let an async stream acknowledge before the sync, and log whether it does."""
+        stores = self.stores[config.storage]
+        if IAsyncStore.providedBy(stores):
+            stores.defer_syncs(store)
+            effect = "a power failure can lose its latest acknowledged messages"
+        else:
+            # earlier releases have accepted such streams, and imports do
+            effect = "that has no effect in this store, which syncs all streams alike"
+        text = "Stream {account} > {stream} has persist_mode async: {effect}"
+        self._log.warn(text, account=self.name, stream=config.name, effect=effect)
+
     def create_store(self, config: StreamConfig, record: bytes, first_seq: int) -> IStreamStore:
         """Create the store of a stream that does not accept messages yet.
 
@@ -261,6 +282,8 @@ class JetStreamAccount:
     def host(self, config: StreamConfig, store: IStreamStore) -> HostedStream:
         """Add a stream that does not accept messages yet."""
         self.apply_compression(config, store)
+        if config.persist_mode == ASYNC:
+            self._defer_syncs(config, store)
         stream = Stream(config, store, self, self.client, self.clock, self.now)
         make_sink = partial(MessageSink, self._router, self.name, self.clock, self.slices)
         sink = make_sink(stream.context.notices.paced(stream.receive), stream.traces.watch)

@@ -181,7 +181,7 @@ class StreamConfig(JsonFields):
     allow_atomic: bool = f.flag("allow_atomic")
     #: allow schedules: messages that the stream publishes later; cannot be unset
     allow_msg_schedules: bool = f.flag("allow_msg_schedules")
-    #: ``default`` or ``async``; cannot be changed. Acknowledgements wait for the disk with both
+    #: ``default``, or ``async`` to acknowledge before the sync; cannot be changed
     persist_mode: str = f.choice("persist_mode", (DEFAULT, ASYNC, ""), always=False)
     #: allow fast batches: many messages with few acknowledgements
     allow_batched: bool = f.flag("allow_batched")

@@ -173,15 +173,15 @@ def test_the_answer_to_a_creation_has_no_domain() -> None:
 @shows("StreamConfig", "storage", "persist_mode")
 @pytest.mark.parametrize(
     ("fields", "on_disk"),
-    [({}, True), ({"persist_mode": "async"}, True), ({"storage": "memory"}, False)],
+    [({}, True), ({"persist_mode": "async"}, False), ({"storage": "memory"}, False)],
 )
-def test_an_acknowledged_message_is_on_disk_unless_the_stream_is_in_memory(
+def test_an_acknowledged_message_is_on_disk_unless_the_stream_is_async_or_in_memory(
     fields: dict[str, Any], on_disk: bool
 ) -> None:
     disk = TestDisk()
     world = World(files=lambda clock: file_store(clock, disk))
     world.stream(**fields)
-    world.publish("S.a")
+    world.publish("S.a", bytes(50_000))
     disk.crash(Random(1))
     answer = World(files=lambda clock: file_store(clock, disk)).request("STREAM.INFO.S")
     assert answer.get("state", {}).get("messages", 0) == on_disk

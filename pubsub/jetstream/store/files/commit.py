@@ -76,7 +76,8 @@ class GroupCommit:
     """Writes and syncs the streams of one store.
 
     :param in_thread: runs a function in a thread; returns a Deferred with the result.
-    :param interval: seconds between two syncs; 0.0 to sync for each commit.
+    :param interval: seconds between two syncs of any stream; 0.0 to sync for each commit, except
+        for streams with ``persist_mode: async``.
     :param journal: used when many streams are synced together.
     :ivar syncs: how long the syncs took, until the reactor noticed their end.
     :ivar note_ends: called at most once a second with the streams that were synced lately.
@@ -120,7 +121,7 @@ class GroupCommit:
         self.syncs = Histogram()
         # streams that commit in the same turn share the sync
         self._soon = EndOfTurnCall(clock, self._begin)
-        #: the streams to sync when the interval is over
+        #: the streams to sync when the interval is over; all that have one have the same
         self._due: dict[Committed, None] = {}
         self._later: IDelayedCall | None = None
         self._review: IDelayedCall | None = None
@@ -157,11 +158,11 @@ class GroupCommit:
         """Report a commit to the stream's queue when its changes are on disk; with a sync interval,
         when they are written."""
         held = stream.log.held
-        if self.interval:
+        if held.interval:
             self._due[stream] = None
             if self._later is None:
-                self._later = self.clock.callLater(self.interval, self._sync_due)
-            if not held.writes:
+                self._later = self.clock.callLater(held.interval, self._sync_due)
+            if held.is_deferring and not held.writes:
                 stream.commit_queue.durable(number)
                 return
         held.commits.append((stream.changes_end, number))
@@ -171,7 +172,7 @@ class GroupCommit:
         """Plan the jobs that a stream needs."""
         held = stream.log.held
         can_write = (held.writes or held.must_shorten) and not (held.flight or held.is_stalled)
-        commits = () if self.interval else held.commits
+        commits = () if held.is_deferring else held.commits
         joins = can_write and commits and held.size <= _MOST_JOINED
         if can_write and not joins:
             self._unwritten[stream] = None
@@ -352,7 +353,7 @@ class GroupCommit:
             del self._unsynced[stream]
             work, held = LogWork(), stream.log.held
             work.stream = stream
-            is_free = not (held.flight or held.is_stalled or self.interval)
+            is_free = not (held.flight or held.is_stalled or held.is_deferring)
             if is_free and held.commits and held.writes and held.size <= _MOST_JOINED:
                 work.flight, work.is_written = held.begin_flight(), False
             _, _, writes, size = work.sync = held.begin_sync(work.flight)
@@ -443,7 +444,7 @@ class GroupCommit:
             elif work.sync is not None:
                 held.end_sync(work.sync)
                 self._quiet[stream] = None
-        reached = held.end if self.interval else log.synced
+        reached = held.end if held.is_deferring else log.synced
         if count := bisect_left(held.commits, (reached + 1,)):
             work.durable = held.commits[count - 1][1]
             del held.commits[:count]
@@ -519,7 +520,7 @@ class GroupCommit:
             number, held.commits = self._refused.pop(stream), []
             lost = held.take_unreachable()
             failure = stream.revert()
-            if lost and self.interval:
+            if lost and held.interval:
                 # one of these syncs may have been due for acknowledged messages
                 self.sync_unawaited(stream, held.end)
             stream.commit_queue.fail(failure, number)

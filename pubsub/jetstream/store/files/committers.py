@@ -107,7 +107,13 @@ class LocalCommitter:
 
     def finish(self) -> Deferred[None]:
         """Make the last commit, and wait for the disk."""
-        return self._stream.commit().addCallback(lambda _: self.sync())
+        return self._stream.commit().addCallbacks(lambda _: self.sync(), self._sync_acknowledged)
+
+    def _sync_acknowledged(self, failure: Failure) -> Deferred[Any]:
+        """The last commit has failed, but the syncs of earlier ones may have been deferred."""
+        held = self._stream.log.held
+        synced = self.sync(held.end) if held.interval and held.end else succeed(None)
+        return synced.addBoth(lambda _: failure)
 
     def close(self) -> None:
         """Do nothing, as no write is held."""

@@ -82,6 +82,8 @@ class PendingWrites:
     :ivar syncs: fire when the files are on disk up to a place.
     :ivar attempts: fire when they are written up to a place, or a write has failed.
     :ivar directories: those that have to be made for the first segment.
+    :ivar interval: the seconds for which a sync may be deferred; 0.0 to sync for each commit.
+    :ivar is_deferring: whether commits end when they are written. Never without an interval.
     """
 
     def __init__(self, log: StreamLog) -> None:
@@ -108,6 +110,9 @@ class PendingWrites:
         #: the segment whose last entry from before the start may not be on disk
         self._inherited = ""
         self._sync_end = 0
+        self.interval, self.is_deferring = 0.0, False
+        #: commits wait for their syncs until this place is on disk
+        self._required = 0
 
     def inherit(self, path: str, last: Write | None) -> None:
         """Let the first sync cover the last entry from before the start. A gap there would end the
@@ -220,6 +225,11 @@ class PendingWrites:
 
     # syncs
 
+    def require_sync(self, place: int) -> None:
+        """Let commits wait for their syncs until a place is on disk, even with an interval."""
+        self._required = max(self._required, place)
+        self.is_deferring = bool(self.interval) and self._log.synced >= self._required
+
     def _note(self, flight: Flight) -> None:
         """Let the next sync cover a flight."""
         log, segment = self._log, flight.segment
@@ -257,6 +267,8 @@ class PendingWrites:
         log = self._log
         assert log.synced <= self._sync_end
         self.is_syncing, log.synced = False, self._sync_end
+        if self.interval:
+            self.is_deferring = log.synced >= self._required
         if work[1]:
             self.directories = []
             log.segment_synced()

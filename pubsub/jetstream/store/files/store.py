@@ -57,6 +57,7 @@ from pubsub.jetstream.store.files.unencrypted import find_unencrypted
 from pubsub.jetstream.store.interfaces import CommitAbandoned, IReplicatedStream, IReplicatingStore
 from pubsub.jetstream.store.threads import PatientThreads
 from pubsub.store_interfaces import (
+    IAsyncStore,
     ICompressingStore,
     IDistantArchive,
     IExtendedStoreBackend,
@@ -88,7 +89,14 @@ UNKNOWN_SEQUENCES = 1_000_000
 ACKNOWLEDGEABLE = (Fault.JOURNAL_DAMAGED, Fault.STREAM_MISSING)
 
 
-@implementer(IMeasuredStore, ICompressingStore, IReportingStore, IReservingStore, IReplicatingStore)
+@implementer(
+    IAsyncStore,
+    IMeasuredStore,
+    ICompressingStore,
+    IReportingStore,
+    IReservingStore,
+    IReplicatingStore,
+)
 class FileStore:
     """The store for all streams in a directory.
 
@@ -284,7 +292,8 @@ class FileStore:
             stream.renew()
         if contents.has_unknown_end:
             self._log.warn(
-                "Stream {account} > {stream} skips {count} sequences, which may have been used",
+                "Stream {account} > {stream} skips {count} sequences to avoid reusing any: its "
+                "latest messages may be lost. Check the disk, and republish them",
                 account=stream.account,
                 stream=stream.name,
                 count=UNKNOWN_SEQUENCES,
@@ -370,6 +379,11 @@ class FileStore:
         """Compress the older messages of a stream from now on, or no further ones."""
         assert isinstance(stream, FileStream)
         stream.compress(enabled)
+
+    def defer_syncs(self, stream: IStreamStore) -> None:
+        """Let the commits of a stream succeed before their sync."""
+        assert isinstance(stream, FileStream)
+        stream.defer_syncs()
 
     def stay_open_for(self, work: Deferred[None]) -> Deferred[None]:
         """Let :meth:`close` wait for some work; return its result."""

@@ -66,6 +66,8 @@ RECLAIM_AFTER = 64 * 1024
 #: The number of bytes after which a new segment begins on a full disk. There, the entries of
 #: consumers must neither pile up, nor share their segment with many messages.
 _SHORT_SEGMENT = 16 * 1024
+#: Seconds between the syncs of an async stream without a ``sync_interval``, as in nats-server.
+_ASYNC_INTERVAL = 120.0
 #: A place after every possible entry.
 _END = 2**63
 
@@ -122,6 +124,7 @@ class FileStream(ReadableStream):
         self._reserve = group.reserve
         self._home = home
         self.backlog = log.held.backlog = group.backlog
+        log.held.interval, log.held.is_deferring = group.interval, bool(group.interval)
         self.commit_queue = CommitQueue()
         self.committer: LocalCommitter | ReplicaCommitter = LocalCommitter(self, group)
         self._index: PlacedIndex
@@ -284,6 +287,13 @@ class FileStream(ReadableStream):
         """Replace the configuration."""
         self.config = config
         self._add_state()
+        self.log.held.require_sync(self.log.held.target + 1)
+
+    def defer_syncs(self) -> None:
+        """Let commits end when they are written, once the stream itself is on disk."""
+        held = self.log.held
+        held.interval = held.interval or _ASYNC_INTERVAL
+        held.require_sync(1)
 
     def begin_commit(self, commit: Commit) -> None:
         """Make all earlier changes durable, and report that to the queue."""
@@ -305,6 +315,7 @@ class FileStream(ReadableStream):
             self._checkpoints.advance()
         wrote, due = log.write(), bool(self._erased)
         if due:
+            log.held.require_sync(log.held.target)
             self._eraser.erase(self._erased)
             self._undo.append(partial(self._eraser.spare, self._erased))
             self._erased = []
@@ -634,7 +645,7 @@ class FileStream(ReadableStream):
             self.losses.add(contents.losses.text, last)
         self._adopt(contents)
         # With a sync interval, the rest was acknowledged, and the next start may still find it.
-        if not self._group.interval:
+        if not log.held.interval:
             try:
                 yield self._group.insist(_cut_unsynced, log, unsynced)
             except OSError as error:

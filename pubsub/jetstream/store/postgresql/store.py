@@ -30,7 +30,8 @@ class DatabaseStore(FileStore):
     """A file store that closes only when its threads have nothing to do.
 
     Closing takes locks that they hold during a sync. If that hangs, the reactor must not wait for
-    them: only the reactor can interrupt it. Its streams cannot be replicas.
+    them: only the reactor can interrupt it. Its streams cannot be replicas. Nor can they be async:
+    the database gets their writes only with a sync, so a killed process would lose messages.
     """
 
     def __init__(
