@@ -8,7 +8,7 @@ import sys
 from collections.abc import Mapping, Sequence
 
 from bench.everyday.report import comparison
-from bench.everyday.rows import OPERATIONS, SETUPS, build_load, measure
+from bench.everyday.rows import OPERATIONS, RECIPES, SETUPS, build_load, measure
 from bench.rounds import Benchmark, Plan, Rounds, add_round_options, plan_for
 from bench.servers import Server, add_server_options, chosen_servers
 
@@ -22,13 +22,13 @@ _ALWAYS = "always"
 def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="python -m bench.everyday",
-        description="Measure 32 connections of the Go client with one call under way on each.",
+        description="Measure many connections of the Go client with one call under way on each.",
     )
     add_server_options(parser)
     add_round_options(parser)
     add = parser.add_argument
     add("--setups", metavar="NAME", nargs="+", choices=SETUPS, default=SETUPS, help="%(choices)s")
-    add("--rows", metavar="NAME", nargs="+", choices=OPERATIONS, help="%(choices)s")
+    add("--rows", metavar="NAME", nargs="+", choices=OPERATIONS + RECIPES, help="%(choices)s")
     add("--seconds", type=float, default=2.0, help="of a run (default: %(default)s)")
     options = parser.parse_args(argv)
     if options.seconds <= 0:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from statistics import geometric_mean
 
-from bench.everyday.rows import OPERATIONS, SETUPS
+from bench.everyday.rows import OPERATIONS, RECIPES, SETUPS
 from bench.report import table, times
 from bench.rounds import Rounds
 
@@ -31,7 +31,7 @@ def comparison(found: Rounds, peer: str) -> str:
     lines = []
     for name, setup in SETUPS.items():
         ratios = _ratios(found, name, peer)
-        own = [each for each in OPERATIONS if f"{name} {each}" in found.rows()]
+        own = [each for each in OPERATIONS + RECIPES if f"{name} {each}" in found.rows()]
         if shown := list(ratios) if peer else own:
             lines.append([f"**{setup.title}**", *[""] * 5])
         for operation in shown:
@@ -47,7 +47,11 @@ def comparison(found: Rounds, peer: str) -> str:
             )
             ratio = times(ratios[operation]) if peer and not setup.rate else "–"
             lines.append([title, rates, ratio, *costs])
-        if len(ratios) == len(OPERATIONS) and not setup.rate:
+        if (
+            len(ratios) > 1
+            and set(ratios) in (set(setup.usual), set(OPERATIONS))
+            and not setup.rate
+        ):
             lines.append(["geometric mean", "", times(geometric_mean(ratios.values())), "", "", ""])
     title = "pubsub / peer" if peer else ""
     return table([title, "per second", "ratio", "µs of CPU time", "median ms", "99 % ms"], lines)

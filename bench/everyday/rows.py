@@ -13,12 +13,18 @@ from bench import certificates, go_programs, publishing
 from bench.replicas.cluster import running_cluster
 from bench.servers import RunningServer, Server, ServerFailed
 
-__all__ = ["OPERATIONS", "SETUPS", "Setup", "build_load", "measure"]
+__all__ = ["OPERATIONS", "RECIPES", "SETUPS", "Setup", "build_load", "measure"]
 
 #: The rows of ``load/rows.go``.
 OPERATIONS = (
     *("request", "publish", "publish-streams", "events", "jobs", "jobs-retried", "kv-get"),
     *("kv-update", "kv-watched", "kv-history", "consumer-info", "objects"),
+)
+#: The rows of ``load/recipes.go``.
+RECIPES = (
+    *("sessions", "ring", "compressed", "memory", "rollup", "schedule", "interest", "sourced"),
+    *("purge", "delete", "counter", "lock", "atomic", "api-get", "stream-info", "stream-lookup"),
+    "empty-poll",
 )
 
 
@@ -37,12 +43,21 @@ class Setup:
     rate: int = 0
     #: the operations for which the first peer is also measured with ``sync_interval: always``
     synced: tuple[str, ...] = ()
+    #: the number of connections, unless the operation has its own
+    clients: int = 32
 
 
 _WRITING = ("publish", "publish-streams", "events", "jobs", "kv-update")
+#: Operations with the same connections in any setup. A stream admits only 50 open atomic batches.
+_FIXED_CLIENTS = {"objects": 4, "atomic": 32}
+_CROWDED = tuple(each for each in OPERATIONS if each not in _FIXED_CLIENTS)
 SETUPS = {
     "three-tls": Setup("three replicas, TLS", OPERATIONS, 3, tls=True, synced=_WRITING),
     "one": Setup("one server", OPERATIONS),
+    "three-256": Setup("three replicas, TLS, 256 clients", _CROWDED, 3, tls=True, clients=256),
+    "one-256": Setup("one server, 256 clients", _CROWDED, clients=256),
+    "three-recipes": Setup("three replicas, TLS, recipes", RECIPES, 3, tls=True),
+    "one-recipes": Setup("one server, recipes", RECIPES),
     "one-tls": Setup("one server, TLS", ("request",), tls=True),
     "three": Setup("three replicas", ("publish",), 3),
     "operator": Setup("three replicas, TLS, operator", ("jobs",), 3, tls=True, operator=True),
@@ -75,7 +90,7 @@ def measure(
     :raises ServerFailed: a server or the load has failed, or a single call on this server.
     """
     flags = [f"-r={setup.servers}", f"-t={seconds}", f"-rate={setup.rate}"]
-    flags += ["-c=4"] if operation == "objects" else []
+    flags.append(f"-c={_FIXED_CLIENTS.get(operation, setup.clients)}")
     tls = users = ""
     with contextlib.ExitStack() as stack:
         temporary = tempfile.TemporaryDirectory(prefix="pubsub-bench-", dir=parent)

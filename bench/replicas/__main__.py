@@ -24,6 +24,8 @@ _METRICS = {
     "rate": ("messages per second", "{:,.0f}"),
     "cpu": ("µs of CPU time for each, all servers", "{:,.1f}"),
     "seconds": ("seconds", "{:,.2f}"),
+    "errors": ("failed publishes", "{:,.0f}"),
+    "worst": ("slowest acknowledgement, ms", "{:,.0f}"),
     "load": ("% of a core, all servers", "{:,.1f}"),
     "memory": ("MiB, all servers", "{:,.0f}"),
 }

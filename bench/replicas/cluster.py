@@ -5,7 +5,9 @@ from __future__ import annotations
 import contextlib
 import json
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
+from http import HTTPStatus
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
@@ -50,11 +52,33 @@ def acknowledged(
     return found[0]
 
 
+def _is_healthy(port: int) -> bool:
+    with contextlib.closing(HTTPConnection("127.0.0.1", port, timeout=10)) as connection:
+        try:
+            connection.request("GET", "/healthz")
+            return connection.getresponse().status == HTTPStatus.OK
+        except OSError:
+            return False
+
+
 class Cluster:
     """The servers are named after their places in :attr:`members`."""
 
-    def __init__(self, members: Sequence[RunningServer]) -> None:
-        self.members = members
+    def __init__(self, start: Callable[[int, str], RunningServer]) -> None:
+        """:param start: starts the server with a number and further options."""
+        self._start = start
+        self.members = [start(number, "") for number in range(_SERVERS)]
+
+    def restart(self, number: int) -> float:
+        """Restart a server; return the seconds from SIGTERM until ``/healthz`` succeeds."""
+        old, began = self.members[number], time.monotonic()
+        (port,) = free_ports(1)
+        old.terminate()
+        wait_for([], old.ended, _PATIENCE, "no shutdown", lambda: None, 0.01)
+        self.members[number] = self._start(number, f'http: "127.0.0.1:{port}"')
+        self.members[number].wait_ready()
+        wait_for([], lambda: _is_healthy(port), _PATIENCE, "not healthy", lambda: None, 0.1)
+        return time.monotonic() - began
 
     def sample(self) -> Sample:
         """Return the CPU time and memory of all servers."""
@@ -96,10 +120,10 @@ def running_cluster(
     ports = free_ports(2 * _SERVERS)
     routes = json.dumps([f"nats://127.0.0.1:{port}" for port in ports[_SERVERS:]])
     with contextlib.ExitStack() as stack:
-        members = []
-        for number in range(_SERVERS):
+
+        def start(number: int, options: str) -> RunningServer:
             own = directory / f"n{number}"
-            own.mkdir()
+            own.mkdir(exist_ok=True)
             config = f"""
                 server_name: n{number}
                 cluster {{ name: bench, listen: "127.0.0.1:{ports[_SERVERS + number]}"
@@ -107,9 +131,13 @@ def running_cluster(
                 jetstream {{ store_dir: "{own}", {jetstream} }}
                 {tls}
                 {more}
+                {options}
             """
-            members.append(RunningServer(server, own, more=config, port=ports[number]))
-            stack.callback(members[-1].kill)
-        for member in members:
+            member = RunningServer(server, own, more=config, port=ports[number])
+            stack.callback(member.kill)
+            return member
+
+        cluster = Cluster(start)
+        for member in cluster.members:
             member.wait_ready()
-        yield Cluster(members)
+        yield cluster

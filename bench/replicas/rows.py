@@ -14,6 +14,7 @@ from typing import Any
 
 from bench.generator import Failure, build, converse
 from bench.replicas.cluster import Cluster, acknowledged
+from bench.replicas.restart import publish_through_restart
 from bench.streams.costs import Requester
 
 __all__ = ["ROWS", "Row", "Work"]
@@ -113,7 +114,8 @@ def _catch_up(cluster: Cluster, work: Work, count: int) -> dict[str, float]:
     return {"seconds": seconds}
 
 
-def _rest(cluster: Cluster, work: Work, count: int) -> dict[str, float]:
+def _create_streams(cluster: Cluster, count: int) -> list[str]:
+    """Create streams with one message each; return their names."""
     cluster.request(f"STREAM.CREATE.{_STREAM}", **_config(3))
     names = [f"S{number}" for number in range(count)]
     with contextlib.closing(Requester(cluster.members[0])) as requester:
@@ -123,6 +125,20 @@ def _rest(cluster: Cluster, work: Work, count: int) -> dict[str, float]:
     for name in names:
         # nats-server may answer a creation before the other servers know the subjects
         acknowledged(cluster.members[0], f"{name.lower()}.a", bytes(128), every=0.25)
+    return names
+
+
+def _restart(cluster: Cluster, work: Work, count: int) -> dict[str, float]:
+    names = _create_streams(cluster, count)
+    for name in names:
+        config = {"durable_name": "C", "ack_policy": "explicit"}
+        cluster.request(f"CONSUMER.CREATE.{name}.C", stream_name=name, config=config)
+    time.sleep(_REST / work.scale)
+    return publish_through_restart(cluster, [f"{name.lower()}.a" for name in names])
+
+
+def _rest(cluster: Cluster, work: Work, count: int) -> dict[str, float]:
+    _create_streams(cluster, count)
     time.sleep(_REST / work.scale)
     before, began = cluster.sample(), time.monotonic()
     time.sleep(_IDLE / work.scale)
@@ -146,6 +162,7 @@ ROWS = (
         partial(_take_over, signal.SIGSTOP),
     ),
     Row("catch-up", "a new replica gets {} messages", _catch_up, 5_000_000),
+    Row("restart", "a server with {} streams restarts", _restart, 1000),
     Row("idle", "{} idle streams", _rest, 1000),
     Row("fleet", "{} idle streams", _rest, 10_000, usual=False),
 )
