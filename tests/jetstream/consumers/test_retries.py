@@ -10,6 +10,7 @@ from pubsub.jetstream.consumers.dead_letters import MOVE, SUBJECT
 from pubsub.jetstream.consumers.key_rule import LIMIT
 from pubsub.jetstream.consumers.retries import DELAYS
 from pubsub.values.levels import LEVEL_3
+from tests.jetstream.backups.copies import back_up, restore
 from tests.jetstream.replicas.failover import SECOND, STORAGES, failover, seq_of
 from tests.jetstream.streams.test_clocks import Server
 from tests.jetstream.world import Received, World
@@ -163,6 +164,17 @@ def test_failover_tells_waiting_jobs_from_those_in_flight(storage: str) -> None:
         world.confirm(got[0])
         world.cluster.until(lambda: len(got) == 3)
         assert (seq_of(got[2]), scheduler.now) == (1, pytest.approx(due, abs=0.1))
+
+
+def test_backup_has_the_waiting_jobs_and_needs_the_level(world: World) -> None:
+    _answer(world, _begin(world)[0])
+    saved = back_up(world)[0], world.request("STREAM.INFO.S")["config"]
+    old, new = World(), World()
+    old.jetstream.accounts["A"].level = LEVEL_3
+    assert "until all servers are upgraded" in str(restore(old, *saved))
+    restore(new, *saved)
+    assert _waiting(new) == 1
+    assert _next_comes_after(new, new.pull(), 10)
 
 
 def _error(client: Any, metadata: Any, policy: str = "explicit") -> Any:
