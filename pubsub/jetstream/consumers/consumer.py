@@ -34,7 +34,7 @@ from pubsub.jetstream.consumers.config import (
     ConsumerConfig,
 )
 from pubsub.jetstream.consumers.cursor import Cursor
-from pubsub.jetstream.consumers.dead_letters import DeadLetters
+from pubsub.jetstream.consumers.dead_letters import SUBJECT, DeadLetters
 from pubsub.jetstream.consumers.delivery import Sender
 from pubsub.jetstream.consumers.events import ConsumerEvents
 from pubsub.jetstream.consumers.inactivity import Inactivity
@@ -710,6 +710,11 @@ class Consumer:
             self._stream.commits.touched(len(some))
             yield
         return [seq for seq in seqs if seq not in self._progress.retrying]
+
+    @property
+    def handles_failures(self) -> bool:
+        """Whether :meth:`state` has retries or dead letters."""
+        return bool(self._delays or self._progress.retrying) or SUBJECT in self.config.metadata
 
     def state(self) -> dict[str, Any]:
         """The part of ``ConsumerInfo`` that changes with the messages."""

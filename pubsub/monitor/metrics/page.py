@@ -48,6 +48,7 @@ GROUPS: tuple[MetricGroup, ...] = (
     streams.SOURCES,
     streams.MIRRORS,
     streams.CONSUMERS,
+    streams.RETRIES,
     replicas.REPLICATION,
     replicas.REPLICAS,
     replicas.FOLLOWERS,

@@ -6,6 +6,7 @@ Its labels that are the same for all streams of a server are left out, such as i
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from operator import itemgetter
 from typing import TYPE_CHECKING
 
@@ -37,6 +38,7 @@ __all__ = [
     "JETSTREAM",
     "JETSTREAM_ACCOUNTS",
     "MIRRORS",
+    "RETRIES",
     "SOURCES",
     "STREAMS",
     "SYNCS",
@@ -295,11 +297,13 @@ def _origins(kind: str) -> MetricGroup:
 SOURCES, MIRRORS = _origins("source"), _origins("mirror")
 
 
-def _consumer_rows(scrape: Scrape) -> Rows:
+def _consumer_rows(scrape: Scrape, *, only_failures: bool = False) -> Rows:
     for labels, hosted in _streams(scrape.state):
         for consumer in list(hosted.consumers.values()):
             # those of mirrors and sources get another name each time, and so would a series
-            if not consumer.config.direct:
+            if consumer.config.direct or (only_failures and not consumer.handles_failures):
+                yield None
+            else:
                 own = (hosted.stream.name, _LEADER, consumer.name, _LEADER)
                 yield Labelled((*labels, *own), consumer.state())
 
@@ -356,6 +360,29 @@ CONSUMERS = MetricGroup(
             "Sequence up to which all messages are acknowledged.",
             "ack_floor.stream_seq",
         ),
+    ),
+    _consumer_rows,
+    _count_consumers,
+)
+
+
+def _count_failure_handlers(state: IServerState) -> Steps[int]:
+    number = 0
+    for _, hosted in _streams(state):
+        for at, consumer in enumerate([*hosted.consumers.values()], 1):
+            number += consumer.handles_failures and not consumer.config.direct
+            if at % _ADDED == 0:
+                yield
+        yield
+    return number
+
+
+#: A group of its own, so that other consumers use none of ``max_metric_series`` for it.
+RETRIES = MetricGroup(
+    "retries",
+    "Retries and dead letters",
+    CONSUMERS.labels,
+    (
         Metric(
             "pubsub_consumer_waiting_retries",
             "Messages that wait for a retry; only with retry delays.",
@@ -379,6 +406,6 @@ CONSUMERS = MetricGroup(
             field_of("dead_letters.blocked"),
         ),
     ),
-    _consumer_rows,
-    _count_consumers,
+    partial(_consumer_rows, only_failures=True),
+    _count_failure_handlers,
 )

@@ -64,7 +64,8 @@ def linked_server() -> Everything:
     server.world.stream()
     server.world.request("STREAM.CREATE.M", {"name": "M", "mirror": {"name": "S"}})
     server.world.request("STREAM.CREATE.N", {"name": "N", "sources": [{"name": "S"}]})
-    server.world.consumer(metadata={"pubsub.max_ack_pending_per_key": "1"})
+    entries = {"max_ack_pending_per_key": "1", "retry_delays": "1s", "dead_letter_subject": "d"}
+    server.world.consumer(metadata={f"pubsub.{key}": each for key, each in entries.items()})
     network = Network()
     route = member(network.node("a"))
     network.settle(2)

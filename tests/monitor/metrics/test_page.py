@@ -53,13 +53,13 @@ def _with_streams(count: int, most: int) -> Everything:
 
 
 def test_series_are_limited_and_the_others_are_counted() -> None:
-    """An account has 9 series, its JetStream 4, and a stream 8."""
-    found = samples(page_of(_with_streams(5, 9 + 4 + 2 * 8 + 7)))
+    """An account has 9 series, its JetStream 4, and a stream 9."""
+    found = samples(page_of(_with_streams(5, 9 + 4 + 2 * 9 + 8)))
     # the oldest ones, so that the same ones stay on the page
     streams = [labels[-1] for labels in found["jetstream_stream_total_messages"]]
     assert streams == ["S0", "S1"]
     left_out = {labels[0]: count for labels, count in found["pubsub_metrics_left_out"].items()}
-    assert left_out.pop("streams") == 3 * 8
+    assert left_out.pop("streams") == 3 * 9
     assert set(left_out.values()) == {0}
     assert len(found["gnatsd_accstatz_current_connections"]) == 1
     assert found["jetstream_server_total_streams"] == {(): 5}
@@ -70,7 +70,7 @@ def test_no_series_of_objects_with_the_limit_0() -> None:
     found = samples(page_of(server))
     assert "jetstream_stream_total_messages" not in found
     assert server.statz_asked == []
-    assert found["pubsub_metrics_left_out"]["streams",] == 8
+    assert found["pubsub_metrics_left_out"]["streams",] == 9
 
 
 def test_small_groups_are_complete_and_large_ones_have_equal_parts() -> None:
