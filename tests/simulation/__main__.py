@@ -32,12 +32,13 @@ from tests.jetstream.store.disk import free_discarded
 from tests.simulation.controls import CONTROLS
 from tests.simulation.fleet.controls import FLEET_CONTROLS
 from tests.simulation.fleet.simulation import FleetSimulation
+from tests.simulation.jobs import JOB_CONTROLS, JobSimulation
 from tests.simulation.model import Violation
 from tests.simulation.mqtt.controls import MQTT_CONTROLS
 from tests.simulation.mqtt.simulation import MqttSimulation
 from tests.simulation.simulation import Simulation
 
-_CONTROLS: dict[str, Any] = {**CONTROLS, **MQTT_CONTROLS, **FLEET_CONTROLS}
+_CONTROLS: dict[str, Any] = {**CONTROLS, **MQTT_CONTROLS, **FLEET_CONTROLS, **JOB_CONTROLS}
 #: Seconds between two lines of progress.
 _PROGRESS = 30.0
 #: Seconds of CPU time after which a history counts as an endless loop.
@@ -67,6 +68,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--minutes", type=float, default=0, help="go on with the next seeds")
     parser.add_argument("--mqtt", action="store_true", help="the clients are MQTT devices")
     parser.add_argument("--fleet", action="store_true", help="a hub with leaf nodes as its sites")
+    parser.add_argument("--retries", action="store_true", help="a work queue whose jobs fail")
     parser.add_argument("--first", action="store_true", help="stop at the first finding")
     parser.add_argument("--log", type=int, default=0, metavar="LINES", help="print the last lines")
     parser.add_argument("--details", action="store_true", help="log requests and entries, too")
@@ -74,8 +76,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     options = parser.parse_args(arguments)
     options.mqtt |= options.control in MQTT_CONTROLS
     options.fleet |= options.control in FLEET_CONTROLS
-    if options.mqtt and options.fleet:
-        parser.error("choose either --mqtt or --fleet")
+    options.retries |= options.control in JOB_CONTROLS
+    if options.mqtt + options.fleet + options.retries > 1:
+        parser.error("choose one of --mqtt, --fleet and --retries")
     globalLogBeginner.beginLoggingTo([], redirectStandardIO=False)
     first = random.randrange(10**9) if options.seed is None else options.seed
     totals: Counter[str] = Counter()
@@ -115,9 +118,8 @@ def _examine(
     seed: int, options: argparse.Namespace, totals: Counter[str], findings: dict[str, list[int]]
 ) -> None:
     """Run one history, and add its seed to the findings of its kind if it has one."""
-    create: Any = (
-        FleetSimulation if options.fleet else MqttSimulation if options.mqtt else Simulation
-    )
+    kinds = {"fleet": FleetSimulation, "mqtt": MqttSimulation, "retries": JobSimulation}
+    create: Any = next((kinds[name] for name in kinds if getattr(options, name)), Simulation)
     simulation, text = create(seed, details=options.details), ""
     signal.signal(signal.SIGVTALRM, _interrupt)
     signal.setitimer(signal.ITIMER_VIRTUAL, _ENDLESS, 1)
@@ -138,7 +140,7 @@ def _examine(
         lines = text.strip().splitlines()
         line = lines[-1] if "Traceback" in text else lines[0]
         kind = re.sub(r"(?<!invariant )\b(\w*\d\w*|LOG|KV|QUEUE|INTEREST|ORIGIN)", "#", line)[:100]
-        flags = " --mqtt" * options.mqtt + " --fleet" * options.fleet
+        flags = "".join(f" --{name}" for name in kinds if getattr(options, name))
         flags += f" --control {options.control}" * bool(options.control)
         _say(f"seed {seed}, at {simulation.now:.4f} s; {simulation}")
         _say(f"  as seed {findings[kind][0]}: {line}" if kind in findings else "\n".join(lines))

@@ -18,7 +18,8 @@
 
 No server may log an exception either. ``workloads`` and ``model`` check what clients see, and
 ``watch`` what happens inside the servers; ``trials`` has 17 and 18, and ``routine`` 19.
-``mqtt.simulation`` has the invariants 10 to 16, for devices, and ``fleet.simulation`` 20 to 24.
+``mqtt.simulation`` has the invariants 10 to 16, for devices, ``fleet.simulation`` 20 to 24, and
+``jobs`` 25 to 27, for retries and dead letters.
 """
 
 from __future__ import annotations

@@ -173,9 +173,9 @@ class Workload:
 
     # consuming
 
-    def add_consumer(self, name: str, *, push: bool = False) -> None:
+    def add_consumer(self, name: str, *, push: bool = False, **more: Any) -> None:
         """Create a consumer that lasts."""
-        config = {"durable_name": name, "ack_policy": "explicit", "ack_wait": _SECOND}
+        config = {"durable_name": name, "ack_policy": "explicit", "ack_wait": _SECOND, **more}
         if push:
             subject = f"push.{self.name}.{name}"
             config |= {"deliver_subject": subject, "deliver_group": "all", "max_ack_pending": 20}

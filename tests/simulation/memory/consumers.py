@@ -79,6 +79,17 @@ def dead_letters(app: App) -> None:
     assert app.api([("STREAM.INFO.D", b"")])[0]["state"]["last_seq"] == 10 * FIRST * EACH
 
 
+def retries_and_moved_dead_letters(app: App) -> None:
+    app.stream("D", max_msgs=EACH, duplicate_window=SECOND // 10)
+    entries = {"retry_delays": "1ms", "dead_letter_subject": "D.a", "dead_letter_move": "true"}
+    _queue(app, max_deliver=2, metadata={f"pubsub.{key}": each for key, each in entries.items()})
+    for numbers in app.rounds():
+        app.put(numbers)
+        app.answer(app.pull(), b"-NAK")
+        app.answer(app.pull(), b"-NAK")
+        app.cluster.advance(0.15)
+
+
 def order_per_key(app: App) -> None:
     _queue(app, metadata={"pubsub.max_ack_pending_per_key": "1"})
     app.put(range(1), subject="S.long")
