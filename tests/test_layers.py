@@ -30,6 +30,7 @@ LAYERS = (
         "_release",
         "container",
         "deprecation",
+        "descriptors",
         "durable",
         "extensions",
         "gojson",

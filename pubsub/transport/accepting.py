@@ -7,6 +7,7 @@ accepted when others have ended. nats-server does the same.
 
 An eighth of the descriptors, at most :data:`MOST_SPARED`, is not used for accepted connections. The
 server needs them for the files of streams, of the log and of a reload, and for links that it opens.
+The store caches more files than that, and closes them before connections reach this limit.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from typing import Any
 from twisted.internet import tcp
 from twisted.logger import Logger
 
+from pubsub.descriptors import is_scarce, shrink_caches
 from pubsub.transport.admission import Accepted, Admission, close
 
 try:
@@ -29,7 +31,7 @@ except ImportError:  # pragma: no cover  (not on Windows)
 
 __all__ = ["FIRST_REST", "LONGEST_REST", "MOST_SPARED", "RestingPort"]
 
-#: The store keeps up to 256 files open.
+#: The store keeps up to 256 files open however many connections there are.
 MOST_SPARED = 512
 
 #: Seconds of the first pause and of the longest one, as in nats-server; each is twice as long as
@@ -110,8 +112,10 @@ class RestingPort(tcp.Port):
                 return
             add(Accepted(*waiting, self.sessionno, now))
             self.sessionno += 1
-            accepted = waiting[0]
-            if self._usable and _number(accepted) >= self._usable:
+            number = _number(waiting[0]) if self._usable else -1
+            if is_scarce(number, self._usable):
+                shrink_caches()
+            if number >= self._usable:
                 self._scarce = True
                 return
 
@@ -147,6 +151,7 @@ class RestingPort(tcp.Port):
 
     def rest(self, error: OSError) -> None:
         """Pause accepting after ``error``."""
+        shrink_caches()
         now = self.reactor.seconds()
         if now - self._rested_until > LONGEST_REST:
             self._rest = FIRST_REST

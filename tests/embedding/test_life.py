@@ -416,7 +416,7 @@ def test_files_of_streams_leave_most_descriptors_to_clients():
         with serve(jetstream=True) as server, ExitStack() as stack:
             asyncio.run(fill(server))
             # both ends of a connection count
-            print(len([stack.enter_context(connected(server)) for _ in range(30)]))
+            print(len([stack.enter_context(connected(server)) for _ in range(40)]))
             asyncio.run(fill(server))
     """
-    assert run_program(program) == "30\n"
+    assert run_program(program) == "40\n"

@@ -296,6 +296,21 @@ def test_streams_take_turns_and_a_hanging_disk_is_reported(monkeypatch: pytest.M
     assert not world.store.problems()
 
 
+def test_a_burst_of_gets_is_refused_only_once_reads_are_late(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(cold_reads, "_MOST_LATE", 4)
+    world = Cold()
+    world.chill()
+    burst = [world.ask(GET, seq=seq) for seq in range(1, 12)]
+    world.advance(5)
+    late = world.ask(GET, seq=12)
+    world.advance(1)
+    assert "too many reads" in late[0].headers[0]
+    world.thaw()
+    assert all(map(numbers, burst))
+
+
 def test_a_stream_can_be_deleted_while_it_is_read() -> None:
     world = Cold()
     world.disk.drop_cache()

@@ -7,18 +7,19 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 from queue import SimpleQueue
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 from weakref import WeakKeyDictionary
 
 from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThreadPool
+from twisted.logger import Logger
 from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
 from pubsub.threads import OwnedThread
 
 if TYPE_CHECKING:
-    from twisted.internet.interfaces import IReactorFromThreads
+    from twisted.internet.interfaces import IDelayedCall, IReactorFromThreads, IReactorTime
 
 __all__ = ["PatientThreads", "disk_pool"]
 
@@ -26,6 +27,8 @@ __all__ = ["PatientThreads", "disk_pool"]
 _SLICE = 0.0003
 #: The size of :func:`disk_pool`. Each thread may have a whole segment in memory.
 _DISK_THREADS = 10
+#: Seconds until the next attempt if the system refuses a thread.
+_RETRY = 1.0
 
 _disk_pools: WeakKeyDictionary[object, ThreadPool] = WeakKeyDictionary()
 
@@ -44,7 +47,7 @@ def disk_pool(reactor: Any) -> Callable[..., Deferred[Any]]:
 
 
 class PatientThreads:
-    """A few threads, which start when they are needed.
+    """A few threads, which start when all others are busy.
 
     The process can end while they work: everything that they do can be interrupted, as a crash
     would.
@@ -53,6 +56,8 @@ class PatientThreads:
     :param name: that of the threads.
     """
 
+    _log = Logger()
+
     def __init__(
         self, reactor: IReactorFromThreads, count: int, name: str = "pubsub archive"
     ) -> None:
@@ -60,6 +65,10 @@ class PatientThreads:
         self._reactor = reactor
         self._count = count
         self._started = 0
+        #: the number of jobs whose results the reactor has not taken
+        self._unreported = 0
+        self._retry: IDelayedCall | None = None
+        self._was_refused = False
         self._work: SimpleQueue[tuple[Any, ...] | None] = SimpleQueue()
         self._results: deque[tuple[Callable[[Any], object], object]] = deque()
         #: whether the reactor will look at these: one wake-up serves many
@@ -76,9 +85,24 @@ class PatientThreads:
     ) -> None:
         """The same without a Deferred: ``ended`` gets the result, or a Failure."""
         self._work.put((ended, function, arguments))
-        if self._started < self._count:
+        self._unreported += 1
+        if self._started < self._count and self._retry is None:
+            self._start_threads()
+
+    def _start_threads(self) -> None:
+        self._retry = None
+        while self._started < min(self._unreported - len(self._results), self._count):
+            try:
+                OwnedThread(target=self._serve, name=self._name).start()
+            except RuntimeError as error:
+                if not self._was_refused:
+                    text = "Cannot start a thread for {name}, whose work waits for one: {error}"
+                    self._log.warn(text, name=self._name, error=error)
+                clock, self._was_refused = cast("IReactorTime", self._reactor), True
+                self._retry = clock.callLater(_RETRY, self._start_threads)
+                return
             self._started += 1
-            OwnedThread(target=self._serve, name=self._name).start()
+            self._was_refused = False
 
     def _serve(self) -> None:
         while (work := self._work.get()) is not None:
@@ -103,6 +127,7 @@ class PatientThreads:
         try:
             while results:
                 ended, result = results.popleft()
+                self._unreported -= 1
                 ended(result)
                 if time.monotonic() >= end:
                     break
@@ -113,6 +138,9 @@ class PatientThreads:
 
     def close(self) -> None:
         """End the threads after the work that they have."""
+        if self._retry is not None:
+            self._retry.cancel()
+            self._retry = None
         for _ in range(self._started):
             self._work.put(None)
         self._started = 0

@@ -59,10 +59,16 @@ def fetch(store: IStreamStore, seq: int) -> Deferred[StoreFailed | None] | None:
     return cast("IFetchingStreamStore", store).fetch(seq) if capabilities(store).fetches else None
 
 
-def prefetch(store: IStreamStore, seqs: Iterable[int]) -> None:
-    """Begin to fetch the first of the messages that a reader needs after a cache miss."""
+def prefetch(
+    store: IStreamStore, seqs: Iterable[int], reader: int = 0, wanted: int | None = None
+) -> None:
+    """Begin to fetch the first of the messages that a reader needs after a cache miss.
+
+    :param reader: identifies one that gets its own share of the memory, instead of the stream's.
+    :param wanted: how many of the messages a client has requested, if the others are a guess.
+    """
     if capabilities(store).prefetches:
-        cast("FileStream", store).prefetch(seqs)
+        cast("FileStream", store).prefetch(seqs, reader, wanted)
 
 
 def load_now(store: IStreamStore, seq: int) -> StoredMessage | None:

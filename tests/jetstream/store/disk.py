@@ -14,7 +14,7 @@ from collections.abc import Callable
 from random import Random
 from weakref import WeakSet
 
-from pubsub.jetstream.store.files.disk import MOST_OPEN, Disk
+from pubsub.jetstream.store.files.disk import Disk
 from tests import blocking
 
 #: the number of bytes that a disk writes completely or not at all
@@ -397,7 +397,7 @@ class TestDisk(Disk):
 
     def most_open(self) -> int:
         # A seed gives the same history with any limit of open files.
-        return MOST_OPEN
+        return 256
 
     def lock(self, descriptor: int) -> None:
         path = self._open[descriptor][0]

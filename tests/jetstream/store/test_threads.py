@@ -34,3 +34,26 @@ def test_work_waits_for_a_free_thread() -> Any:
         assert (yield each)
     assert (yield names) == "pubsub archive"
     threads.close()
+
+
+@pytest_twisted.inlineCallbacks
+def test_no_thread_starts_while_one_is_idle() -> Any:
+    threads = PatientThreads(reactor, 20)  # type: ignore[arg-type]
+    for _ in range(5):
+        yield threads.run(int)
+    assert threads._started == 1
+    threads.close()
+
+
+@pytest_twisted.inlineCallbacks
+def test_work_waits_while_the_system_refuses_threads(monkeypatch: pytest.MonkeyPatch) -> Any:
+    def refuse(_: object) -> None:
+        raise RuntimeError("can't start new thread")
+
+    threads = PatientThreads(reactor, 2)  # type: ignore[arg-type]
+    with monkeypatch.context() as patch:
+        patch.setattr("pubsub.jetstream.store.threads._RETRY", 0)
+        patch.setattr(threading.Thread, "start", refuse)
+        result = threads.run(int, "7")
+    assert (yield result) == 7
+    threads.close()

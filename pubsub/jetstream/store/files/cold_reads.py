@@ -13,11 +13,12 @@ from collections import OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterable
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from twisted.internet.interfaces import IReactorFromThreads
 from twisted.logger import Logger
 
+from pubsub.descriptors import add_cache
 from pubsub.health import DISK_SLOW
 from pubsub.jetstream.store.threads import PatientThreads
 from pubsub.steps import NOTICEABLE, Hurried, report_operation
@@ -35,18 +36,21 @@ __all__ = ["ColdReads"]
 #: The number of threads, and of those for one stream. A cloud volume reaches its IOPS with 16; the
 #: others keep a stream whose archive hangs from stopping the rest.
 READERS, _PER_STREAM = 20, 16
-#: The bytes that are kept for their readers: enough for 16 of them that prefetch.
+#: The bytes that are kept for their readers. Those that read ahead share half of it equally.
 _KEPT = 16 * 1024 * 1024
 #: the memory that a kept range needs besides its bytes
 _OVERHEAD = 256
 #: Seconds between two checks, for reads that hang and for bytes that nothing has come back for.
 _WATCH = 5.0
-#: The bytes between two messages up to which they are read together: less than a request costs.
+#: The bytes between two requested messages up to which one read costs less than two.
 _GAP = 16 * 1024
-#: The bytes that are read for a sequential reader, and that one call prefetches.
+#: The most bytes that are read for a sequential reader, and that one call prefetches.
 _AHEAD, _PREFETCHED = 256 * 1024, 1024 * 1024
-#: The number of readers of one stream that may wait, with some kilobytes each.
-_MOST_WAITING = 16_384
+#: The smallest share of a reader: a page, which the disk reads anyway.
+_SMALLEST_SHARE = 4096
+#: The number of readers of one stream that may wait, with some kilobytes each: in a burst, which
+#: arrives faster than threads can read even cached data, and while the reads are late.
+_MOST_WAITING, _MOST_LATE = 65_536, 16_384
 #: Seconds until a further one is refused, so that it does not retry in a loop.
 _REFUSAL = 0.05
 
@@ -64,6 +68,8 @@ class _Read:
     opened: int | None = None
     result: OSError | int | None = None
     size = 0
+    #: when it began to wait for a thread
+    queued = 0.0
 
     def __init__(self, path: str, ranges: list[_Range], seq: int = 0) -> None:
         self.path, self.ranges, self.seq = path, ranges, seq
@@ -97,7 +103,7 @@ class ColdReads:
         self._data: OrderedDict[tuple[str, int], bytes] = OrderedDict()
         self._size = self._requested = self.begun = 0
         #: the jobs that have not ended and are not stale, by path
-        self._pending: dict[str, dict[_Read, None]] = {}
+        self.pending: dict[str, dict[_Read, None]] = {}
         #: those without a thread, by stream; the first stream is next
         self._queues: dict[str, deque[_Read]] = {}
         #: those with a thread, and since when
@@ -107,6 +113,16 @@ class ColdReads:
         self._timer: IDelayedCall | None = None
         self._was_used = self._closed = False
         self.problems: list[StoreProblem] = []
+        #: those that have read ahead since the last check, and their number before it
+        self._readers: set[int | str] = set()
+        self._earlier_readers = 0
+        if self._threads is not None:
+            add_cache(self, ColdReads._shrink_soon)
+
+    def _shrink_soon(self) -> None:
+        """Leave descriptors to connections. Called in any thread."""
+        if not self._closed and self._files.has_spare:
+            cast("IReactorFromThreads", self._clock).callFromThread(self._files.give_way)
 
     # bytes in memory
 
@@ -148,8 +164,14 @@ class ColdReads:
         """Forget what was read of a file, and what is being read."""
         while path in self.kept:
             self._drop(path, self.kept[path][-1])
-        for read in self._pending.pop(path, ()):
+        for read in self.pending.pop(path, ()):
             read.is_stale = True
+
+    def _share(self, reader: int | str) -> int:
+        """The bytes that a reader may read ahead."""
+        if len(self._readers) < _KEPT // 2 // _SMALLEST_SHARE:
+            self._readers.add(reader)
+        return _KEPT // 2 // max(len(self._readers), self._earlier_readers, 1)
 
     # requests
 
@@ -167,10 +189,11 @@ class ColdReads:
             return ready
         start, data = self._before(path, offset)
         last = wanted[1]
-        if data and offset <= start + len(data) + size:
-            # the window grows slowly, so that a near miss of random readers costs little
-            last = max(last, min(offset + min(4 * len(data), _AHEAD), end))
-        read = self._reading(path, wanted) if path in self._pending else None
+        if data and offset < start + len(data) + size:
+            # the window grows slowly, so that most of it is used wherever the reader stops
+            window = min(len(data) * 5 // 4 + size, _AHEAD, self._share(path.rpartition("/")[0]))
+            last = max(last, min(offset + window // size * size, end))
+        read = self.reading(path, wanted) if path in self.pending else None
         self._wait(read or _Read(path, [(offset, last)]), wanted, ready)
         return ready
 
@@ -180,29 +203,39 @@ class ColdReads:
         self._wait(_Read(path, [], seq), (0, 0), ready)
         return ready
 
-    def prefetch(self, records: Iterable[tuple[str, int, int]]) -> None:
-        """Begin to read the first of some records, given by path, size and offset."""
+    def prefetch(
+        self, records: Iterable[tuple[str, int, int]], reader: int | str, wanted: int | None
+    ) -> None:
+        """Begin to read the first of some records, given by path, size and offset.
+
+        :param wanted: the number of those that are certainly used; ``None`` for all.
+        """
         found: dict[str, list[_Range]] = {}
-        room = 0 if self._closed else min(_PREFETCHED, _KEPT // 2 - self._requested)
-        for path, size, offset in records:
+        room = (
+            0
+            if self._closed
+            else min(_PREFETCHED, self._share(reader), _KEPT // 2 - self._requested)
+        )
+        for number, (path, size, offset) in enumerate(records):
             if size > room or len(found) == _PER_STREAM:
                 break
             end = offset + size
-            if self.find(path, size, 1, offset) or self._reading(path, (offset, end)):
+            if self.find(path, size, 1, offset) or self.reading(path, (offset, end)):
                 continue
             ranges = found.setdefault(path, [])
-            if ranges and 0 <= offset - ranges[-1][1] <= _GAP:
+            gap = _GAP if wanted is None or number < wanted else min(size // 4, _GAP)
+            if ranges and 0 <= offset - ranges[-1][1] <= gap:
                 room -= end - ranges[-1][1]
                 ranges[-1] = ranges[-1][0], end
             else:
-                room -= size
+                room -= size + _OVERHEAD
                 ranges.append((offset, end))
         for path, ranges in found.items():
             self._add(_Read(path, ranges))
 
-    def _reading(self, path: str, wanted: _Range) -> _Read | None:
+    def reading(self, path: str, wanted: _Range) -> _Read | None:
         """One of the latest jobs that includes a range."""
-        for read in islice(reversed(self._pending.get(path, ())), READERS):
+        for read in islice(reversed(self.pending.get(path, ())), READERS):
             for start, end in read.ranges:
                 if start <= wanted[0] and wanted[1] <= end:
                     return read
@@ -212,24 +245,31 @@ class ColdReads:
         if self._closed:
             ready.end(StoreFailed("the store is closed"))
             return
-        if self._waiting[read.stream] >= _MOST_WAITING:
+        waiting = self._waiting[read.stream]
+        if waiting >= _MOST_WAITING or (waiting >= _MOST_LATE and self._is_late(read.stream)):
             refusal = StoreFailed("too many reads are waiting for the disk")
             self._clock.callLater(_REFUSAL, ready.end, refusal)
             return
         self._waiting[read.stream] += 1
         read.waiting.append((wanted, ready))
-        if read not in self._pending.get(read.path, ()):
+        if read not in self.pending.get(read.path, ()):
             self._add(read)
+
+    def _is_late(self, stream: str) -> bool:
+        """Whether a further reader would wait until its client has given up."""
+        queue = self._queues.get(stream)
+        return bool(self.problems or (queue and self._clock.seconds() - queue[0].queued >= _WATCH))
 
     # jobs
 
     def _add(self, read: _Read) -> None:
         self.begun += 1
         self._requested += read.size
-        self._pending.setdefault(read.path, {})[read] = None
+        self.pending.setdefault(read.path, {})[read] = None
         if len(self._running) < READERS and self._busy[read.stream] < _PER_STREAM:
             self._start(read)
         else:
+            read.queued = self._clock.seconds()
             self._queues.setdefault(read.stream, deque()).append(read)
 
     def _start_next(self) -> None:
@@ -317,9 +357,9 @@ class ColdReads:
             if not counts[read.stream]:
                 del counts[read.stream]
         if not read.is_stale:
-            del self._pending[read.path][read]
-            if not self._pending[read.path]:
-                del self._pending[read.path]
+            del self.pending[read.path][read]
+            if not self.pending[read.path]:
+                del self.pending[read.path]
         result = self._take(read)
         if self._queues:
             self._start_next()
@@ -332,6 +372,7 @@ class ColdReads:
 
     def _watch(self) -> None:
         self._timer, now = None, self._clock.seconds()
+        self._earlier_readers, self._readers = len(self._readers), set()
         late = next((read for read, at in self._running.items() if now - at >= _WATCH), None)
         if late is None:
             self.problems = []
@@ -353,7 +394,7 @@ class ColdReads:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        for path in [*self._pending, *self.kept]:
+        for path in [*self.pending, *self.kept]:
             self.discard(path)
         while self._queues:
             for read in self._queues.popitem()[1]:

@@ -11,7 +11,6 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
-import resource
 import sys
 import time
 from collections import OrderedDict, deque
@@ -19,6 +18,7 @@ from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Any
 
 from pubsub import durable
+from pubsub.descriptors import descriptor_limit, is_scarce
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.store_interfaces import StoreFailed
 
@@ -54,16 +54,21 @@ _SCARCE = (errno.EMFILE, errno.ENFILE)
 _CANNOT_ALLOCATE = (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS)
 #: The number of attempts to open a file that must be synced: they take about a second.
 _ATTEMPTS = 5_000
-#: The number of bytes to read ahead when records are read in sequence.
+#: The most bytes to read ahead when records are read in sequence.
 READ_AHEAD = 65_536
 #: The number of files with read-ahead data.
 MOST_AHEAD = 32
 #: The number of evicted files that may wait for their close during the start.
 _MOST_SURPLUS = 64
 #: The number of descriptors to keep open, unless the process has few: see :meth:`Disk.most_open`.
-MOST_OPEN = 256
-#: When descriptors run out, the cache is halved, down to this size. It grows by one file after so
-#: many evictions: each shortage stops the commits for up to a second.
+MOST_OPEN = 16_384
+#: Below this limit, it takes less: a program that embeds the server cannot make it shrink.
+_LOW_LIMIT = 1024
+#: The cache keeps an eighth of its size when connections need descriptors, but at most so many
+#: files. That is at most half of what the ports spare.
+_MOST_RESERVED = 256
+#: When descriptors run out, the cache is halved, down to this size. It grows by 1/32 after so many
+#: evictions: each shortage stops the commits for up to a second.
 _FEWEST_OPEN, _EVICTIONS = 8, 256
 #: From this number of files on, the whole disk is synced first: that is faster.
 MANY_FILES = 200
@@ -135,9 +140,13 @@ class Disk:
         return type(self) is Disk
 
     def most_open(self) -> int:
-        """The number of files to cache: the eighth of the descriptors that connections leave."""
-        limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-        return MOST_OPEN if limit < 0 else min(max(limit // 8, _FEWEST_OPEN), MOST_OPEN)
+        """The number of files to cache while connections do not need their descriptors."""
+        limit = descriptor_limit()
+        return min(max(limit // (4 if limit < _LOW_LIMIT else 2), _FEWEST_OPEN), MOST_OPEN)
+
+    def is_scarce(self, descriptor: int) -> bool:
+        """Whether a new descriptor is one of the last. Subclasses have their own numbers."""
+        return type(self) is Disk and is_scarce(descriptor, descriptor_limit())
 
     def open(self, path: str, create: bool = False) -> int:
         """Open a file for reading and writing."""
@@ -397,12 +406,13 @@ class _Ahead:
     """The read-ahead data of a file.
 
     :ivar following: the offset at which the next read of a sequence will start.
+    :ivar first: the offset at which that sequence has started.
     """
 
-    __slots__ = ("data", "following", "start")
+    __slots__ = ("data", "first", "following", "start")
 
     def __init__(self) -> None:
-        self.start = 0
+        self.start = self.first = 0
         self.data = b""
         self.following = -1
 
@@ -429,6 +439,7 @@ class OpenFiles:
         self._most = most or disk.most_open()
         #: the same at present
         self.room: float = self._most
+        self._reserved = min(max(self._most // 8, _FEWEST_OPEN), _MOST_RESERVED)
         self._in_thread = in_thread
         self._open: OrderedDict[str, int] = OrderedDict()
         self._held: dict[str, int] = {}
@@ -452,6 +463,13 @@ class OpenFiles:
             return data
         descriptor = self._open.get(path)
         if descriptor is None or (self.disk.is_blind and not is_recent):
+            return b""
+        if (
+            cold is not None
+            and path in cold.pending
+            and cold.reading(path, (offset, offset + size))
+        ):
+            # a reader that overtook its prefetch would read all of it twice
             return b""
         self._open.move_to_end(path)
         try:
@@ -482,9 +500,12 @@ class OpenFiles:
         at = offset - ahead.start
         sequential = offset == ahead.following
         ahead.following = offset + size
+        if not sequential:
+            ahead.first = offset
         if at >= 0 and at + size <= len(ahead.data):
             return ahead.data[at : at + size]
-        most = max(size, min(READ_AHEAD, end - offset)) if sequential else size
+        # half of what the sequence has used so far
+        most = max(size, min(size + (offset - ahead.first) // 2, READ_AHEAD, end - offset))
         data = b"" if self.cold is None else self.cached(path, size, most, offset, is_recent)
         if wait and not data:
             data = self.disk.read(self.descriptor(path), most, offset)
@@ -530,8 +551,23 @@ class OpenFiles:
         self.disk.keep_access_time(descriptor)
         self._open[path] = descriptor
         if len(self._open) > self.room + len(self._held):
-            self.room = min(self.room + 1 / _EVICTIONS, self._most)
+            self.room = min(self.room + self.room / 32 / _EVICTIONS, self._most)
             self._close_oldest()
+        if self.has_spare and self.disk.is_scarce(descriptor):
+            self.give_way()
+
+    @property
+    def has_spare(self) -> bool:
+        """Whether :meth:`give_way` would close files."""
+        return len(self._open) - len(self._held) > self._reserved
+
+    def give_way(self) -> None:
+        """Close up to half of the files, as the process is running out of descriptors."""
+        if self.has_spare:
+            idle = len(self._open) - len(self._held)
+            self.room = min(max(idle // 2, self._reserved), self.room)
+            for _ in range(idle - int(self.room)):
+                self._close_oldest()
 
     def is_worth_retrying(self, path: str, error: OSError) -> bool:
         """Whether a file that a thread has failed to open is open now, or there is room for it."""

@@ -793,3 +793,7 @@ class FramedDisk(Disk):
     def most_open(self) -> int:
         """The number of files to cache."""
         return self.inner.most_open()
+
+    def is_scarce(self, descriptor: int) -> bool:
+        """Whether a new descriptor is one of the last."""
+        return self.inner.is_scarce(descriptor)

@@ -157,10 +157,10 @@ class ReadableStream(ReplicatedStream):
             self.losses.readable(self.log.path_of(place))
         return None
 
-    def prefetch(self, seqs: Iterable[int]) -> None:
+    def prefetch(self, seqs: Iterable[int], reader: int = 0, wanted: int | None = None) -> None:
         """Begin to fetch the first of some messages, which are probably not cached."""
         if not self._closed:
-            self._cold.prefetch(self._in_files(seqs))
+            self._cold.prefetch(self._in_files(seqs), reader or self.log.directory, wanted)
 
     def _in_files(self, seqs: Iterable[int]) -> Iterator[tuple[str, int, int]]:
         index, log, files = self._index, self.log, self.log.files

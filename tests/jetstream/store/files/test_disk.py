@@ -129,6 +129,21 @@ def test_cache_leaves_room_after_a_thread_has_found_no_descriptor(tmp_path: Path
     files.close()
 
 
+def test_cache_follows_the_limit_and_gives_way(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(disk_module, "descriptor_limit", lambda: 160)
+    disk = CrowdedDisk(160)
+    files, sizes = OpenFiles(disk), []
+    for number in range(50):
+        files.descriptor(make(Disk(), tmp_path / str(number), b""))
+    for _ in range(5):
+        sizes.append(len(disk.opened))
+        files.give_way()
+    assert sizes == [40, 20, 10, 8, 8]
+    files.close()
+
+
 def test_sync_waits_for_a_free_descriptor(tmp_path: Path) -> None:
     path = make(Disk(), tmp_path / "a", b"a")
     disk = CrowdedDisk(1)
@@ -143,7 +158,7 @@ def test_sync_waits_for_a_free_descriptor(tmp_path: Path) -> None:
 def test_files_that_are_read_in_order_are_read_ahead(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(disk_module, "READ_AHEAD", 50)
+    monkeypatch.setattr(disk_module, "READ_AHEAD", 25)
     disk, sizes = Disk(), []
     path = make(disk, tmp_path / "a", bytes(range(100)))
     read = disk.read
@@ -156,10 +171,10 @@ def test_files_that_are_read_in_order_are_read_ahead(
     files = OpenFiles(disk)
     for offset in range(0, 100, 10):
         assert files.read(path, 10, offset, 95) == bytes(range(offset, offset + 10))
-    assert sizes == [10, 50, 35, 10]
+    assert sizes == [10, 15, 20, 25, 25, 15, 10]
     files.changed(path)
     assert files.read(path, 1, 0, 95) == b"\0"
-    assert sizes[4:] == [1]
+    assert sizes[7:] == [1]
     files.close()
 
 
