@@ -30,6 +30,7 @@ from zope.interface import implementer
 
 from pubsub.connection import keepalive, tracing
 from pubsub.connection.closing import WITHOUT_FLUSH, hang_up
+from pubsub.connection.congestion import Congestion
 from pubsub.connection.handshake_settings import TlsDetails
 from pubsub.errors import (
     AuthenticationTimeout,
@@ -95,6 +96,7 @@ class Connection(Protocol):
         "auth_deadline",
         "cid",
         "closed_state",
+        "congestion",
         "connected",
         "context",
         "factory",
@@ -147,6 +149,7 @@ class Connection(Protocol):
         self.paused = 0
         self.preamble: Preamble | None = None
         self.tls: TlsDetails = _NO_TLS
+        self.congestion: Congestion | None = None
         self.rtt = 0.0
         self.ping_sent = keepalive.NEVER
         self.pings_out = 0
@@ -254,7 +257,7 @@ class Connection(Protocol):
         self.preamble = None
         # The connection and its link refer to each other: this breaks the cycle, so that they are
         # freed without the garbage collector.
-        self.link = None
+        self.link = self.congestion = None
         self.table.lost()
 
     def failed(
@@ -378,6 +381,15 @@ class Connection(Protocol):
     def stall(self, seconds: float) -> None:
         """Do nothing: only clients are slowed down, since a server also forwards messages of
         others."""
+
+    def delivery_congested(self, account: str, inbox: bytes, reply: bytes) -> None:
+        """Slow down the consumer of a delivery that waits behind much other output.
+
+        :param inbox: the subject of a client's subscription, or of the message for a server.
+        """
+        if self.link is not None:
+            self.congestion = self.congestion or Congestion(self.context, self.link)
+            self.congestion.add(account, inbox, reply)
 
     def throttle(self, on: bool) -> None:
         """Pause reading while the router processes more input than fits in one turn of the

@@ -4,11 +4,35 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-__all__ = ["WITHHELD", "API_SUBJECTS", "NO_LIMITS", "NO_TIER", "TIER", "JetStreamLimits"]
+__all__ = [
+    "CONGESTED",
+    "HOLD",
+    "HOLD_SECONDS",
+    "MOST_HOLDS",
+    "REPORTED_BYTES",
+    "WITHHELD",
+    "API_SUBJECTS",
+    "NO_LIMITS",
+    "NO_TIER",
+    "TIER",
+    "JetStreamLimits",
+]
 
 #: Sent to the ack subject of a delivery that a deny list has stopped. It needs no cluster level:
 #: earlier releases and nats-server ignore a payload that they do not know.
 WITHHELD = b"-WITHHELD"
+
+#: The last token of the subject for holds, see :mod:`pubsub.connection.congestion`.
+HOLD = b"hold"
+#: Seconds until a hold expires: a consumer waits so long for a server that has failed.
+HOLD_SECONDS = 5.0
+#: The most holds of a connection or a consumer. Renewing them takes a few milliseconds.
+MOST_HOLDS = 1024
+#: A connection is congested above ``max_pending`` divided by this. The rest is for the deliveries
+#: that are in flight until the consumer knows.
+CONGESTED = 16
+#: The router then reports one delivery for so many bytes, so that most need no Python call.
+REPORTED_BYTES = 65536
 
 #: The requests that are about a whole account. ``CONSUMER.MSG.NEXT`` and ``DIRECT.GET`` are not
 #: listed: each consumer and stream subscribes to its own, so that a client gets "no responders" at

@@ -24,6 +24,7 @@ from twisted.logger import Logger
 from pubsub.jetstream.compiled import Run, compiled_delivery
 from pubsub.jetstream.consumers.acks import Delivery, write_delivery
 from pubsub.jetstream.consumers.config import ACK_FLOW_CONTROL, ACK_NONE, ORIGINAL, ConsumerConfig
+from pubsub.jetstream.consumers.holds import Holds
 from pubsub.jetstream.consumers.key_rule import rule_of
 from pubsub.jetstream.consumers.keys import KeyOrder
 from pubsub.jetstream.consumers.priority import PinnedClient
@@ -75,6 +76,10 @@ _LARGEST = 1024 * 1024
 _AGAIN = 1.0
 #: The most messages to fetch after a cache miss; the store also limits their bytes.
 _PREFETCHED = 1024
+#: So many of them are searched between two looks at the clock: they may be far apart.
+_SEARCHED = 32
+#: The bytes after which a consumer accepts holds. Most send less, and save that subscription.
+_UNHELD = 256 * 1024
 #: About so many withheld messages are retried in each ``ack_wait``: the default of
 #: ``max_ack_pending``, which bounds that work for other messages.
 _WITHHELD_RETRIES = 1000
@@ -131,6 +136,12 @@ class Sender:
         self._confirmed_until, self._is_late = 0.0, False
         #: whether the last batch ended because a subscriber has too much pending output
         self._is_held = False
+        self._holds: Holds | None = None
+        #: the bytes of all deliveries
+        self._sent = 0
+        #: the last prefetch, as its last sequence and its number of messages; and the messages of
+        #: the earlier ones, since the last that was wasted
+        self._prefetched_to = self._prefetched = self._used = 0
         #: how many redeliveries to prepare for a batch; few if the last one has ended early
         self._repeats = _AT_ONCE
         #: ``next_seq`` of the progress when a message was last withheld
@@ -210,6 +221,8 @@ class Sender:
                 self._is_held = False
                 # earlier messages of the server have to be delivered first
                 more = self._backlog.must_wait() or self._deliver() or more
+                if self._sent > _UNHELD:
+                    self._accept_holds()
         finally:
             self.is_busy = self._closed
         return more
@@ -219,7 +232,8 @@ class Sender:
         if (own := self._answers.own) is not None and own.namesakes.are_possible:
             own.make_room(len(self._progress.pending))
         left, end = _AT_ONCE, self._seconds() + TURN / 2
-        while left == _AT_ONCE or (left > 0 and self._seconds() < end):
+        holds, most_sent = self._holds, self._sent + _LARGEST
+        while left == _AT_ONCE or (left > 0 and self._sent < most_sent and self._seconds() < end):
             if not (self.push.active if self.push is not None else self.pulls):
                 return self.keys is not None and self.keys.look_ahead()
             seq, again = self._next()
@@ -227,6 +241,8 @@ class Sender:
                 if self.push is None or self.cursor.horizon > self._stream.visible:
                     self._at_end()
                 return self.cursor.is_searching
+            if holds is not None and holds.inboxes and not self._pass_held(holds):
+                return False
             if self._stream.commits.is_in_doubt and self._seconds() >= self._confirmed_until:
                 self._confirm()
                 return False
@@ -243,6 +259,20 @@ class Sender:
             if message is not None and not self._send(message, again):
                 return False
         return True
+
+    def _accept_holds(self) -> None:
+        # mirrors and sources adapt their windows to the link instead
+        if self._closed or self._config.is_for_copies:
+            return
+        if self._holds is None:
+            self._holds = self.pulls.holds = Holds(self._stream, self._outlet, self._wake)
+        self._holds.listen(self._answers.ack)
+
+    def _pass_held(self, holds: Holds) -> bool:
+        """Return whether there is a target that is not held."""
+        if self.push is None:
+            return self.pulls.pass_held()
+        return self._config.deliver_subject.encode() not in holds
 
     def _confirm(self) -> None:
         """Deliver nothing until a quorum has confirmed this leader. One that has stalled would
@@ -321,6 +351,7 @@ class Sender:
             cursor, seq, visible, progress.consumer_seq, run.targets, most, credit, ack
         )
         self._is_held = self._compiled.full
+        self._sent += size
         if seqs:
             self.last_delivered = now = self._stream.now()
             progress.next_seq = max(progress.next_seq, cursor.seq)
@@ -352,6 +383,7 @@ class Sender:
             counts=counts,
         )
         self._is_held = self._compiled.full
+        self._sent += size
         self._repeats = min(2 * len(done) + 1, _AT_ONCE)
         if done:
             self.last_delivered = now = self._stream.now()
@@ -371,6 +403,7 @@ class Sender:
             self.cursor, seq, visible, number, targets, most, credit, ack, chosen, keys.left
         )
         self._is_held = self._compiled.full
+        self._sent += size
         if seqs:
             self.last_delivered = now = self._stream.now()
             keys.delivered_all(chosen[: len(seqs)], now, self._deadline(1))
@@ -407,7 +440,7 @@ class Sender:
         except NotCached as miss:
             self._distant.wait(seq, miss)
             if miss.is_new:
-                prefetch(store, self._following(seq))
+                self._prefetch(seq)
             return None
         except StoreFailed as error:
             if is_unavailable(store, seq):
@@ -423,15 +456,35 @@ class Sender:
             self._progress.drop([seq])
         return message
 
-    def _following(self, seq: int) -> Iterator[int]:
-        """The messages that are probably delivered after one."""
+    def _prefetch(self, seq: int) -> None:
+        """Fetch what clients wait for after a message that is not cached. Beyond that, read half as
+        many as were delivered from earlier prefetches: at most a third of the reads is wasted."""
+        config, size = self._config, self.pulls.wanted_bytes
+        wanted = self.pulls.wanted if self.push is None else _AT_ONCE
         if seq in self._progress.pending:
-            yield from self._progress.first_again(_AT_ONCE)[0]
+            prefetch(self._stream.store, self._progress.first_again(min(wanted, _AT_ONCE))[0])
             return
-        left, end = _PREFETCHED, self._seconds() + TURN / 4
-        while left and (found := self.cursor.upcoming(min(left, _AT_ONCE), seq + 1)):
-            yield from found
-            seq, left = found[-1], left - len(found) if self._seconds() < end else 0
+        if config.ack_policy != ACK_NONE and config.max_ack_pending > 0:
+            wanted = min(wanted, config.max_ack_pending - self._progress.in_flight)
+        store = self._stream.store
+        if size:
+            wanted = min(wanted, size * store.messages // max(store.size, 1))
+        if wanted < 1 or config.rate_limit_bps or self._pace.until:
+            wanted = 1
+        self._used = self._used + self._prefetched if seq > self._prefetched_to else 0
+        self._prefetched_to, self._prefetched = seq, 1
+        most = min(wanted - 1 + self._used // 2, _PREFETCHED)
+        prefetch(store, self._following(seq, most), id(self), wanted - 1)
+
+    def _following(self, seq: int, left: int) -> Iterator[int]:
+        """The messages that are probably delivered after one. Counts those that the store takes."""
+        end = self._seconds() + TURN / 2
+        while left and (found := self.cursor.upcoming(min(left, _SEARCHED), seq + 1)):
+            for seq in found:
+                yield seq
+                self._prefetched_to = seq
+                self._prefetched += 1
+            left = left - len(found) if self._seconds() < end else 0
 
     def _send(self, message: StoredMessage, again: bool, left: int | None = None) -> bool:
         """Deliver a message; return whether delivery can go on.
@@ -472,6 +525,7 @@ class Sender:
             (self.keys or self.cursor).take(message.seq)
         self._delivered(message, again, count)
         if is_sent:
+            self._sent += size
             (self.push or self.pulls).sent(size)
         else:
             self.withheld(message.seq, count)
@@ -564,11 +618,15 @@ class Sender:
             times.append(now + delay)
         if self._is_held:
             times.append(now + _HELD)
+        if self._holds is not None and self._holds.inboxes:
+            times.append(self._holds.deadline())
         return times
 
     def tick(self) -> None:
         """Send heartbeats, and end the requests and the pin that have expired."""
         self.pinned.tick()
+        if self._holds is not None:
+            self._holds.expire()
         if self.push is not None:
             self.push.tick()
             if self._config.ack_policy == ACK_FLOW_CONTROL and self._progress.pending:
@@ -640,6 +698,8 @@ class Sender:
         self._ahead.discard()
         self.is_busy = self._closed = True
         self._distant.close()
+        if self._holds is not None:
+            self._holds.close()
 
 
 class OriginalPace:

@@ -27,6 +27,7 @@ from pubsub.steps import complete
 from pubsub.wire.long_json import LONG
 
 if TYPE_CHECKING:
+    from pubsub.jetstream.consumers.holds import Holds
     from pubsub.jetstream.consumers.priority import PinnedClient
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.router_interfaces import IOutlet
@@ -102,6 +103,7 @@ class PullRequests:
     :param last: returns the consumer sequence and stream sequence of the last delivery.
     :ivar last_active: when a client was last active, in seconds of the reactor's clock.
     :ivar added: called with each request that begins to wait, if it is set.
+    :ivar holds: those of the consumer, once it can have any.
     """
 
     def __init__(
@@ -122,6 +124,7 @@ class PullRequests:
         self._pinned = pinned
         self._waiting = WaitingPulls()
         self.added: Callable[[WaitingPull], object] | None = None
+        self.holds: Holds | None = None
         self._chosen: WaitingPull | None = None
         #: the requests that get the messages of the current batch
         self._targets: list[WaitingPull] = []
@@ -237,6 +240,31 @@ class PullRequests:
 
     # delivering
 
+    @property
+    def wanted(self) -> int:
+        """The number of messages that the requests can still get."""
+        return self._waiting.wanted
+
+    @property
+    def wanted_bytes(self) -> int:
+        """The bytes that the next request can still get; 0 for no limit."""
+        return max(self._waiting.first(1)[0].size, 0) if self._waiting.count else 0
+
+    def _is_held(self, waiting: WaitingPull) -> bool:
+        holds, requester = self.holds, waiting.requester
+        if holds is None or not holds.inboxes:
+            return False
+        return waiting.reply in holds or (requester is not None and requester[1] in holds)
+
+    def pass_held(self) -> bool:
+        """Let other requests go before those that are held; return whether the first is free."""
+        for _ in range(min(self._waiting.count, _MOST_CHECKED)):
+            (waiting,) = self._waiting.first(1)
+            if not self._is_held(waiting):
+                return True
+            self._waiting.move_back(waiting, waiting.rank)
+        return False
+
     def choose(self, size: int, pending: int, unacknowledged: int) -> bytes:
         """The reply subject that gets the next message; ``b""`` if no request can take it now.
 
@@ -265,6 +293,8 @@ class PullRequests:
                 if passed >= len(self._waiting):
                     self.at_end()
                     return b""
+            elif self._is_held(waiting):
+                return b""
             elif waiting.body.max_bytes > 0 and waiting.size < size:
                 self._end(waiting, 409, "Message Size Exceeds MaxBytes")
             else:
@@ -281,6 +311,9 @@ class PullRequests:
         now, first = self._seconds(), self._waiting.first(_MOST_TARGETS)
         # the first requests may get only one message each before it is the turn of the others
         rounds = first[0].left if len(first) == self._waiting.count else 1
+        if self.holds is not None and self.holds.inboxes:
+            # after ``pass_held``, this leaves at least the first one
+            first = [each for each in first if not self._is_held(each)]
         replies, is_watched = [], self._account.name in self._subscribers.catch_alls
         for waiting in first:
             if waiting.body.max_bytes > 0 or 0 < waiting.expires <= now:

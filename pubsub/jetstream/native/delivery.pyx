@@ -44,6 +44,10 @@ cdef enum:
     PORTION = 32
     # The mean distance of sequences from which on a run reads only near its messages.
     APART = 4
+    # Each block of the index may have to be decompressed. After so many, a run asks its cursor for
+    # no further sequences; after the second number, it also leaves those that it has.
+    BLOCKS = 8
+    MOST_BLOCKS = 40
 
 cdef bytes FIRST_LINE = b"NATS/1.0\r\n"
 cdef bytes SIZE_FIELD = b"Nats-Msg-Size: "
@@ -222,6 +226,7 @@ cdef class CompiledDelivery:
         cdef Py_ssize_t count = len(targets)
         cdef int64_t size
         cdef int64_t total = 0
+        cdef int blocks = 0
         cdef Core* core = self.link.conn.core
         most = min(most, <Py_ssize_t>self.longest_run(targets))
         if self.full:
@@ -249,7 +254,10 @@ cdef class CompiledDelivery:
                 most -= 1
                 self.left -= 1
                 self.consumer_seq += 1
+                blocks += seq // BLOCK != done.last // BLOCK
                 done.add(seq)
+                if blocks >= BLOCKS and (blocks >= MOST_BLOCKS or self.at == len(self.found)):
+                    break
                 if done.count % LOOK_AFTER == 0 and self.is_full(targets):
                     break
                 if seq >= visible and chosen is None:

@@ -31,6 +31,7 @@ from pubsub.router.native.faults cimport log_failure, report_fault, report_slow_
 from pubsub.router.native.gateway_matching cimport count_groups, gateway_matches_of
 from pubsub.router.native.hashing cimport hash_bytes
 from pubsub.router.native.headers cimport concerns_editors, edit_headers
+from pubsub.router.native.holds cimport is_congested, is_reported, report_congestion
 from pubsub.router.native.imports cimport AccountMapping
 from pubsub.router.native.index cimport (
     account_of, delivered_to, members, primary_of, queue_of, sid_of, subject_of,
@@ -214,11 +215,15 @@ cdef int send_to_link(Core* core, Conn* origin, Conn* dest, Sub* sub, Message* m
             return 0
     if origin != NULL and origin.capabilities & SERVER and is_tracked(m.reply, m.rlen):
         track_request(dest, m)
+    cdef size_t before = dest.pending
     append_client_frame(dest, sub, m, strip)
     if dest.allowed_replies != NULL and m.rlen:
         expect_answer(dest, m.reply, m.rlen)
-    if dest.pending > core.max_pending and dest.capabilities & LIMITED:
-        report_slow_consumer(dest)
+    if is_congested(core, dest):
+        if dest.pending > core.max_pending and dest.capabilities & LIMITED:
+            report_slow_consumer(dest)
+        elif sub.conn != NULL and is_reported(dest, before, m):
+            report_congestion(dest, dest.account, subject_of(sub), m)
     return 1
 
 

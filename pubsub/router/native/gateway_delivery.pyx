@@ -27,6 +27,7 @@ from pubsub.router.native.gateway_matching cimport (
 from pubsub.router.native.group_names cimport (
     GroupSet, add_group, add_if_new, free_set, has_group, start_set,
 )
+from pubsub.router.native.holds cimport is_congested, is_reported, report_congestion
 from pubsub.router.native.index cimport members, queue_of
 from pubsub.router.native.matching cimport BRIEF, peek, state_of
 from pubsub.router.native.on_behalf cimport add_mark, needs_mark
@@ -227,9 +228,12 @@ cdef int send_frame(
     if dest.allowed_replies != NULL and m.rlen:
         reply = start + m.reply[:m.rlen]
         expect_answer(dest, reply, <int>len(reply))
+    cdef size_t before = dest.pending
     append_gateway_frame(dest, account, m, start, groups, n)
     if dest.pending > core.max_pending_server:
         report_slow_consumer(dest)
+    elif is_congested(core, dest) and is_reported(dest, before, m):
+        report_congestion(dest, account, m.subject[:m.slen], m)
     return 1
 
 

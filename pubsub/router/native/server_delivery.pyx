@@ -23,6 +23,7 @@ from pubsub.router.native.gateway_matching cimport (
     MOST_DISTANT_GROUPS, gateway_matches_of, new_set_of_groups, report_long_line,
 )
 from pubsub.router.native.group_names cimport add_group, free_set, has_group
+from pubsub.router.native.holds cimport is_congested, is_reported, report_congestion
 from pubsub.router.native.imports cimport AccountMapping
 from pubsub.router.native.index cimport account_of, is_remote, members, origin_of, queue_of, sid_of
 from pubsub.router.native.matching cimport state_of
@@ -525,9 +526,12 @@ cdef int send_to_server(
     target.sub.delivered += 1
     if dest.allowed_replies != NULL and m.rlen:
         expect_answer(dest, m.reply, m.rlen)
+    cdef size_t before = dest.pending
     append_server_frame(origin, targets, number, m, subject, slen)
     if dest.pending > (core.max_pending if dest.kind == LEAF_KIND else core.max_pending_server):
         report_slow_consumer(dest)
+    elif is_congested(core, dest) and is_reported(dest, before, m):
+        report_congestion(dest, target.account, m.subject[:m.slen], m)
     return 1
 
 

@@ -13,6 +13,7 @@ from pubsub.errors import SlowConsumer
 from pubsub.interfaces import RouterSettings
 from pubsub.router.python.gateway_delivery import send_to_gateways
 from pubsub.router.python.groups import deliver_to_group
+from pubsub.router.python.holds import report_congestion
 from pubsub.router.python.latency_tracking import is_tracked, track_request
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import deliver_traced
@@ -304,7 +305,7 @@ def _send_to_link(
     link.expect_answer(message.reply)
     if publisher is not None and publisher.capabilities & SERVER and is_tracked(message.reply):
         track_request(link, message.subject, message.reply)
-    head = frame_head(sub, message)
+    head, before = frame_head(sub, message), link.pending_bytes
     if message.size < _SHARED_PAYLOAD:
         link.write(b"%b\r\n%b\r\n" % (head, payload))
     else:
@@ -316,6 +317,8 @@ def _send_to_link(
         traced_payload(link, "out", payload)
     if link.capabilities & LIMITED and link.pending_bytes > settings.max_pending:
         link.handler.fault(SlowConsumer(f"{link.pending_bytes} bytes are pending"))
+    elif message.reply:
+        report_congestion(link, before, link.home.name, sub.subject, message.reply)
     return True
 
 

@@ -86,7 +86,7 @@ def _forward(route: Link, home: Account, message: Message, payload: bytes) -> bo
     fields.append(message.subject)
     if message.reply:
         fields.append(message.reply)
-    send_frame(route, home, b" ".join([*fields, *sizes]), payload)
+    send_frame(route, home, message, b" ".join([*fields, *sizes]), payload)
     return True
 
 

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from pubsub.errors import SlowConsumer
 from pubsub.interfaces import PeerKind
 from pubsub.router.long_lines import LINE_FACTOR
+from pubsub.router.python.holds import report_congestion
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import send_traced
 from pubsub.router.python.on_behalf import drops_renamed, marked
@@ -212,7 +213,7 @@ class Targets:
             self._report_sender(link)
         entry.delivered += 1
         link.expect_answer(reply)
-        send_frame(link, account, head, payload)
+        send_frame(link, account, self._message, head, payload)
         return True
 
     def _report_sender(self, link: Link) -> None:
@@ -301,13 +302,14 @@ def sizes_and_payload(link: Link, message: Message, payload: bytes) -> tuple[lis
     return [b"%d" % len(payload)], payload
 
 
-def send_frame(link: Link, account: Account, head: bytes, payload: bytes) -> None:
+def send_frame(link: Link, account: Account, message: Message, head: bytes, payload: bytes) -> None:
     """Queue one message of ``account`` for a server; ``head`` is its line without CRLF."""
     link.out_msgs += 1
     link.out_bytes += len(payload)
     traffic = account.server_traffic[link.kind]
     traffic[2] += 1
     traffic[3] += len(payload)
+    before = link.pending_bytes
     link.write(b"%b\r\n%b\r\n" % (head, payload))
     if link.trace:
         verb, _, rest = head.partition(b" ")
@@ -316,3 +318,5 @@ def send_frame(link: Link, account: Account, head: bytes, payload: bytes) -> Non
             link.handler.traced("out", "MSG_PAYLOAD", payload)
     if link.pending_bytes > link.router.settings.most_pending(link.kind):
         link.handler.fault(SlowConsumer(f"{link.pending_bytes} bytes are pending"))
+    elif message.reply:
+        report_congestion(link, before, account.name, message.subject, message.reply)

@@ -89,3 +89,32 @@ def test_all_features_work_together_while_somebody_looks(
             onlooker.client.flush()
     if failures := "".join(each.result() for each in uses):
         pytest.fail(failures, pytrace=False)
+
+
+@pytest.mark.parametrize("way", [each for each in WAYS if each != "leader"])
+def test_a_reader_that_falls_behind_is_held(
+    servers: Mapping[str, Server], way: str, request: pytest.FixtureRequest
+) -> None:
+    if request.node.get_closest_marker("interop"):
+        pytest.skip("nats-server disconnects such a reader")
+    with Visit(servers, WAYS[way]) as slow, Visit(servers, WAYS[way]) as other:
+        slow.settle()
+        slow.stream(storage="memory")
+        slow.publish(bytes(900_000))
+        # its redeliveries make a large batch of one message
+        slow.consumer(ack_wait=10**7)
+        inbox, other.name = slow.pull(batch=1000), slow.name
+        slow.take(inbox)
+        other.settle()
+
+        def delivered() -> int:
+            return int(other.info()["delivered"]["consumer_seq"])
+
+        def is_passed_over() -> bool:
+            before = delivered()
+            other.payloads(other.pull(batch=2), 2)
+            return delivered() == before + 2
+
+        other.until(is_passed_over, True)
+        assert all(slow.payloads(inbox, delivered()))
+        other.api(f"STREAM.DELETE.{slow.name}")
