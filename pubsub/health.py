@@ -203,6 +203,12 @@ CHANGE_REJECTED = _row(
     "A declared stream or consumer was not changed to match its entry.",
     "Correct the entry, or make the change with the JetStream API. Then reload.",
 )
+CONFIG_DRIFT = _row(
+    "config_drift",
+    (),
+    "A declared stream or consumer differs from its entry, or was deleted.",
+    "Undo the change with the JetStream API, or edit the entry. A reload creates what is missing.",
+)
 HUB_DISCONNECTED = _row(
     "hub_disconnected",
     (),

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from twisted.internet.defer import ensureDeferred
 from twisted.internet.task import deferLater
 
-from pubsub.health import CHANGE_REJECTED, classified
+from pubsub.health import CHANGE_REJECTED, CONFIG_DRIFT, classified
 
 if TYPE_CHECKING:
     from pubsub.server import PubSubServer
@@ -53,7 +53,8 @@ async def wait_for_parts(server: PubSubServer) -> str:
         # the parts of other packages may depend on servers of which we know nothing
         if not server.options.has_links or getattr(part, "name", "") == "streams"
         for problem in map(classified, part.problems())
-        if problem.condition.fails or (part.is_busy and problem.condition is not CHANGE_REJECTED)
+        if problem.condition.fails
+        or (part.is_busy and problem.condition not in (CHANGE_REJECTED, CONFIG_DRIFT))
     )
 
 

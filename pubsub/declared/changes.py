@@ -19,7 +19,7 @@ from pubsub.values.digests import short_hash
 if TYPE_CHECKING:
     from pubsub.jetstream.declarations import ApiFields
 
-__all__ = ["EntryChange", "consumer_loss", "stream_loss"]
+__all__ = ["BLOCKS", "EntryChange", "consumer_loss", "stream_loss"]
 
 _ENTRIES, _FIELDS = "pubsub-config.entries", "pubsub-config.fields"
 #: Among the fields, this precedes the name of the server. 0.2.0 ignores that word, and drops it.
@@ -27,7 +27,7 @@ _AUTHOR = "@"
 #: The number of digests that are kept.
 _REMEMBERED = 16
 #: The blocks whose members are independent, so that each counts as a field.
-_BLOCKS = ("metadata", "consumer_limits", "placement")
+BLOCKS = ("metadata", "consumer_limits", "placement")
 #: The default of ``duplicate_window`` in nanoseconds, unless ``max_age`` is shorter.
 _WINDOW = 120 * 10**9
 _FILTERS = {"filter_subject", "filter_subjects"}
@@ -71,8 +71,8 @@ class EntryChange:
         former = self._former if self.author else self._former - defaults.keys()
         kept = {key: value for key, value in config.items() if key not in former}
         changed = kept | {k: v for k, v in defaults.items() if k in former or not config} | entry
-        fields = [key for key in entry if key not in _BLOCKS]
-        for block in _BLOCKS:
+        fields = [key for key in entry if key not in BLOCKS]
+        for block in BLOCKS:
             members = {
                 k: v for k, v in kept.get(block, {}).items() if _member(block, k) not in former
             }

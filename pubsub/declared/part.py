@@ -1,7 +1,7 @@
 """The server part that creates and updates the streams of the configuration.
 
 It is a client of JetStream's API, so any server of a cluster can run it. It works after a start and
-after a reload, and then rests. It sends no request that deletes.
+after a reload, and then only watches (:mod:`pubsub.declared.drift`). No request of it deletes.
 
 An entry that another one has superseded is either outdated, in a rollout, or wanted again. It is
 applied by the server that applied the later one, whose file must have gone back; and by a reload
@@ -23,6 +23,7 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub.declared.changes import EntryChange, consumer_loss, stream_loss
+from pubsub.declared.drift import MISSING, DriftWatch
 from pubsub.errors import ConfigError, PubSubError, RequestTimeout
 from pubsub.jetstream.declarations import (
     CONSUMER_DEFAULTS,
@@ -35,6 +36,7 @@ from pubsub.jetstream.responses import ApiCallFailed, read_response
 from pubsub.part_interfaces import IReportingPart, IServerPartPlugin
 from pubsub.parts.part import (
     CHANGE_REJECTED,
+    CONFIG_DRIFT,
     PART_BUSY,
     PART_FAILED,
     STREAM_UNAVAILABLE,
@@ -61,6 +63,8 @@ _PASSING = {0, _NOT_AVAILABLE, 10058, 10148}
 _OFFLINE = {10118, 10119}
 #: A stream has no leader, or cannot be opened, which its own server reports.
 _UNSERVED = {0, _NOT_AVAILABLE, 10194, 10195}
+#: A setting needs a higher cluster level. That error has no code of its own.
+_TOO_EARLY = "all servers are upgraded"
 
 
 class _Refused(ApiCallFailed):
@@ -95,10 +99,11 @@ class DeclaredStreams(ServerPart):
         self._former: list[DeclaredStream] | None = None
         #: by account and name, why a stream is not done yet
         self._open: dict[tuple[str, str], _Refused] = {}
-        #: by account and name, the changes of a stream and its consumers that were not made
-        self._rejected: dict[tuple[str, str], list[str]] = {}
+        #: by account and name, and then by label, the changes that were not made
+        self._rejected: dict[tuple[str, str], dict[str, str]] = {}
         #: the same for the attempt that is under way
-        self._rejections: list[str] = []
+        self._rejections: dict[str, str] = {}
+        self._drift = DriftWatch(self._info, self._is_shared)
         #: whether the cluster has formed, so that silence is about single streams
         self._has_catalog = False
         #: further attempts repeat no warning
@@ -112,13 +117,21 @@ class DeclaredStreams(ServerPart):
         return any(each.code in self._coming for each in self._open.values())
 
     def problems(self) -> list[StoreProblem]:
-        """The entries that are not done, and the changes that were rejected."""
+        """The entries that are not done, the changes that were rejected, and other differences."""
         problems: list[StoreProblem] = [
             reason.condition.problem(f"it is not as configured yet: {reason}", *key)
             for key, reason in self._open.items()
         ]
-        for key, texts in self._rejected.items():
-            problems += [CHANGE_REJECTED.problem(text, *key) for text in texts]
+        for key, rejections in self._rejected.items():
+            drift = {**self._drift.found.get(key, {})}
+            for label, text in rejections.items():
+                fields = f"; it {drift.pop(label)}" if label in drift else ""
+                problems.append(CHANGE_REJECTED.problem(f"{label} {text}{fields}", *key))
+            problems += [
+                CONFIG_DRIFT.problem(f"{label} {text}", *key)
+                for label, text in drift.items()
+                if text != MISSING or key not in self._open
+            ]
         return problems
 
     def start(self) -> None:
@@ -131,6 +144,7 @@ class DeclaredStreams(ServerPart):
         self._rejected = {key: texts for key, texts in self._rejected.items() if key in same}
         self._open = {key: reason for key, reason in self._open.items() if key in same}
         self._open |= {key: first for key in streams if key not in same}
+        self._drift.start(self._server.clock, same)
         self._work = ensureDeferred(self._run(streams))
         self._work.addErrback(self._failed)
 
@@ -151,6 +165,7 @@ class DeclaredStreams(ServerPart):
         """End the work."""
         if self._work is not None:
             self._work.cancel()
+        self._drift.stop()
         while self._clients:
             self._clients.popitem()[1].close()
 
@@ -167,7 +182,7 @@ class DeclaredStreams(ServerPart):
             await deferLater(self._server.clock, pause)
             pause = min(2 * pause or _FIRST_PAUSE, _LONGEST_PAUSE)
             for key, stream in [*streams.items()]:
-                self._rejections = []
+                self._rejections = {}
                 try:
                     if self._is_shared and not self._has_catalog:
                         await self._request(stream.account, "STREAM.NAMES")
@@ -182,7 +197,8 @@ class DeclaredStreams(ServerPart):
                         self._warn(" > ".join(key), f"cannot be created: {error}")
                     self._open[key] = error
                 else:
-                    if self._superseded.isdisjoint(_by_label([stream])):
+                    is_early = any(_TOO_EARLY in text for text in self._rejections.values())
+                    if not is_early and self._superseded.isdisjoint(_by_label([stream])):
                         del streams[key]
                     self._open.pop(key, None)
                 self._rejected[key] = self._rejections
@@ -226,8 +242,14 @@ class DeclaredStreams(ServerPart):
             info = await self._send(label, account, verb, config, info) or info
         self._wanted.discard(label)
         assert info is not None, "a creation that fails raises its error"
-        for entry in stream.consumers.values():
-            await self._settle_consumer(account, info["config"], entry)
+        try:
+            for entry in stream.consumers.values():
+                await self._settle_consumer(account, info["config"], entry)
+        except _Refused as error:
+            if error.condition is PART_FAILED:
+                self._drift.add(stream, self._clients[account])
+            raise
+        self._drift.add(stream, self._clients[account])
 
     async def _settle_consumer(self, account: str, stream: ApiFields, entry: ApiFields) -> None:
         names = stream["name"], entry["durable_name"]
@@ -287,7 +309,7 @@ class DeclaredStreams(ServerPart):
         return answer
 
     def _reject(self, label: str, text: str) -> None:
-        self._rejections.append(f"{label} {text}")
+        self._rejections[label] = text
         self._warn(label, text)
 
     def _warn(self, label: str, text: str) -> None:

@@ -21,11 +21,13 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import DURATION, InvalidField, JsonFields, WrongKind, value_kinds
 from pubsub.jetstream.limits import ServerLimits
 from pubsub.jetstream.streams.config import StreamConfig
+from pubsub.jetstream.streams.protection import PROTECTED, check_setting
 from pubsub.jetstream.streams.rules import check_stream
 from pubsub.router.subjects import overlaps
 from pubsub.steps import complete
 from pubsub.values.identity import GLOBAL_ACCOUNT
 from pubsub.values.jetstream import NO_LIMITS
+from pubsub.values.levels import LEVEL
 
 if TYPE_CHECKING:
     from pubsub.config.blocks.streams.options import Declaration
@@ -82,6 +84,22 @@ class DeclaredStream(NamedTuple):
         config = self.defaults | self.config
         is_copy = config.get("mirror") or config.get("sources")
         return config.get("subjects") or ([] if is_copy else [config["name"]])
+
+    def completed(self, consumer: str = "") -> ApiFields:
+        """Its configuration, or a consumer's, as a server without limits would show it."""
+        stream = _complete_stream(self.defaults | self.config)
+        if consumer:
+            return _complete_consumer(self.consumers[consumer], stream).to_json()
+        return stream.to_json()
+
+
+def _complete_stream(fields: ApiFields) -> StreamConfig:
+    return complete(check_stream(StreamConfig.from_json(fields), NO_LIMITS, ServerLimits()))
+
+
+def _complete_consumer(fields: ApiFields, stream: StreamConfig) -> ConsumerConfig:
+    given = ConsumerConfig.from_json(CONSUMER_DEFAULTS | fields)
+    return complete(check_consumer(given, stream, NO_LIMITS, ServerLimits()))
 
 
 @contextmanager
@@ -153,12 +171,23 @@ def _entries(token: Token, name: str, *refused: str) -> dict[str, Token]:
     return entries
 
 
+def _protect(config: ApiFields, token: Token) -> None:
+    if not isinstance(token.value, bool):
+        raise invalid(f"protected: expected {_EXPECTED['bool']}", token)
+    value = str(token.value).lower()
+    if config.setdefault("metadata", {}).setdefault(PROTECTED, value) != value:
+        raise invalid(f"protected contradicts {PROTECTED} in the metadata", token)
+
+
 def _stream(entry: Declaration, is_bucket: bool) -> DeclaredStream:
     name, token = entry.name, entry.token
     entries = _entries(token, name, *("subjects", "mirror", "sources", "consumers") * is_bucket)
     entries.pop("account", None)
     listed = named_entries("consumers", entries.pop("consumers", Token({})))
+    protected = entries.pop("protected", None)
     config = {"name": name, **_fields(entries, StreamConfig, _BUCKET_NAMES if is_bucket else {})}
+    if protected is not None:
+        _protect(config, protected)
     defaults: ApiFields = {}
     if is_bucket:
         history = config.get("max_msgs_per_subject", 1)
@@ -168,21 +197,20 @@ def _stream(entry: Declaration, is_bucket: bool) -> DeclaredStream:
         config["name"] = f"KV_{name}"
         defaults = {**_BUCKET, "max_msgs_per_subject": 1, "subjects": [f"$KV.{name}.>"]}
     with _at(token, name):
-        new = StreamConfig.from_json(defaults | config)
-        whole = complete(check_stream(new, NO_LIMITS, ServerLimits()))
+        whole = _complete_stream(defaults | config)
+        check_setting(whole, LEVEL)
     consumers = {}
     for durable, each in listed.items():
         fields = _fields(_entries(each, durable), ConsumerConfig)
         consumers[durable] = {"durable_name": durable, **fields}
         with _at(each, durable):
-            given = ConsumerConfig.from_json(CONSUMER_DEFAULTS | consumers[durable])
-            complete(check_consumer(given, whole, NO_LIMITS, ServerLimits()))
+            _complete_consumer(consumers[durable], whole)
     return DeclaredStream(key_id(entry.account) or GLOBAL_ACCOUNT, config, consumers, defaults)
 
 
 def is_field(key: str) -> bool:
     """Whether a key has a meaning somewhere in an entry, and so is more than a variable."""
-    names = {"account", "consumers", *_BUCKET_NAMES}
+    names = {"account", "consumers", "protected", *_BUCKET_NAMES}
     records: list[Any] = [StreamConfig, ConsumerConfig]
     while records:
         kinds = value_kinds(records.pop())

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from zope.interface import implementer
 
-from pubsub.health import CHANGE_REJECTED, PART_BUSY, PART_FAILED, STREAM_UNAVAILABLE
+from pubsub.health import CHANGE_REJECTED, CONFIG_DRIFT, PART_BUSY, PART_FAILED, STREAM_UNAVAILABLE
 from pubsub.part_interfaces import IServerPart
 
 if TYPE_CHECKING:
@@ -15,7 +15,14 @@ if TYPE_CHECKING:
     from pubsub.config.options import Options
     from pubsub.part_interfaces import Reload
 
-__all__ = ["CHANGE_REJECTED", "PART_BUSY", "PART_FAILED", "STREAM_UNAVAILABLE", "ServerPart"]
+__all__ = [
+    "CHANGE_REJECTED",
+    "CONFIG_DRIFT",
+    "PART_BUSY",
+    "PART_FAILED",
+    "STREAM_UNAVAILABLE",
+    "ServerPart",
+]
 
 
 @implementer(IServerPart)

@@ -28,6 +28,7 @@ LEVEL_2: Final = 2
 LEVEL_3: Final = 3
 #: Streams have epochs, and the records of mirrors and sources name them.
 #: Consumers have retry delays and move dead letters; stored times tell the waiting messages.
+#: Streams can be protected.
 #: The digests of a handover cover all headers, and its markers cross leaf connections.
 #: MQTT sessions keep their channels when the session store changes its leader.
 #: They reserve the message ids of QoS 2, and clean members of shared subscriptions have records.

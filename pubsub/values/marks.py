@@ -10,13 +10,25 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-__all__ = ["DECLARED_MARKS", "MOVE_MARK", "is_open_copy", "marks_of", "with_marks_of"]
+__all__ = [
+    "DECLARED_MARKS",
+    "MOVE_MARK",
+    "is_declared",
+    "is_open_copy",
+    "marks_of",
+    "with_marks_of",
+]
 
 MOVE_MARK: Final = "pubsub-admin.move"
 #: a prefix
 DECLARED_MARKS: Final = "pubsub-config."
 #: a mark whose fourth item, ``CopyMark.configs``, is empty
 _OPEN: Final = re.compile(r'\[(?:[^,]*, ){3}""')
+
+
+def is_declared(metadata: Mapping[str, str]) -> bool:
+    """Whether a server has applied an entry of its configuration to this stream or consumer."""
+    return f"{DECLARED_MARKS}entries" in metadata
 
 
 def is_open_copy(metadata: Mapping[str, str]) -> bool:

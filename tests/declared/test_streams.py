@@ -10,6 +10,7 @@ from urllib.error import HTTPError
 from urllib.request import urlopen
 
 import pytest
+from nats.js.errors import APIError
 from zope.interface.verify import verifyObject
 
 from pubsub.config.build import configure
@@ -66,6 +67,9 @@ def test_fields_have_the_units_of_the_configuration():
         ("streams { S { metadata { a: 1 } } }", "metadata: expected text in quotes"),
         ("streams { S { mirror { opt_start_time: now } } }", "opt_start_time: expected a time"),
         ("streams { S {}, T { subjects: [S] } }", "overlap with those of S"),
+        ('streams { S { protected: "true" } }', "f:2:15: protected: expected true or false"),
+        ('streams { S { metadata { "pubsub.protected": "1" } } }', 'must be "true" or "false"'),
+        ('buckets { b { protected: true, metadata { "pubsub.protected": "" } } }', "contradicts"),
         ("streams: 5", "f:2:1: streams must be a block"),
         ("streams { S { max_ag: 1h } }", 'f:2:15: unknown field "max_ag"; did you mean max_age?'),
         ("streams { S { max_age: 5m } }", "f:2:15: max_age must be a duration"),
@@ -181,6 +185,23 @@ def test_a_rejected_change_is_a_warning_until_it_is_taken_back(tmp_path):
         assert warnings() == []
 
 
+def test_protected_buckets_work_down_to_their_last_key_and_object(tmp_path):
+    with running(tmp_path, "buckets { b { protected: true } }") as (_, app):
+        keys, objects = app(app.js.key_value("b")), app(app.js.create_object_store("o"))
+        config = app.api("STREAM.INFO.OBJ_o")["config"]
+        app.api("STREAM.UPDATE.OBJ_o", **config | {"metadata": {"pubsub.protected": "true"}})
+        for remove in (keys.delete, keys.purge):
+            app(keys.put("k", b"v"))
+            app(remove("k"))
+            app(objects.put("k", b"v"))
+        app(keys.purge_deletes(olderthan=-1))
+        app(objects.delete("k"))
+        assert (app.messages("KV_b"), app.messages("OBJ_o")) == (0, 1)
+        for delete, name in (app.js.delete_key_value, "b"), (app.js.delete_object_store, "o"):
+            with pytest.raises(APIError, match="protected"):
+                app(delete(name))
+
+
 def test_a_filter_does_not_release_waiting_messages(tmp_path):
     with running(tmp_path, ORDERS % ("retention: interest", "")) as (reload, app):
         app(app.js.publish("S.a"))
@@ -279,6 +300,9 @@ def test_a_rollback_by_restarts_takes_effect(order):
         if "1" not in order:
             assert values() == {"new"}
             deploy(2, "old", test_probes.reload)
+            assert values() == {"old"}
+            assert test_probes.warnings(cluster["n1"]) == {("config_drift", "S")}
+            deploy(1, "old", test_probes.reload)
         assert values() == {"old"}
         assert not any(map(test_probes.warnings, cluster))
 
@@ -360,6 +384,30 @@ def test_a_user_needs_no_right_to_create_a_stream_and_gains_none(tmp_path):
             assert limited.request("S")["seq"] == 1
         with closing(Nats(server.port, "b")) as stranger:
             assert stranger.request("$JS.API.STREAM.INFO.S")["error"]["code"] == 404
+
+
+def test_the_advisories_of_a_namesake_do_not_cross_a_leaf_connection():
+    def crossed():
+        with urlopen(f"{hub.http_url}/leafz") as answer:
+            return sum(each["out_msgs"] for each in json.load(answer)["leafs"])
+
+    port, shared = free_port(), {"streams": {"S": {}}, "http_port": -1}
+    remotes = [{"url": f"nats://127.0.0.1:{port}"}]
+    with (
+        serve(jetstream={"domain": "hub"}, leafnodes={"port": port}, **shared) as hub,
+        serve(jetstream={"domain": "e"}, leafnodes={"remotes": remotes}, **shared),
+        closing(Nats(hub.port)) as client,
+    ):
+
+        def is_subscribed():
+            with urlopen(f"{hub.http_url}/leafz?subs=1") as answer:
+                return b"STREAM.DELETED.S" in answer.read()
+
+        wait_for(is_subscribed, "the interest of the leaf node")
+        before = crossed()
+        assert client.request("$JS.API.STREAM.DELETE.S")["success"]
+        assert client.request("$JS.e.API.STREAM.NAMES")["streams"] == ["S"]
+        assert crossed() == before + 1
 
 
 def test_a_leaf_node_creates_its_streams_in_its_own_domain():

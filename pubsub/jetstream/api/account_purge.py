@@ -10,6 +10,7 @@ from twisted.logger import Logger
 from pubsub.gojson import go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.streams import protection
 from pubsub.store_interfaces import StoreFailed
 from pubsub.wire.headers import get_header
 
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     from pubsub.interfaces import IInternalClient, InternalMessage
     from pubsub.jetstream.api.routing import RequestRouter
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
+    from pubsub.steps import Steps
 
 __all__ = ["AccountPurge"]
 
@@ -71,8 +73,9 @@ class AccountPurge:
     def _purge(self, name: str) -> Deferred[Any]:
         account = self._accounts.get(name)
         if account is not None and self.cluster is None:
-            return self._delete_streams(account)
-        self._log.info("The system account deletes all streams of account {account}", account=name)
+            checked = account.slices.begin(_check_unprotected(account))
+            return checked.addCallback(lambda _: self._delete_streams(account))
+        self._log.info("The system account requests a purge of account {account}", account=name)
         if self.cluster is not None:
             return self.cluster.homes.purge(name)
         return gatherResults(self._purge_waiting(name), consumeErrors=True)
@@ -99,9 +102,18 @@ class AccountPurge:
         self._client.close()
 
 
+def _check_unprotected(account: JetStreamAccount) -> Steps[None]:
+    """One protected stream keeps all, also those of other servers with the same database."""
+    for name in [*(yield from account.homes.names(""))]:
+        protection.check_deletion(account.config_of(name))
+    for stream in account.unserved:
+        stream.check_deletion()
+
+
 def _is_gone(failure: Failure) -> None:
     """The stream was deleted before its turn came."""
-    failure.trap(ApiError)
+    if not isinstance(failure.value, ApiError) or failure.value.problem == errors.STREAM_DELETE:
+        failure.raiseException()
 
 
 def _refuse(failure: Failure) -> dict[str, Any]:

@@ -23,6 +23,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import JsonFields, is_empty
 from pubsub.jetstream.lifecycle.operations import update_stream
 from pubsub.jetstream.store.interfaces import IReplicatedStream
+from pubsub.jetstream.streams import protection
 from pubsub.jetstream.streams.config import Placement
 from pubsub.jetstream.streams.fetching import first_time_fetched
 from pubsub.steps import awaited
@@ -251,6 +252,7 @@ def _cancel_move(request: ApiRequest) -> Steps[dict[str, Any]]:
     def change(record: StreamRecord) -> StreamRecord:
         nonlocal config
         record, config = moves.cancelled(meta, record, hosted.stream.config)
+        protection.check_change(hosted.stream.config, config)
         return record
 
     yield from first_time_fetched(hosted.stream.store)

@@ -28,6 +28,7 @@ from pubsub.jetstream.fields import JsonFields, render_moment
 from pubsub.jetstream.lifecycle.host import HostedStream
 from pubsub.jetstream.names import random_name
 from pubsub.jetstream.origins.identity import IDENTITY, identity_at, shared_with
+from pubsub.jetstream.streams import protection
 from pubsub.jetstream.streams.config import LIMITS
 from pubsub.jetstream.streams.fetching import retrying
 from pubsub.values.levels import LEVEL_3
@@ -262,6 +263,7 @@ def _info(request: ApiRequest) -> Steps[dict[str, Any]]:
 
 
 def _delete(request: ApiRequest) -> Answer:
+    protection.check_release(request.stream().stream.context, _consumer(request).config)
     request.account.consumers.delete(request.stream(), request.names[1])
     return {"success": True}
 
@@ -298,7 +300,9 @@ def _reset(request: ApiRequest) -> Steps[dict[str, Any]]:
     if get_header(request.headers, IDENTITY) is not None and request.add_identity(request.stream()):
         yield from request.check_position(request.stream())
         consumer = _consumer(request)
-    seq = yield from consumer.reset(request.read(_ResetRequest).seq)
+    if seq := request.read(_ResetRequest).seq:
+        protection.check_release(request.stream().stream.context, consumer.config)
+    seq = yield from consumer.reset(seq)
     yield from _count(consumer)
     return {**_shown(consumer), "reset_seq": seq}
 

@@ -15,6 +15,7 @@ from pubsub.jetstream.consumers.key_rule import LIMIT, TOKENS
 from pubsub.jetstream.consumers.retries import DELAYS
 from pubsub.jetstream.origins.heartbeats import IDLE_HEARTBEAT
 from pubsub.jetstream.streams.config import READS
+from pubsub.jetstream.streams.protection import PROTECTED
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext
@@ -33,18 +34,18 @@ def warn_of_unknown_keys(
     stream: StreamContext, metadata: Mapping[str, str], consumer: str = ""
 ) -> None:
     """Log the keys with our prefix that mean nothing for a stream, or for a consumer of it."""
-    known = (
-        _OF_CONSUMERS if consumer else (IDLE_HEARTBEAT,) + (READS,) * stream.config.has_local_reads
-    )
+    of_streams = (PROTECTED, IDLE_HEARTBEAT) + (READS,) * stream.config.has_local_reads
+    known = _OF_CONSUMERS if consumer else of_streams
     unknown = [key for key in metadata if key.startswith(_PREFIX) and key not in known]
     account, name = stream.account, stream.config.name
     # not ``may_log``: these lines must not use up those for the errors of the stream
     if unknown and account.faults.admits((account.name, name, _PREFIX)):
         _log.warn(
             "{kind} {name} has metadata without effect: {keys}{more}. "
-            "This server knows only {reads}: local, for streams with allow_direct, "
-            "{idle} for mirrors and sources, and these keys for consumers: {known}",
+            "Streams take {protected}, {reads}: local with allow_direct, "
+            "{idle} for mirrors and sources; consumers take {known}",
             idle=IDLE_HEARTBEAT,
+            protected=PROTECTED,
             reads=READS,
             kind="Consumer" if consumer else "Stream",
             name=" > ".join(filter(None, (account.name, name, consumer))),

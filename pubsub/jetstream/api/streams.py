@@ -31,6 +31,7 @@ from pubsub.jetstream.filters import make_filter
 from pubsub.jetstream.lifecycle.host import HostedStream
 from pubsub.jetstream.lifecycle.operations import create_stream, update_stream
 from pubsub.jetstream.limits import API_LEVEL
+from pubsub.jetstream.streams import protection
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.direct import GetRequest
 from pubsub.jetstream.streams.fetching import (
@@ -46,6 +47,7 @@ from pubsub.jetstream.streams.search import (
     next_message,
 )
 from pubsub.steps import Collected, Hurried, awaited, discard
+from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -199,7 +201,10 @@ def _update(request: ApiRequest) -> Steps[Any]:
 
 def _delete(request: ApiRequest) -> Steps[Deferred[dict[str, Any]]]:
     request.hosted, request.has_subscribed = None, True
-    gone = yield from request.account.homes.delete(request.names[0])
+    account, name = request.account, request.names[0]
+    # In a cluster, this request reaches the server that runs the stream, if any does.
+    force = get_header(request.headers, protection.OFFLINE_HEADER) == b"true"
+    gone = yield from account.homes.delete(name, force and name not in account.streams)
     return gone.addCallback(lambda _: {"success": True})
 
 
@@ -302,6 +307,7 @@ def _purge(request: ApiRequest) -> Steps[dict[str, Any]]:
     if body.seq and body.keep:
         raise ApiError(errors.BAD_REQUEST)
     stream = request.stream().stream
+    yield from protection.check_purge(stream.context, body.filter, body.seq, body.keep)
     purged = yield from stream.purge(body.filter, body.seq, body.keep)
     yield from request.stream().follow_purge(body.filter)
     return {"success": True, "purged": purged}

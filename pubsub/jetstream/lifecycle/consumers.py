@@ -26,12 +26,13 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.names import MAX_NAME, random_name
 from pubsub.jetstream.store.memory import MemoryConsumer
 from pubsub.jetstream.store.server_records import KeptRecord, OwnRecord, client_consumers
+from pubsub.jetstream.streams import protection
 from pubsub.jetstream.streams.config import MEMORY, WORK_QUEUE
 from pubsub.jetstream.usage import check_tier
 from pubsub.plugin_objects import check_stored
 from pubsub.store_interfaces import IConsumerStore
 from pubsub.values.levels import LEVEL_2
-from pubsub.values.marks import marks_of, with_marks_of
+from pubsub.values.marks import is_declared, marks_of, with_marks_of
 from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:
@@ -278,6 +279,7 @@ class AccountConsumers:
         is_taken_over = before.sourcing and config.sourcing and self._account.cluster is not None
         push = None if is_taken_over else known.sender.push
         check_consumer_update(before, config, lambda _: push is not None and push.is_subscribed())
+        protection.check_consumer_change(hosted.stream.context, before, config)
         yield from self.update(hosted, known, config)
 
     def update(self, hosted: HostedStream, known: Consumer, config: ConsumerConfig) -> Steps[None]:
@@ -299,6 +301,9 @@ class AccountConsumers:
             yield from self._revert(hosted, known.name)
         else:
             self._revert_if_lost(hosted, known)
+        if is_declared(config.metadata) or is_declared(hosted.stream.config.metadata):
+            # nats-server has no such advisory. It lets servers compare the consumer with its entry.
+            self._advise("UPDATED", "modify", hosted, known.name)
 
     def follow_scaling(self, hosted: HostedStream) -> Steps[None]:
         """Adapt the consumers' ``num_replicas`` to an updated stream, in steps. Clients change a

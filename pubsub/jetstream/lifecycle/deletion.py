@@ -14,6 +14,7 @@ from twisted.internet.defer import Deferred, succeed
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.lifecycle.unserved import UNDELETED, UnservedStream
 from pubsub.jetstream.store.interfaces import IMarkableStream
+from pubsub.jetstream.streams import protection
 from pubsub.steps import awaited
 from pubsub.store_interfaces import StoreFailed
 
@@ -27,13 +28,16 @@ if TYPE_CHECKING:
 __all__ = ["delete_single"]
 
 
-def delete_single(account: JetStreamAccount, name: str) -> Steps[Deferred[None]]:
+def delete_single(account: JetStreamAccount, name: str, force: bool) -> Steps[Deferred[None]]:
     """Delete a stream; the Deferred fires when its messages are gone.
 
-    :raises ApiError: there is no stream of that name, or its store could not open it.
+    :param force: even if it is protected.
+    :raises ApiError: there is no stream of that name, it is protected, or it cannot be opened.
     :raises StoreFailed: the stream stays as it is.
     """
     if (offline := account.unserved.get(name)) is not None:
+        if not force:
+            offline.check_deletion()
         try:
             yield from awaited(account.unserved.delete(name))
         finally:
@@ -41,6 +45,8 @@ def delete_single(account: JetStreamAccount, name: str) -> Steps[Deferred[None]]
                 account.release_subjects(name, offline.subjects)
         return succeed(None)
     stream = account.find(name).stream
+    if not force:
+        protection.check_deletion(stream.config)
     store = IMarkableStream(stream.store, None)
     if store is None:
         return (yield from account.delete_stream(name)).addErrback(_keep_name, account, stream)

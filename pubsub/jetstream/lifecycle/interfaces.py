@@ -110,8 +110,9 @@ class IStreamHomes(IStreamCatalog):
     def scaled(stream: str) -> Deferred[None]:
         """Fires when a stream has its new number of replicas, or after a short time."""
 
-    def delete(stream: str) -> Steps[Deferred[None]]:
-        """Delete a stream, also one that is offline; the Deferred fires when it is gone."""
+    def delete(stream: str, force: bool = False) -> Steps[Deferred[None]]:
+        """Delete a stream, also one that is offline; the Deferred fires when it is gone.
+        A protected one needs ``force``."""
 
     def durables_changed(stream: str) -> None:
         """A durable consumer of a stream in memory was added, updated or deleted."""

@@ -186,15 +186,15 @@ class LocalHomes:
 
         def resume() -> Steps[None]:
             if account.is_suspended:
-                yield from self.delete(config.name)
+                yield from self.delete(config.name, force=True)
                 raise ApiError(errors.NOT_ENABLED_FOR_ACCOUNT)
             yield from account.resume(hosted)
 
         return hosted.stream.context.work.run_request(resume)
 
-    def delete(self, stream: str) -> Steps[Deferred[None]]:
+    def delete(self, stream: str, force: bool = False) -> Steps[Deferred[None]]:
         """Delete the messages of a stream, and then its record."""
-        return self._forget(stream, (yield from delete_single(self._account, stream)))
+        return self._forget(stream, (yield from delete_single(self._account, stream, force)))
 
     def _forget(self, stream: str, gone: Deferred[None]) -> Deferred[None]:
         removal = self.remove(stream)

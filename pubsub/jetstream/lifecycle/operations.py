@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
+from pubsub.jetstream.streams import protection
 from pubsub.jetstream.streams.config import ASYNC, FILE, StreamConfig
 from pubsub.jetstream.streams.rules import check_stream, check_update
 from pubsub.jetstream.usage import check_reservation, check_tier, count_reserved, release, reserve
@@ -51,6 +52,7 @@ def create_stream(
 
 def check_identical(known: StreamConfig, requested: StreamConfig) -> None:
     """Check that a request would create a stream as it exists."""
+    requested = protection.inherited(known, requested)
     if known != replace(requested, metadata=with_marks_of(known.metadata, requested.metadata)):
         raise ApiError(errors.STREAM_NAME_EXIST)
 
@@ -98,9 +100,12 @@ def update_stream(
     hosted = account.find(name)
     before = hosted.stream.config
     requested = replace(requested, metadata={**marks_of(before.metadata), **requested.metadata})
+    requested = protection.inherited(before, requested)
+    protection.check_setting(requested, account.level, before)
     config = yield from check_update(
         before, requested, *limits, pedantic=pedantic, find=account.config_of
     )
+    protection.check_change(before, config)
     _check_replicas(account, config)
     _check_compression(account, config)
     _check_limits(account, config)
@@ -180,6 +185,7 @@ def _place(
 ) -> Steps[Sequence[int]]:
     """Check a new stream, and choose its servers."""
     yield from account.homes.check_unique(config, is_restore)
+    protection.check_setting(config, account.level)
     if cluster is None:
         _check_compression(account, config)
     _check_replicas(account, config)

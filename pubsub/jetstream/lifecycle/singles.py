@@ -98,8 +98,8 @@ class SingleStreams:
             check_stored(stream, IStreamStore)
             if stream.config == INCOMPLETE:
                 self._log.warn(
-                    "Stream {account} > {stream} is removed: its restore or its deletion was "
-                    "interrupted",
+                    "Stream {account} > {stream} was removed because its restore or deletion was "
+                    "interrupted. If you were restoring it, repeat the restore",
                     account=name,
                     stream=stream.name,
                 )
@@ -186,6 +186,8 @@ class SingleStreams:
             self.serve(account, name)
             return failure
 
+        for stream in self.unserved.get(account, ()):
+            stream.check_deletion()
         names = [stream.name for stream in self.unserved.get(account, ())]
         return [self.of(account).delete(name).addErrback(kept, name) for name in names]
 

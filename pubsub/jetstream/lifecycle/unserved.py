@@ -22,6 +22,7 @@ from twisted.internet.defer import Deferred, ensureDeferred, succeed
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.store.interfaces import IMarkableStream
+from pubsub.jetstream.streams import protection
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
@@ -56,6 +57,11 @@ class UnservedStream:
     waiting: list[Deferred[None]] = field(default_factory=list)
     #: whether its deletion is under way, so that it must not start
     is_deleting: bool = False
+
+    def check_deletion(self) -> None:
+        """Raise ``ApiError`` if it is protected."""
+        if self.store is not None:
+            protection.check_stored_deletion(self.name, self.store.config)
 
 
 class UnservedStreams:

@@ -25,6 +25,7 @@ from pubsub.jetstream.replicas.balance import LeaderBalance
 from pubsub.jetstream.replicas.creation import FOUNDING
 from pubsub.jetstream.replicas.home import Home
 from pubsub.jetstream.replicas.scrub import Scrub
+from pubsub.jetstream.streams import protection
 from pubsub.jetstream.streams.config import MEMORY
 from pubsub.store_interfaces import StoreProblem
 
@@ -291,13 +292,16 @@ class Assignments:
             # fewer looks when it takes long, as it does for thousands of requests at once
             await deferLater(self.clock, max(_GLANCE, waited / 4))
 
-    async def delete(self, account: str, name: str) -> None:
+    async def delete(self, account: str, name: str, force: bool = False) -> None:
         """Delete a stream, wherever it is. Its account may be unknown."""
 
         def deletion(record: StreamRecord | None) -> Delete:
             if record is None:
                 raise ApiError(errors.STREAM_NOT_FOUND)
-            return Delete(account, name, record.created)
+            if not force:
+                protection.check_stored_deletion(name, record.config)
+            # With the version, an update that protects the stream meanwhile is a conflict.
+            return Delete(account, name, record.created, record.version)
 
         await self.meta.update(account, name, deletion)
         tombstones = {**self.meta.catalog.tombstones.get((account, name), {})}
@@ -318,7 +322,9 @@ class Assignments:
         """Delete all streams of an account, on all servers."""
 
         def delete_all(_: None) -> Deferred[Any]:
-            names = [*self.meta.catalog.account(account).records]
+            records = self.meta.catalog.account(account).records
+            for name in (names := [*records]):
+                protection.check_stored_deletion(name, records[name].config)
             deletions = [
                 ensureDeferred(self.delete(account, name)).addErrback(_is_gone) for name in names
             ]

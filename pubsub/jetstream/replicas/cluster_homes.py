@@ -277,10 +277,10 @@ class ClusterHomes(SharedCatalog):
 
     # existing streams
 
-    def delete(self, stream: str) -> Steps[Deferred[None]]:
+    def delete(self, stream: str, force: bool = False) -> Steps[Deferred[None]]:
         """Delete the record of a stream. Its servers delete the messages then."""
         yield from ()
-        return ensureDeferred(self.assignments.delete(self._account.name, stream))
+        return ensureDeferred(self.assignments.delete(self._account.name, stream, force))
 
     def scaled(self, stream: str) -> Deferred[None]:
         """Fires when a stream has its new number of replicas, or after a short time."""

@@ -18,6 +18,7 @@ from pubsub.jetstream.store.interfaces import NotCached
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.config import NEW, StreamConfig
 from pubsub.jetstream.streams.counters import Total, add_increment, check_increment
+from pubsub.jetstream.streams.protection import check_rollup
 from pubsub.jetstream.streams.schedules import check_schedule
 from pubsub.jetstream.streams.space import NewMessage
 from pubsub.store_interfaces import StoredMessage, StoreFailed
@@ -220,6 +221,7 @@ class Checks:
         if value.lower() not in (b"sub", b"all"):
             text = value.decode(errors="replace")
             raise ApiError(errors.STREAM_ROLLUP_FAILED, f'rollup value invalid: "{text}"')
+        check_rollup(config, value, subject)
 
 
 class Staging(Checks):

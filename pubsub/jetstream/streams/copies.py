@@ -14,6 +14,7 @@ from pubsub.jetstream.compiled import compiled_copies
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.counters import add_copied
 from pubsub.jetstream.streams.fetching import load_now
+from pubsub.jetstream.streams.protection import forbids_rollup
 from pubsub.jetstream.streams.timeline import Setback
 
 if TYPE_CHECKING:
@@ -57,6 +58,8 @@ class Copies:
         if stream.config.allow_msg_counter:
             headers, payload = add_copied(self._last_of, subject, headers, payload, given)
         allowed = self._allowed(given)
+        if (rollup := allowed.get(h.ROLLUP)) and forbids_rollup(stream.config, rollup, subject):
+            allowed = {**allowed, h.ROLLUP: b""}
         interest = self._intake.checks.limits(subject, headers, payload, allowed)
         return self._intake.keep(subject, headers, payload, time, allowed, interest=interest)
 

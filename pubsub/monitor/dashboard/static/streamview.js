@@ -21,7 +21,7 @@ const TABS = { messages: "Messages", consumers: "Consumers", sources: "Sources",
 const COUNTED = 10000;
 
 async function purge(stream, filter) {
-  let { state } = await api("STREAM.INFO", [stream]);
+  let { state, config } = await api("STREAM.INFO", [stream]);
   if (!state.messages) throw new Error(`${stream} has no messages`);
   let loss = `${several(state.messages, "message")} (${bytes(state.bytes)})`;
   if (filter && /[*>]/.test(checkSubject(filter, { wildcards: true })) && state.num_subjects > COUNTED) {
@@ -31,6 +31,9 @@ async function purge(stream, filter) {
     loss = `${several(Object.values(state.subjects ?? {}).reduce((sum, each) => sum + each, 0), "message")} on ${filter}`;
   }
   return confirmLoss(`Purge ${stream}?`, `This removes ${loss} from ${stream}. Messages after sequence ${state.last_seq} stay.`, "Purge", async () => {
+    // One new message would turn this into a partial purge, which a protected stream accepts.
+    const isWhole = config.metadata?.["pubsub.protected"] === "true" && (!filter || filter === ">" || config.subjects?.every((each) => each === filter));
+    if (isWhole) throw new Error(`${stream} is protected: first set its metadata pubsub.protected to "false"`);
     const { purged } = await api("STREAM.PURGE", [stream], { filter, seq: BigInt(state.last_seq) + 1n });
     return `Purged ${several(purged, "message")}`;
   });
