@@ -169,6 +169,8 @@ def _add_move(command: argparse.ArgumentParser) -> None:
     command.add_argument("--replicas", type=int, metavar="N", choices=range(1, 6), help=text)
     text = "drop each stream's placement (cluster and tags)"
     command.add_argument("--no-placement", action="store_true", help=text)
+    text = "succeed even if a consumer will repeat messages that it has acknowledged"
+    command.add_argument("--allow-redelivery", action="store_true", help=text)
     for side, title in (("from", "the source"), ("to", "the target")):
         text = f"Credentials can also be in PUBSUB_{side.upper()}_USER and _PASSWORD, or _TOKEN."
         add = command.add_argument_group(title, text).add_argument
@@ -190,7 +192,8 @@ def _move(options: argparse.Namespace) -> int:
     changes: dict[str, object] = {"placement": None} if options.no_placement else {}
     if options.replicas:
         changes["num_replicas"] = options.replicas
-    return 0 if move(source, target, options.streams, changes, options.mode or "") else _FAILED
+    mode, may_redeliver = options.mode or "", options.allow_redelivery
+    return 0 if move(source, target, options.streams, changes, mode, may_redeliver) else _FAILED
 
 
 def _complain(text: str) -> None:

@@ -135,7 +135,7 @@ def test_most_data_moves_before_the_clients_stop(site, move, kinds):
     assert order.index("ORDERS") < order.index("A_MIRROR") < order.index("ALL")
     assert move("old", "new") == (
         2,
-        output + "pubsub-admin: add --yes to go on without a question, or --dry-run\n",
+        output + "pubsub-admin: add --yes to skip the confirmation, or --dry-run\n",
     )
     assert not target.api("STREAM.NAMES")["streams"]
 
@@ -561,7 +561,8 @@ def test_contents_are_compared_however_soon_they_expire(site, move, monkeypatch)
 def test_a_declared_stream_is_a_target_until_it_has_had_a_message(site, move):
     (source,) = start(site, old="native")
     declared = (
-        "S { max_msgs: 9, consumers { c { max_deliver: 7 }, d {} } }, T { max_msgs: 1 }, U {}"
+        "S { max_msgs: 9, protected: true, consumers { c { max_deliver: 7 }, d {} } }, "
+        "T { max_msgs: 1 }, U {}"
     )
     site.start("new", "native", f"{site.jetstream('new')}{USERS}streams {{ {declared} }}")
     wait_for(lambda: not site.health("new"), "the declared streams")
@@ -578,6 +579,7 @@ def test_a_declared_stream_is_a_target_until_it_has_had_a_message(site, move):
         assert "its max_msgs becomes 9" in output
         assert "the same on both sides: 1." in output
     assert (target.api("CONSUMER.NAMES.S")["consumers"], take(target, "S")) == (["c", "d"], 2)
+    assert code(target.api("STREAM.DELETE.S")) == 10050
 
     def metadata():
         return [target.api(v)["config"]["metadata"] for v in ("STREAM.INFO.S", "CONSUMER.INFO.S.c")]
@@ -629,6 +631,8 @@ def test_a_cluster_moves_in_and_back(site, move, tmp_path):
     assert output.count("loses its delivery counts") == 4
     assert "ORDERS: its consumer c would repeat acknowledged messages" in output
     assert len(lines_with(move("old1", "new1", "--dry-run", *flags, login=login)[1], "keep")) == 5
+    status, output = move("old1", "new1", "--yes", "--allow-redelivery", *flags, login=login)
+    assert status == 0, output
     assert take(new, "SEALED") == 5
     for name in reversed(_NAMES):
         assert not code(old.api(f"STREAM.DELETE.{name}"))

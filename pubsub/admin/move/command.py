@@ -21,13 +21,23 @@ from pubsub.admin.move.comparison import StreamPair
 from pubsub.admin.move.consumers import DescribedConsumer, filters_of, unsaved_consumers
 from pubsub.admin.move.contents import first_mismatch
 from pubsub.admin.move.marks import CopyMark, save_mark
-from pubsub.admin.move.plan import COPY, REFUSE, REPLACE, UPDATE, MoveStep, chosen_names, make_plan
+from pubsub.admin.move.plan import (
+    COPY,
+    REFUSE,
+    REPLACE,
+    UPDATE,
+    MoveStep,
+    chosen_names,
+    local_origins,
+    make_plan,
+)
 from pubsub.admin.move.side import MoveFailed, connected
 from pubsub.admin.move.streams import as_declared, describe, own_config
 from pubsub.admin.move.update import NeedsWholeCopy, StreamUpdate, archive_prefix
 from pubsub.admin.move.way_back import StagedRestore
 from pubsub.errors import UsageError
 from pubsub.jetstream import errors
+from pubsub.jetstream.streams.protection import PROTECTED
 from pubsub.values.marks import MOVE_MARK, marks_of
 from pubsub.values.mqtt_streams import STATE_STREAM
 
@@ -46,6 +56,8 @@ _ATTEMPTS, _PAUSE = 3, 3.0
 _LEAST_SECONDS, _LEAST_RATE = 60.0, 2 * _MIB
 #: How often, and after how many seconds, to compare again what may be about to settle.
 _LOOKS, _SETTLING = 4, 0.25
+#: The streams that may wait for their replicas at a time. nats-server takes seconds for each.
+_SCALING = 16
 _HINTS = {
     errors.STREAM_REPLICAS_NOT_SUPPORTED.number: "; use --replicas 1",
     errors.CLUSTER_NO_PEERS.number: "; see --replicas and --no-placement",
@@ -75,9 +87,9 @@ def _print_plan(plan: Sequence[MoveStep]) -> None:
 
 def _is_confirmed() -> bool:
     if not sys.stdin.isatty():
-        raise UsageError("add --yes to go on without a question, or --dry-run")
+        raise UsageError("add --yes to skip the confirmation, or --dry-run")
     with suppress(EOFError):
-        return input("Go on? [y/N] ").strip().lower() in ("y", "yes")
+        return input("Continue? [y/N] ").strip().lower() in ("y", "yes")
     return False
 
 
@@ -91,6 +103,8 @@ class _Move:
         self._source, self._target, self._changes = source, target, changes
         self.faults: dict[str, str] = {}
         self._updates: dict[str, StreamUpdate] = {}
+        #: Transfers take turns, so that none stalls.
+        self._transfer = asyncio.Lock()
 
     async def _attempt(self, name: str, work: Callable[[], Awaitable[object]]) -> None:
         """Do something for a stream that has no fault yet, with retries."""
@@ -116,12 +130,40 @@ class _Move:
                 await self._attempt(step.name, partial(self._remove_copy, step.name))
         for step in updated:
             await self._attempt(step.name, partial(self._prepare, step.name))
-        for number, step in enumerate(ordered := [*reversed(updated), *copied], 1):
-            label = f"[{number}/{len(ordered)}] {step.name}"
-            work = self._update if step.action == UPDATE else self._copy
-            await self._attempt(step.name, partial(work, step, label))
-            if step.name in self.faults:
-                _print(f"{label}: {self.faults[step.name]}")
+        ordered = [*reversed(updated), *copied]
+        labelled = [(s, f"[{n}/{len(ordered)}] {s.name}") for n, s in enumerate(ordered, 1)]
+        if self._target.is_nats_server and self._target.is_clustered:
+            await self._take_overlapping(labelled)
+        else:
+            for step, label in labelled:
+                await self._take(step, label)
+
+    async def _take(self, step: MoveStep, label: str) -> None:
+        work = self._update if step.action == UPDATE else self._copy
+        await self._attempt(step.name, partial(work, step, label))
+        if step.name in self.faults:
+            _print(f"{label}: {self.faults[step.name]}")
+
+    async def _take_overlapping(self, steps: Sequence[tuple[MoveStep, str]]) -> None:
+        """Transfer streams while earlier ones get their replicas, but each after its origins."""
+        tasks: dict[str, asyncio.Task[None]] = {}
+        room = asyncio.Semaphore(_SCALING)
+
+        async def take(step: MoveStep, label: str, origins: list[asyncio.Task[None]]) -> None:
+            await asyncio.gather(*origins)
+            async with room:
+                await self._take(step, label)
+
+        for step, label in steps:
+            origins = [tasks[name] for name in local_origins(step) if name in tasks]
+            tasks[step.name] = asyncio.create_task(take(step, label, origins))
+        try:
+            await asyncio.gather(*tasks.values())
+        finally:
+            for task in tasks.values():
+                task.cancel()
+            # An aborted restore needs the connection to clean up.
+            await asyncio.gather(*tasks.values(), return_exceptions=True)
 
     def _may_pass(self, error: MoveFailed) -> bool:
         passing = (
@@ -153,11 +195,26 @@ class _Move:
             async with self._without_publishers(copy):
                 if (latest := await describe(self._target, name)) is None:
                     return stream
+                config = latest.config
                 if latest.state["last_seq"] != copy.state["last_seq"]:
                     latest.config = copy.config
                     await self._check_unused(stream, latest)
-                await self._target.api(f"STREAM.DELETE.{name}")
+                await self._delete(name, config)
         return stream
+
+    async def _delete(self, name: str, config: Fields) -> None:
+        """Delete an unused copy, even a protected one. That stays protected if this fails."""
+        update, metadata = f"STREAM.UPDATE.{name}", config.get("metadata") or {}
+        is_protected = metadata.get(PROTECTED) == "true" and not self._target.is_nats_server
+        try:
+            if is_protected:
+                ended = {"metadata": metadata | {PROTECTED: "false"}}
+                await self._target.api(update, **config | ended)
+            await self._target.api(f"STREAM.DELETE.{name}")
+        except BaseException:
+            if is_protected:
+                await self._target.api(update, **config)
+            raise
 
     async def _check_unused(self, stream: DescribedStream, copy: DescribedStream) -> None:
         use = await StreamPair(self._source, self._target, stream, copy).use()
@@ -188,7 +245,18 @@ class _Move:
             raise
 
     async def _copy(self, step: MoveStep, label: str) -> None:
-        source, target, began = self._source, self._target, time.monotonic()
+        async with self._transfer:
+            began = time.monotonic()
+            stream, mark, staged = await self._send(step, label)
+        if staged is not None:
+            await staged.complete()
+        await self._finish(step, stream, mark)
+        _print(f"{label}: copied in {time.monotonic() - began:.1f} s")
+
+    async def _send(
+        self, step: MoveStep, label: str
+    ) -> tuple[DescribedStream, CopyMark, StagedRestore | None]:
+        source, target, staged = self._source, self._target, None
         stream = await self._remove_copy(step.name)
         bar = ProgressBar(sys.stderr, stream.state["bytes"])
         bar.label = label
@@ -211,13 +279,12 @@ class _Move:
                 config = mark.added_to(config | self._changes)
                 if target.is_nats_server and target.has_archives:
                     staged = StagedRestore(target, stream, config, _time_for(stream))
-                    await staged.run(saved["state"], counted(data))
+                    await staged.send(saved["state"], counted(data))
                 else:
                     await target.restore(config, saved["state"], counted(data))
         finally:
             bar.clear()
-        await self._finish(step, stream, mark)
-        _print(f"{label}: copied in {time.monotonic() - began:.1f} s")
+        return stream, mark, staged
 
     async def _prepare(self, name: str) -> None:
         stream = await self._existing(self._source, name)
@@ -361,13 +428,17 @@ class _Move:
 
 
 async def _move(
-    endpoints: tuple[Endpoint, Endpoint], patterns: Sequence[str], changes: Fields, mode: str
+    endpoints: tuple[Endpoint, Endpoint],
+    patterns: Sequence[str],
+    changes: Fields,
+    mode: str,
+    may_redeliver: bool,
 ) -> bool:
     async with (
         connected("the source", endpoints[0]) as source,
         connected("the target", endpoints[1]) as target,
     ):
-        target.is_target = True
+        target.is_target, target.may_redeliver = True, may_redeliver
         target.has_mark_files = target.is_nats_server and not source.is_nats_server
         plan = await make_plan(source, target, patterns, changes)
         _print_plan(plan)
@@ -389,14 +460,20 @@ async def _move(
 
 
 def move(
-    source: Endpoint, target: Endpoint, patterns: Sequence[str], changes: Fields, mode: str
+    source: Endpoint,
+    target: Endpoint,
+    patterns: Sequence[str],
+    changes: Fields,
+    mode: str,
+    may_redeliver: bool = False,
 ) -> bool:
     """Return whether the target has all chosen streams as the source does, or would.
 
     :param patterns: choose the streams; all without any.
     :param changes: to the configuration of each stream.
     :param mode: ``"dry-run"``, ``"yes"``, or ``""`` for a question.
+    :param may_redeliver: accept consumers that will repeat acknowledged messages.
     """
     # at the end of each TLS connection, it warns of something that the client library does
     logging.getLogger("asyncio").setLevel(logging.ERROR)
-    return asyncio.run(_move((source, target), patterns, changes, mode))
+    return asyncio.run(_move((source, target), patterns, changes, mode, may_redeliver))

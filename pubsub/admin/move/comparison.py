@@ -137,8 +137,11 @@ class StreamPair:
             return text
         if ours["num_ack_pending"] and not theirs["num_ack_pending"] and found < wanted:
             wanted, is_exact = await DescribedConsumer(self.source, self.stream, name).restart()
-            if not is_exact:
-                return "would repeat acknowledged messages: let its workers finish those in flight"
+            if not (is_exact or self.target.may_redeliver):
+                return (
+                    f"would repeat acknowledged messages after sequence {wanted}: let its workers "
+                    "finish those in flight, also after a delayed NAK, or add --allow-redelivery"
+                )
         elif ours["num_ack_pending"] != theirs["num_ack_pending"]:
             return text
         elif self.target.is_nats_server and ours["num_pending"] and not theirs["num_pending"]:

@@ -22,7 +22,17 @@ from pubsub.values.mqtt_streams import STATE_STREAM
 if TYPE_CHECKING:
     from pubsub.admin.move.side import Fields, Side
 
-__all__ = ["COPY", "KEEP", "REFUSE", "REPLACE", "UPDATE", "MoveStep", "chosen_names", "make_plan"]
+__all__ = [
+    "COPY",
+    "KEEP",
+    "REFUSE",
+    "REPLACE",
+    "UPDATE",
+    "MoveStep",
+    "chosen_names",
+    "local_origins",
+    "make_plan",
+]
 
 COPY, UPDATE, REPLACE, KEEP, REFUSE = "copy", "update", "copy again", "keep", "leave out"
 
@@ -121,14 +131,15 @@ async def _losses(
         yield "the target restores it only if the source has backup_format: 2.9"
 
 
-def _local_origins(step: MoveStep) -> list[str]:
+def local_origins(step: MoveStep) -> list[str]:
+    """The names of its origins in the same account and domain."""
     origins = step.stream.origins if step.stream is not None else ()
     return [each["name"] for each in origins if not each.get("external")]
 
 
 def _in_order(steps: dict[str, MoveStep]) -> list[MoveStep]:
     """Origins first. Streams that are sources of each other stay in the order of their names."""
-    graph = {name: {*_local_origins(step)} & steps.keys() for name, step in steps.items()}
+    graph = {name: {*local_origins(step)} & steps.keys() for name, step in steps.items()}
     while True:
         try:
             return [steps[name] for name in TopologicalSorter(graph).static_order()]
@@ -173,7 +184,7 @@ def _takes_update(source: Side, stream: DescribedStream, copy: DescribedStream) 
 
 
 def _follow_origins(source: Side, step: MoveStep, steps: dict[str, MoveStep]) -> None:
-    for origin in filter(None, map(steps.get, _local_origins(step))):
+    for origin in filter(None, map(steps.get, local_origins(step))):
         if step.stream is None or step.copy is None or step.action not in (KEEP, UPDATE):
             return
         if origin.action == REPLACE:

@@ -71,6 +71,8 @@ class Side:
         self._batch: _Batch | None = None
         #: whether it is the target, and whether the marks of its copies are in files
         self.is_target = self.has_mark_files = False
+        #: whether its consumers may repeat messages that were acknowledged at the source
+        self.may_redeliver = False
         #: by stream: those whose files could not be written
         self.unsaved_marks: dict[str, CopyMark] = {}
         #: by stream: a state, and the sequences that it had then

@@ -65,6 +65,7 @@ class StagedRestore:
     ) -> None:
         self._target, self._stream, self._config, self._seconds = target, stream, config, seconds
         self._strips = bool(config.get("sources")) and stream.shows_positions
+        self._stages: list[Fields] = []
         #: the sources whose positions are in messages
         self._found: set[str] = set()
         #: by consumer: the leader that it was asked to take
@@ -76,18 +77,22 @@ class StagedRestore:
             if (count := each["config"].get("num_replicas", 0)) > 1
         }
 
-    async def run(self, state: Fields, chunks: AsyncIterator[bytes]) -> None:
-        """Return when the stream and its consumers have all their replicas."""
-        target, name, stages = self._target, self._stream.name, [self._config]
+    async def send(self, state: Fields, chunks: AsyncIterator[bytes]) -> None:
+        """Restore the stream with the configuration of the first stage."""
+        target, stages = self._target, [self._config]
         if self._config["num_replicas"] > 1 and target.is_clustered:
             if self._config["retention"] == "interest":
                 stages.insert(0, stages[0] | {"retention": "limits"})
             if "R1" in ((await target.api("INFO")).get("tiers") or ["R1"]):
                 stages.insert(0, stages[0] | {"num_replicas": 1})
         sources = {"sources": self._sources()} if self._config.get("sources") else {}
-        stages = [each | sources for each in stages]
+        self._stages = stages = [each | sources for each in stages]
         is_rewritten = self._scaled or self._strips
         await target.restore(stages[0], state, self._rewritten(chunks) if is_rewritten else chunks)
+
+    async def complete(self) -> None:
+        """Return when the stream and its consumers have all their replicas."""
+        target, name, stages = self._target, self._stream.name, self._stages
         copy = await self._settled(stages[0])
         if self._found:
             stages.append(self._config | {"sources": self._sources()})
