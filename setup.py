@@ -556,6 +556,8 @@ TEST = [
     "pytest-asyncio>=1.3",
     "uvicorn>=0.30",
     "uvloop>=0.21",
+    # with FastStream, the workers of examples/work_queue
+    "taskiq-nats>=0.7",
     # the manifest of examples/deploy
     "PyYAML>=6",
     # the pages of the manual

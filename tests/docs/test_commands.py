@@ -317,14 +317,21 @@ def stream_storage(blocks: list[str], start: Start) -> None:
 
 @session("docs/howto/back-up-streams.rst")
 def back_up_streams(blocks: list[str], start: Start) -> None:
-    save, restore = blocks
+    save, restore, save_account, restore_account, remove = blocks
     with start() as terminal:
-        terminal.type("pubsub-server -js -sd ./streams &")
+        terminal.write("queue.conf", "streams { JOBS { protected: true } }")
+        terminal.type("pubsub-server -js -sd ./streams -c queue.conf &")
         terminal.see(READY)
         terminal.run("nats stream add ORDERS --subjects 'orders.>' --defaults")
         terminal.run("nats pub --jetstream orders.new 'one tea'")
         terminal.run(save)
         terminal.run(restore)
+        terminal.run(save_account)
+        terminal.run("nats stream rm ORDERS --force")
+        terminal.run(f"{restore_account.strip()} || true")
+        terminal.see('stream "JOBS" exists already')
+        terminal.run(remove)
+        terminal.run(restore_account)
         terminal.run("nats stream get ORDERS 1")
         terminal.see("one tea")
 
