@@ -380,8 +380,8 @@ class ICompressingStore(IStore):
 
 
 class IAsyncStore(IStore):
-    """A store that can defer the syncs of individual streams. This is optional: without it, new
-    streams with ``persist_mode: async`` are refused."""
+    """A store that can defer the syncs of individual streams. This is optional: without it,
+    streams with ``persist_mode: async`` stay durable, and the log says so."""
 
     def defer_syncs(stream: IStreamStore) -> None:
         """Let the commits of a stream succeed as soon as they would survive a killed process. Sync

@@ -253,7 +253,7 @@ class JetStreamAccount:
             stores.defer_syncs(store)
             effect = "a power failure can lose its latest acknowledged messages"
         else:
-            # earlier releases have accepted such streams, and imports do
+            # Refusing the stream would break programs and backups that work with earlier releases.
             effect = "that has no effect in this store, which syncs all streams alike"
         text = "Stream {account} > {stream} has persist_mode async: {effect}"
         self._log.warn(text, account=self.name, stream=config.name, effect=effect)

@@ -11,7 +11,6 @@ import pytest
 from twisted.logger import capturedLogs, formatEvent
 from zope.interface.verify import verifyObject
 
-from pubsub.jetstream.lifecycle import operations
 from pubsub.jetstream.store.postgresql.store import DatabaseStore
 from pubsub.jetstream.store.sharded import ShardedStore
 from pubsub.jetstream.store.sqlite.store import SqliteStore
@@ -101,15 +100,9 @@ def test_closing_syncs_even_if_the_last_commit_fails() -> None:
 @pytest.mark.parametrize(
     "store", [example_store, lambda clock, path: SqliteStore(str(path), clock, Threads(clock))]
 )
-def test_other_stores_refuse_new_async_streams_and_keep_old_ones(
-    store: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_other_stores_warn_of_async_streams(store: Any, tmp_path: Path) -> None:
     world = World(files=lambda clock: store(clock, tmp_path))
-    assert "persist_mode" in world.request("STREAM.CREATE.S", ASYNC)["error"]["description"]
-    with monkeypatch.context() as patch:
-        # as in 0.3.0
-        patch.setattr(operations, "_check_persist_mode", lambda account, config: None)
-        world.stream(persist_mode="async")
+    world.stream(persist_mode="async")
     world.close()
     with capturedLogs() as events:
         world = World(files=lambda clock: store(clock, tmp_path))
