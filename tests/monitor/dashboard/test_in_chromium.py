@@ -149,7 +149,7 @@ def test_waiting_key_with_markup_is_text(tmp_path: Path, chromium: Chromium) -> 
         for _ in range(3):
             publish("S.<b>bold</b>", "")
         publish("$JS.API.CONSUMER.MSG.NEXT.S.c", {"batch": 3})
-        cell = "document.querySelector('tbody td:last-child')"
+        cell = "document.querySelector('tbody td:nth-child(7)')"
         chromium.wait(f"{cell}.title.endsWith('S.<b>bold</b>: 2 from sequence 2')")
         assert chromium.run(f"{cell}.textContent") == "1"
         assert chromium.run("document.querySelectorAll('tbody b').length") == 0
