@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
 from pubsub.jetstream.streams import protection
-from pubsub.jetstream.streams.config import ASYNC, FILE, StreamConfig
+from pubsub.jetstream.streams.config import FILE, StreamConfig
 from pubsub.jetstream.streams.rules import check_stream, check_update
 from pubsub.jetstream.usage import check_reservation, check_tier, count_reserved, release, reserve
 from pubsub.steps import awaited, difference
-from pubsub.store_interfaces import IAsyncStore, ICompressingStore, StoreFailed
+from pubsub.store_interfaces import ICompressingStore, StoreFailed
 from pubsub.values.marks import marks_of, with_marks_of
 from pubsub.wire.json_pieces import go_json_pieces
 
@@ -193,7 +193,6 @@ def _place(
     servers = account.homes.place(config, cluster)
     # in a cluster, only now is it known that the stream needs this server's store
     _check_compression(account, config)
-    _check_persist_mode(account, config)
     return servers
 
 
@@ -213,10 +212,4 @@ def _check_compression(account: JetStreamAccount, config: StreamConfig) -> None:
     able = ICompressingStore.providedBy(account.stores[config.storage])
     if config.compression != "none" and config.storage == FILE and not able:
         text = "this server's store does not support compression"
-        raise ApiError(errors.STREAM_INVALID_CONFIG, text)
-
-
-def _check_persist_mode(account: JetStreamAccount, config: StreamConfig) -> None:
-    if config.persist_mode == ASYNC and not IAsyncStore.providedBy(account.stores[FILE]):
-        text = "this server's store does not support persist_mode async"
         raise ApiError(errors.STREAM_INVALID_CONFIG, text)
