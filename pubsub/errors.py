@@ -167,8 +167,11 @@ _ESCAPES = {
 def go_quote(raw: bytes) -> str:
     """Return ``raw`` in double quotes, escaped exactly like Go's ``%q``, since clients compare the
     text."""
+    text = raw.decode("utf-8", "surrogateescape")
+    if text.isprintable():
+        return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
     out = []
-    for char in raw.decode("utf-8", "surrogateescape"):
+    for char in text:
         code = ord(char)
         if char in _ESCAPES:
             out.append(_ESCAPES[char])

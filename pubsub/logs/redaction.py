@@ -33,10 +33,9 @@ _JWT = r"(?<![A-Za-z0-9_-])eyJ[A-Za-z0-9_-]{8,}\.eyJ[A-Za-z0-9_-]+\.[A-Za-z0-9_-
 #: seeds of NKEYs: 58 characters of base32, or 61 for post-quantum keys
 _SEED = r"\bS[ACNOUXP][A-Z2-7]{56}(?:[A-Z2-7]{3})?\b"
 _SECRET_NAME = rf"(?i)(?:{_NAMES})\Z"
-#: a fast check whether any of the patterns above can match
-_SUSPECT = re.compile(
-    r"pass|token|jwt|sig|seed|secret|api_?key|://|eyJ|S[ACNOUXP][A-Z2-7]{56}", re.IGNORECASE
-)
+#: A fast check whether any of the patterns above can match a text, after ``casefold``: with
+#: ``re.IGNORECASE``, the search takes several times as long.
+_SUSPECT = re.compile(r"pass|token|jwt|sig|seed|secret|api_?key|://|eyj|s[acnouxp][a-z2-7]{56}")
 
 
 def is_secret_name(name: str) -> bool:
@@ -46,7 +45,8 @@ def is_secret_name(name: str) -> bool:
 
 def redact(text: str) -> str:
     """Replace everything in ``text`` that looks like a secret by :data:`REDACTED`."""
-    if _SUSPECT.search(text) is None:
+    # ``re.IGNORECASE`` also takes the Turkish forms of the letter i for it.
+    if _SUSPECT.search(text.casefold()) is None and "\u0130" not in text and "\u0131" not in text:
         return text
     text = re.sub(_NAMED, _blank_value, text)
     text = re.sub(_URL, f"{REDACTED}@", text)

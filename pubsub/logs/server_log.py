@@ -125,7 +125,8 @@ class ServerLog:
         if self._writer is None:
             self._destination.write(level, line)
         else:
-            self._writer.call(partial(self._destination.write, level, line), len(line))
+            write = partial(self._destination.write, level, line)
+            self._writer.call(write, len(line), is_trace=level is Level.TRC)
 
     def use_thread(self) -> None:
         """Write in a thread from now on. The process must not fork afterwards."""

@@ -2,6 +2,9 @@
 
 While the destination keeps up, the caller waits for its line: a process that is killed has logged
 what it has done. After a timeout, lines are queued without waiting until the thread has caught up.
+
+Trace lines are the exception. Each message has several, and a switch of threads costs more than a
+line, so the caller waits only when some have collected.
 """
 
 from __future__ import annotations
@@ -21,6 +24,8 @@ _TIMEOUT = 0.015
 _MOST = 8 * 2**20
 #: about the memory that a queued line takes beside its text
 _OVERHEAD = 300
+#: The number of trace lines that are queued without waiting; a killed process can lose them.
+_UNAWAITED = 32
 #: Seconds after which an idle thread ends: system calls are cheaper in a process without threads.
 _IDLE = 1.0
 
@@ -40,7 +45,9 @@ class LogWriter:
         self._size = self.dropped = 0
         self._is_running = self._is_behind = self._is_closed = False
 
-    def call(self, function: Callable[[], object], length: int = 0) -> None:
+    def call(
+        self, function: Callable[[], object], length: int = 0, *, is_trace: bool = False
+    ) -> None:
         """Queue a call. One that writes a line, of this length, may be dropped."""
         with self._changed:
             if length and (self.dropped or self._size > _MOST):
@@ -51,9 +58,12 @@ class LogWriter:
                 return
             self._queue.append((function, length + _OVERHEAD))
             self._size += length + _OVERHEAD
-            self._changed.notify_all()
-            if not self._is_behind:
-                self._is_behind = not self._changed.wait_for(lambda: not self._queue, _TIMEOUT)
+            queued = len(self._queue)
+            if queued == 1:
+                self._changed.notify_all()
+            if not self._is_behind and (not is_trace or queued > _UNAWAITED):
+                self._changed.wait_for(lambda: not self._queue, _TIMEOUT)
+                self._is_behind = len(self._queue) >= queued
 
     def close(self) -> None:
         """Wait for all calls; later ones are made at once."""

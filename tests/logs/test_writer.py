@@ -45,6 +45,21 @@ def test_lines_wait_for_a_frozen_disk_and_the_dropped_ones_are_counted(
     ]
 
 
+def test_trace_lines_are_awaited_together(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(writer, "_TIMEOUT", 600)
+    stream = Frozen()
+    log, logger = logging_to(stream, trace=True)
+    log.use_thread()
+    for number in range(200):
+        if number == writer._UNAWAITED:
+            stream.thawed.set()
+        logger.debug("{number}", number=number, trace=True)
+        assert stream.getvalue().count("\n") > number - writer._UNAWAITED
+    logger.info("last")
+    assert shown(stream.getvalue()) == [*(f"[TRC] {n}" for n in range(200)), "[INF] last"]
+    log.close()
+
+
 @pytest.mark.parametrize("idle", [0, 60])
 def test_a_sound_disk_has_each_line_at_once(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, idle: float
