@@ -126,3 +126,26 @@ def acknowledged_runs(seqs not None):
     if last:
         found.append(first | (last - first) << MORE_ACKNOWLEDGED)
     return found
+
+
+def pack_ranges(seqs not None):
+    """Encode sequences as the payload of REMOVED; see ``store/files/records.py``."""
+    cdef list ordered = sorted(seqs)
+    cdef bytearray packed = bytearray(16 * len(ordered))
+    cdef unsigned char* data = packed
+    cdef size_t end = 0
+    cdef uint64_t last = 0
+    cdef uint64_t seq
+    for seq in ordered:
+        if not end or seq != last + 1:
+            write_little(data + end, seq)
+            end += 16
+        write_little(data + end - 8, seq)
+        last = seq
+    return data[:end]
+
+
+cdef inline void write_little(unsigned char* out, uint64_t number) noexcept:
+    cdef int i
+    for i in range(8):
+        out[i] = <unsigned char>(number >> 8 * i)

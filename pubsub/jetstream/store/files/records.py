@@ -38,9 +38,10 @@ from __future__ import annotations
 import re
 import struct
 from collections.abc import Iterable, Iterator
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 from zlib import crc32
 
+from pubsub.jetstream.extensions import COMPILED
 from pubsub.wire.crc32 import crc32 as crc32_of_group
 
 __all__ = [
@@ -278,6 +279,10 @@ def pack_ranges(seqs: Iterable[int]) -> bytes:
         else:
             ends += (seq, seq)
     return struct.pack(f"<{len(ends)}Q", *ends)
+
+
+if COMPILED and not TYPE_CHECKING:
+    pass
 
 
 def pack_pairs(ranges: Iterable[tuple[int, int]]) -> bytes:

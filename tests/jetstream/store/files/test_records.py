@@ -110,3 +110,11 @@ def test_ranges_are_decoded_to_the_same(seqs: set[int]) -> None:
     ranges = [*records.unpack_ranges(records.pack_ranges(seqs))]
     assert [seq for first, last in ranges for seq in range(first, last + 1)] == sorted(seqs)
     assert records.pack_pairs(ranges) == records.pack_ranges(seqs)
+
+
+@pytest.mark.parametrize(
+    "ranges", [[], [(1, 1)], [(1, 3), (5, 5), (2**32 - 1, 2**32), (2**64 - 2, 2**64 - 1)]]
+)
+def test_consecutive_removals_become_ranges(ranges: list[tuple[int, int]]) -> None:
+    seqs = [seq for first, last in ranges for seq in range(first, last + 1)]
+    assert [*records.unpack_ranges(records.pack_ranges(reversed(seqs)))] == ranges
