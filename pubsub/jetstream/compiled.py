@@ -40,7 +40,7 @@ _UNLIMITED = 2**62
 def compiled_intake(intake: Intake, stream: StreamContext, head: bytes) -> Any:
     """The compiled intake for the ordinary messages of a stream; ``None`` if it cannot be used."""
     config = stream.config
-    if not COMPILED or config.sealed or config.allow_msg_counter or intake.varies:
+    if not COMPILED or config.sealed or intake.varies:
         return None
     link = compiled_link(stream)
     if link is None:

@@ -1,5 +1,10 @@
 # cython: language_level=3
-from libc.stdint cimport uint64_t
+from libc.stdint cimport int64_t, uint64_t
+
+# The value of a header; its length is 0 if the header is missing.
+cdef struct HeaderValue:
+    const char* text
+    int length
 
 # The instructions in a publisher's headers. A length or flag of 0 stands for a missing header.
 cdef struct Wishes:
@@ -23,5 +28,13 @@ cdef struct Wishes:
     bint commits
     # whether there are instructions that do not concern the batch
     bint others
+    bint is_marker
+    HeaderValue ttl
+    # the pattern of a schedule, and the subject of its messages
+    HeaderValue schedule
+    HeaderValue target
+    # what the message adds to a counter: at most 18 digits
+    bint has_increment
+    int64_t increment
 
 cdef bint read_wishes(const char* block, int length, Wishes* wishes) noexcept nogil

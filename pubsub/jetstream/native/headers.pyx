@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Parses the most frequent headers for streams: the compiled version of ``streams/headers.py``."""
 
-from libc.stdint cimport uint64_t
+from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memchr, memcmp, memset
 
 cdef enum:
@@ -45,6 +45,26 @@ cdef bint number_of(const char* value, int length, uint64_t* number) noexcept no
         if not c'0' <= value[i] <= c'9':
             return False
         number[0] = number[0] * 10 + (value[i] - c'0')
+    return True
+
+
+cdef bint read_value(const char* text, int length, HeaderValue* value) noexcept nogil:
+    """Keep a value; return whether it is the first of its name, and not empty."""
+    if value.length:
+        return False
+    value.text = text
+    value.length = length
+    return length > 0
+
+
+cdef bint read_increment(const char* value, int length, Wishes* wishes) noexcept nogil:
+    """Parse a number that may have a sign; return whether it is the first one, and valid."""
+    cdef uint64_t number
+    cdef int sign = length > 0 and (value[0] == c'+' or value[0] == c'-')
+    if wishes.has_increment or not number_of(value + sign, length - sign, &number):
+        return False
+    wishes.has_increment = True
+    wishes.increment = -<int64_t>number if value[0] == c'-' else <int64_t>number
     return True
 
 
@@ -127,4 +147,13 @@ cdef bint read_wish(
             return False
         wishes.has_last_subject_seq = True
         return number_of(value, length, &wishes.last_subject_seq)
-    return False
+    if has_name(line, colon, b"Nats-TTL", 8):
+        return read_value(value, length, &wishes.ttl)
+    if has_name(line, colon, b"Nats-Schedule", 13):
+        return read_value(value, length, &wishes.schedule)
+    if has_name(line, colon, b"Nats-Schedule-Target", 20):
+        return read_value(value, length, &wishes.target)
+    if has_name(line, colon, b"Nats-Incr", 9):
+        return read_increment(value, length, wishes)
+    wishes.is_marker = has_name(line, colon, b"Nats-Marker-Reason", 18)
+    return wishes.is_marker

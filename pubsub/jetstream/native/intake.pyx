@@ -6,17 +6,22 @@ unusual headers, and those that exceed a limit. Both use the same index and the 
 a sequence of ordinary messages; during a run, this object holds some fields of the index and the
 log.
 
+Limits and rollups remove messages only at the end of a run. So a message that depends on the last
+one of its subject needs a new run if that one may have to go.
+
 This is one file because all steps of a run share those fields, without a call between modules.
 """
 
+from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import render_moment
 from pubsub.jetstream.streams.config import INTEREST, NEW
-from pubsub.jetstream.streams.headers import MSG_ID
+from pubsub.jetstream.streams.headers import MSG_ID, read_ttl
+from pubsub.jetstream.streams.schedules import first_firing, is_target
 
 from cpython.array cimport array, resize_smart
 from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_Resize
 from libc.stdint cimport int64_t, uint32_t, uint64_t
-from libc.string cimport memchr, memcmp, memcpy
+from libc.string cimport memchr, memcmp, memcpy, memset
 
 from pubsub.jetstream.native.answers cimport PackedAnswers
 from pubsub.jetstream.native.atomic_batches cimport AtomicTail
@@ -47,6 +52,20 @@ cdef enum:
     KEPT = 65536
     # The most messages that an ordinary rollup replaces. A bucket keeps at most 64 for a key.
     REPLACED = 64
+    # The most counters whose totals are cached: 1 MiB.
+    COUNTERS = 65536
+    # A TTL of up to this many characters is parsed in microseconds.
+    SHORT_TTL = 12
+
+# Any increment of ``Wishes`` can be added to a total up to this one without an overflow.
+cdef int64_t LARGEST_TOTAL = 8_000_000_000_000_000_000
+cdef bytes ROLLUP_END = b"Nats-Rollup: sub\r\n\r\n"
+
+
+# The total in the message with a sequence. It needs no update when that message is removed.
+cdef struct Total:
+    uint64_t seq
+    int64_t value
 
 
 # Whether a stream exceeds ``max_bytes``; that or ``max_msgs``; and ``max_msgs_per_subject``.
@@ -59,6 +78,21 @@ cdef struct Reached:
 cdef inline dict given_of(message):
     """The instructions in the headers of a ``WaitingMessage``, which is a tuple of four."""
     return (<tuple>message)[3]
+
+
+cdef inline bint has_effects(Wishes* wishes) noexcept:
+    """Whether the headers have more than conditions, an id and a batch."""
+    return (
+        wishes.rolls_up or wishes.has_increment or wishes.ttl.length or wishes.schedule.length
+        or wishes.target.length or wishes.is_marker
+    )
+
+
+cdef inline bint is_storable(Record* record) noexcept:
+    return (
+        <size_t>record.slen + record.hlen + record.plen <= LARGEST
+        and record.slen <= MAX_SUBJECT and record.hlen <= MAX_HEADERS
+    )
 
 
 cdef inline int append_number(array numbers, uint64_t number) except -1:
@@ -132,11 +166,26 @@ cdef class CompiledIntake:
     cdef uint32_t hashes[AHEAD]
     cdef FastTail batches
     cdef AtomicTail waiting
-    # the headers and the payload of a message of an atomic batch
+    # the headers and the payload of a message that is changed, or belongs to an atomic batch
     cdef bytearray text
     # whether messages can be schedules
     cdef bint scheduled
     cdef object schedules
+    # the sequences and first times of the run's schedules, by subject
+    cdef dict planned
+    # the first times of the patterns in this turn, and its valid targets
+    cdef dict firings
+    cdef set targets
+    # whether Python code has parsed a header since the clock was read, which can take long
+    cdef bint has_parsed
+    # the shortest TTL that is stored unchanged, None if TTLs are not allowed
+    cdef object shortest_ttl
+    # the sequences and TTLs of the run's messages that have one
+    cdef list ttls
+    # a ``Total`` for each slot of the subject table; None unless the messages are counters
+    cdef bytearray totals
+    # the total of the current message
+    cdef int64_t total
     # the id of the last message of the run
     cdef bytes last_id
     cdef bytes name
@@ -168,6 +217,12 @@ cdef class CompiledIntake:
         self.waiting = AtomicTail(intake.atomic_batches, stream.account.open_batches)
         self.text = bytearray()
         self.scheduled = config.allow_msg_schedules
+        self.planned = {}
+        self.firings = {}
+        self.targets = set()
+        self.shortest_ttl = intake.expiry.shortest_ttl if config.allow_msg_ttl else None
+        self.ttls = []
+        self.totals = bytearray() if config.allow_msg_counter else None
 
     def store_all(self, MessageBatch messages not None, uint64_t now, double end):
         """Store the first messages of a batch, and remove them from it.
@@ -207,7 +262,7 @@ cdef class CompiledIntake:
                     if fast:
                         self.batches.stored(self.index.last_seq)
                     elif entry.rlen:
-                        answers.add(reply, entry.rlen, self.index.last_seq, NULL, 0)
+                        self.acknowledge(answers, reply, entry.rlen)
                     if self.full and (
                         self.max_msgs_per_subject >= 0 or self.republisher is not None
                     ):
@@ -215,8 +270,10 @@ cdef class CompiledIntake:
                         # republished message names the previous one of its subject.
                         self.end_run()
                     stored += 1
-                    if stored % TOGETHER == 0 and seconds() >= end:
-                        break
+                    if stored % TOGETHER == 0 or self.has_parsed:
+                        self.has_parsed = False
+                        if seconds() >= end:
+                            break
                 else:
                     self.end_run()
                     self.batches.release()
@@ -230,8 +287,46 @@ cdef class CompiledIntake:
             self.end_run()
             self.batches.release()
             self.waiting.release()
-            self.forget_duplicates()
+            self.end_turn()
         return answers
+
+    def store_markers(self, list subjects not None, bytes headers not None, uint64_t now):
+        """Store a delete marker on each subject, up to the first that is not ordinary; return the
+        number of stored ones."""
+        cdef Py_ssize_t count = 0
+        cdef Record record
+        cdef Wishes wishes
+        self.now = now
+        self.load_state()
+        try:
+            for subject in subjects:
+                if not (
+                    self.load((subject, headers, b""), &record) and self.fits(&record)
+                    and read_wishes(headers, record.hlen, &wishes)
+                    and self.append_record(&record, &wishes, record.hlen, 0, False)
+                ):
+                    break
+                count += 1
+        finally:
+            self.end_run()
+            self.end_turn()
+        return count
+
+    cdef int acknowledge(self, PackedAnswers answers, const char* reply, int length) except -1:
+        """Add the answer for the last message."""
+        if self.totals is None:
+            return answers.add(reply, length, self.index.last_seq, NULL, 0)
+        cdef bytes text = b'%b%d,"val":"%d"}' % (self.head, self.index.last_seq, self.total)
+        return answers.add(reply, length, 0, text, len(text))
+
+    cdef int end_turn(self) except -1:
+        """Drop what is valid or useful only in this turn."""
+        self.forget_duplicates()
+        self.firings.clear()
+        self.targets.clear()
+        if len(self.text) > KEPT:
+            self.text = bytearray()
+        return 0
 
     cdef int load_state(self) except -1:
         """Read what may have changed since the last turn."""
@@ -312,6 +407,12 @@ cdef class CompiledIntake:
             rolled = None
             if self.rolled:
                 rolled, self.rolled = self.rolled, {}
+            if self.ttls:
+                ttls, self.ttls = self.ttls, []
+                self.intake.expiry.add_all(ttls, self.now)
+            if self.planned:
+                planned, self.planned = self.planned, {}
+                self.intake.scheduler.set_all(planned)
             self.intake.run_stored(self.last_id, crowded, self.full)
             if rolled is not None:
                 # that module needs to know whether this one can be imported
@@ -374,8 +475,16 @@ cdef class CompiledIntake:
         # the intake handles subjects with wildcards
         return not wishes.has_last_subject_seq or (
             wishes.last_subject_seq == (0 if known == NULL else known.last)
+            and not self.exceeds_limits()
             and memchr(record.subject, c'*', record.slen) == NULL
             and memchr(record.subject, c'>', record.slen) == NULL
+        )
+
+    cdef inline bint exceeds_limits(self) noexcept:
+        """Whether the oldest messages have yet to be removed."""
+        return not self.refuses and (
+            0 <= self.max_msgs < <int64_t>self.index.messages
+            or 0 <= self.max_bytes < <int64_t>self.index.size
         )
 
     cdef bint read(self, Entry* entry, Record* record, Wishes* wishes) except -1:
@@ -385,11 +494,14 @@ cdef class CompiledIntake:
         record.headers = record.subject + entry.slen + entry.rlen
         record.hlen = entry.hlen
         record.plen = entry.plen
-        if not self.is_small(record):
-            return False
-        if self.max_msg_size >= 0 and record.hlen + <int64_t>record.plen > self.max_msg_size:
-            return False
-        return read_wishes(record.headers, record.hlen, wishes)
+        return (
+            self.is_small(record) and self.fits(record)
+            and read_wishes(record.headers, record.hlen, wishes)
+        )
+
+    cdef inline bint fits(self, Record* record) noexcept:
+        """Whether a message is within ``max_msg_size``."""
+        return self.max_msg_size < 0 or record.hlen + <int64_t>record.plen <= self.max_msg_size
 
     cdef bint is_small(self, Record* record) except -1:
         """Convert the subject of a message; return whether a record can store the message."""
@@ -398,10 +510,7 @@ cdef class CompiledIntake:
             self.convert(record.subject, record.slen)
             record.subject = self.subject
             record.slen = <int>len(self.subject)
-        return (
-            <size_t>record.slen + record.hlen + record.plen <= LARGEST
-            and record.slen <= MAX_SUBJECT and record.hlen <= MAX_HEADERS
-        )
+        return is_storable(record)
 
     cdef bint append(self, Entry* entry, size_t left, uint32_t h, bint fast) except -1:
         """Store a message if it is ordinary, or keep it for its batch; return whether it is done.
@@ -411,30 +520,51 @@ cdef class CompiledIntake:
         :param fast: whether it belongs to a fast batch.
         """
         cdef size_t counted
-        cdef Subject* known
         cdef Wishes wishes
-        cdef bytes message_id = b""
         cdef Record record
-        cdef Reached limits
         if not self.read(entry, &record, &wishes):
             return False
         if wishes.batch_id != NULL or wishes.has_batch_number or wishes.commits:
-            if wishes.rolls_up:
+            if has_effects(&wishes) or self.totals is not None:
                 return False
             record.slen = entry.slen
             counted = self.log.counted(&record)
             return <int64_t>counted <= self.free_space and self.waiting.keep(entry, &wishes)
+        return self.append_record(&record, &wishes, left, h, fast)
+
+    cdef inline bint append_record(
+        self, Record* record, Wishes* wishes, size_t left, uint32_t h, bint fast
+    ) except -1:
+        """Store a single message if it is ordinary; return whether it is."""
+        cdef size_t counted
+        cdef Subject* known
+        cdef bytes message_id = b""
+        cdef Reached limits
+        ttl = firing = None
+        if wishes.ttl.length and (ttl := self.find_ttl(wishes)) is None:
+            return False
+        if wishes.schedule.length or wishes.target.length:
+            if (firing := self.prepare_schedule(record, wishes)) is None:
+                return False
         if wishes.message_id_length:
             message_id = wishes.message_id[:wishes.message_id_length]
+            if self.known_ids is None and not self.stream.ids.are_used:
+                # The first id adds a record to the log, unless an earlier check refuses it.
+                return False
             if not self.is_new(message_id):
                 return False
+        if self.needs_new_run(record, wishes):
+            self.end_run()
         if not self.running:
             self.begin_run(left)
-        counted = self.log.counted(&record)
+        known = self.index.find(record.subject, record.slen, h if self.transform is None else 0)
+        if wishes.has_increment or self.totals is not None:
+            if fast or not self.add_increment(record, wishes, known):
+                return False
+        counted = self.log.counted(record)
         if <int64_t>(self.index.size + counted) > self.ceiling:
             return False
-        known = self.index.find(record.subject, record.slen, h if self.transform is None else 0)
-        if self.ends_schedule(known):
+        if firing is None and self.ends_schedule(known):
             return False
         limits = self.reached(counted, known)
         # in a fast batch, a message must not replace an older one of its subject
@@ -443,16 +573,31 @@ cdef class CompiledIntake:
             or (fast and limits.any)
         ):
             return False
-        if record.hlen and not self.is_fulfilled(&record, &wishes, known):
+        if record.hlen and not self.is_fulfilled(record, wishes, known):
             return False
-        if self.wanted is not None and not self.is_wanted(&record):
+        if self.wanted is not None and not self.is_wanted(record):
             return False
         if (wishes.rolls_up or self.rolled) and (
-            fast or limits.any or not self.follow_rollups(&record, wishes.rolls_up, known)
+            fast or limits.any or not self.follow_rollups(record, wishes.rolls_up, known)
         ):
             return False
-        self.put(&record, known, counted, limits, message_id)
+        self.put(record, known, counted, limits, message_id)
+        if ttl is not None:
+            self.ttls.append((record.seq, ttl))
+        if firing is not None:
+            self.planned[record.subject[:record.slen]] = record.seq, firing
+        if wishes.has_increment:
+            self.cache_total(self.index.recent, self.total)
         return True
+
+    cdef inline bint needs_new_run(self, Record* record, Wishes* wishes) except -1:
+        """Whether a message depends on the work at the end of the run, or that is much already."""
+        if self.full and (wishes.has_last_subject_seq or wishes.has_increment):
+            return True
+        if self.scheduled and self.planned:
+            if len(self.planned) >= TOGETHER or record.subject[:record.slen] in self.planned:
+                return True
+        return len(self.ttls) >= TOGETHER
 
     cdef bint follow_rollups(self, Record* record, bint rolls_up, Subject* known) except -1:
         """Note the rollup of a message, if it has one; return whether that is ordinary, and the
@@ -532,6 +677,107 @@ cdef class CompiledIntake:
             self.ids.append(message_id)
         return 0
 
+    # TTLs, schedules and counters
+
+    cdef object find_ttl(self, Wishes* wishes):
+        """The result of ``read_ttl`` for a message; None if its TTL is not ordinary."""
+        if self.shortest_ttl is None:
+            return None
+        try:
+            ttl = read_ttl(wishes.ttl.text[:wishes.ttl.length])
+        except ApiError:
+            return None
+        self.has_parsed |= wishes.ttl.length > SHORT_TTL
+        return ttl if ttl < 0 or ttl >= self.shortest_ttl else None
+
+    cdef object prepare_schedule(self, Record* record, Wishes* wishes):
+        """Add the rollup to a schedule; return its first time, None if it is not ordinary."""
+        # The first schedule also adds the scheduler's record to the log.
+        if not (self.schedules and wishes.schedule.length and wishes.target.length):
+            return None
+        cdef bytes pattern = wishes.schedule.text[:wishes.schedule.length]
+        cdef bytes target = wishes.target.text[:wishes.target.length]
+        if target == record.subject[:record.slen]:
+            return None
+        if target not in self.targets:
+            self.has_parsed = True
+            if not is_target(target, self.stream):
+                return None
+            self.targets.add(target)
+        if pattern not in self.firings:
+            self.has_parsed = True
+            self.firings[pattern] = first_firing(pattern, self.now)
+        if not wishes.rolls_up:
+            wishes.rolls_up = True
+            # The headers have at least the line of the pattern.
+            self.splice(record, record.hlen - 2, ROLLUP_END)
+            record.hlen += <int>len(ROLLUP_END) - 2
+        return self.firings[pattern] if is_storable(record) and self.fits(record) else None
+
+    cdef int splice(self, Record* record, size_t kept, bytes added) except -1:
+        """Copy a published message to ``text``, with other bytes after the first of its headers.
+        The caller corrects the lengths."""
+        cdef size_t size = kept + len(added) + record.plen
+        if size > <size_t>len(self.text):
+            PyByteArray_Resize(self.text, size)
+        cdef char* text = PyByteArray_AS_STRING(self.text)
+        memcpy(text, record.headers, kept)
+        memcpy(text + kept, <const char*>added, len(added))
+        memcpy(text + kept + len(added), record.headers + record.hlen, record.plen)
+        record.headers = text
+        return 0
+
+    cdef bint add_increment(self, Record* record, Wishes* wishes, Subject* known) except -1:
+        """Make the new total the payload of a message; return whether that is an ordinary
+        increment of a new or cached counter."""
+        cdef Total* before
+        if self.totals is None or not wishes.has_increment or record.plen or self.exceeds_limits():
+            return False
+        if (
+            wishes.rolls_up or wishes.stream_length or wishes.has_last_seq
+            or wishes.has_last_subject_seq
+        ):
+            return False
+        self.total = wishes.increment
+        if known != NULL:
+            before = self.total_of(known)
+            if before.seq != known.last:
+                return False
+            self.total += before.value
+        cdef bytes payload = b'{"val":"%d"}' % self.total
+        self.splice(record, record.hlen, payload)
+        record.plen = <int>len(payload)
+        return -LARGEST_TOTAL <= self.total <= LARGEST_TOTAL and self.fits(record)
+
+    cdef Total* total_of(self, Subject* known) except NULL:
+        """The place of a counter in the cache, until the next call. Another one may have it."""
+        cdef size_t end = (known.slot % COUNTERS + 1) * sizeof(Total)
+        cdef size_t size = len(self.totals)
+        if end > size:
+            PyByteArray_Resize(self.totals, end)
+            memset(PyByteArray_AS_STRING(self.totals) + size, 0, end - size)
+        return <Total*>(PyByteArray_AS_STRING(self.totals) + end) - 1
+
+    cdef int cache_total(self, Subject* known, int64_t value) except -1:
+        cdef Total* total = self.total_of(known)
+        total.seq = known.last
+        total.value = value
+        return 0
+
+    def total_stored(self, bytes subject not None, uint64_t seq, value):
+        """The intake has stored a total that has no sources."""
+        cdef SubjectTable subjects = self.store._index.table
+        cdef Subject* known
+        if abs(value) <= LARGEST_TOTAL:
+            known = subjects.find(subject, len(subject), 0)
+            if known != NULL and known.last == seq:
+                self.cache_total(known, value)
+
+    def revert(self):
+        """Forget the totals: the store has lost messages, and uses their sequences again."""
+        if self.totals is not None:
+            self.totals = bytearray()
+
     # atomic batches
 
     def store_together(self, list messages not None, uint64_t now=0):
@@ -540,6 +786,8 @@ cdef class CompiledIntake:
         :param messages: each a ``WaitingMessage``.
         :param now: nanoseconds since 1970; by default the time of the last turn.
         """
+        if self.totals is not None:
+            return False
         # the intake also calls this outside of ``store_all``, for a message that had to wait
         if now:
             self.now = now
@@ -563,9 +811,7 @@ cdef class CompiledIntake:
                 finally:
                     self.write_back()
             self.finish_run()
-        self.forget_duplicates()
-        if len(self.text) > KEPT:
-            self.text = bytearray()
+        self.end_turn()
         return size > 0
 
     cdef Py_ssize_t check_together(self, list messages) except -1:
@@ -651,7 +897,7 @@ cdef class CompiledIntake:
         cdef bytes message_id
         if self.scheduled or not read_wishes(record.headers, record.hlen, &wishes):
             return False
-        if wishes.rolls_up:
+        if has_effects(&wishes):
             return False
         if wishes.message_id_length:
             message_id = wishes.message_id[:wishes.message_id_length]

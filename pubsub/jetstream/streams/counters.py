@@ -23,9 +23,9 @@ from pubsub.store_interfaces import StoredMessage, StoreFailed
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.config import StreamConfig
 
-__all__ = ["Total", "add_copied", "add_increment", "check_increment", "read_total"]
+__all__ = ["SOURCES", "Total", "add_copied", "add_increment", "check_increment", "read_total"]
 
-_SOURCES = b"Nats-Counter-Sources"
+SOURCES = b"Nats-Counter-Sources"
 #: Python converts up to 4,300 digits. Sums of shorter numbers do not become that long.
 _INCREMENT = re.compile(rb"[+-]?[0-9]{1,4000}")
 _TOTAL = re.compile(r"[+-]?[0-9]{1,4300}")
@@ -79,7 +79,7 @@ def read_total(last_of: _LastOf, subject: bytes) -> Total:
         if last is None:
             return Total(0, {})
         value = _read_value(last.payload)
-        sources = h.read_headers(last.headers).get(_SOURCES)
+        sources = h.read_headers(last.headers).get(SOURCES)
         origins: Any = decode(sources) if sources else {}
     except (InvalidJson, StoreFailed):
         raise ApiError(errors.MESSAGE_COUNTER_BROKEN) from None
@@ -150,9 +150,9 @@ def add_copied(
 
 
 def _add(total: Total, added: int, headers: bytes) -> tuple[bytes, bytes, Total]:
-    total = total._replace(value=total.value + added)
+    total = Total(total.value + added, total.origins)
     if total.origins:
         # in the order of nats-server
         ordered = {name: dict(sorted(each.items())) for name, each in sorted(total.origins.items())}
-        headers = h.set_header(headers, _SOURCES, go_json(ordered))
+        headers = h.set_header(headers, SOURCES, go_json(ordered))
     return headers, b'{"val":"%d"}' % total.value, total

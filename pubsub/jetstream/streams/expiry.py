@@ -11,12 +11,13 @@ from __future__ import annotations
 
 import heapq
 from bisect import bisect_left
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from itertools import repeat
 from typing import TYPE_CHECKING
 
 from pubsub.config.durations import format_duration
 from pubsub.jetstream.streams import headers as h
+from pubsub.jetstream.streams.config import NEW
 from pubsub.jetstream.streams.context import BY_LIMITS
 from pubsub.jetstream.streams.fetching import NotCached, first_time, retrying, time_now
 from pubsub.jetstream.streams.notes import MessageTtls
@@ -48,8 +49,8 @@ _FAR_BEHIND = 5 * _SECOND
 #: messages, so it gets time to be corrected.
 _DOUBT = 60.0
 
-#: stores a marker in place of the last message of a subject: subject, headers
-Mark = Callable[[bytes, bytes], object]
+#: replaces the last messages of subjects by markers: the subjects by sequence, and the headers
+Mark = Callable[[Mapping[int, bytes], bytes], object]
 
 
 class Expiry:
@@ -61,6 +62,8 @@ class Expiry:
     def __init__(self, stream: StreamContext, mark: Mark) -> None:
         self._stream = stream
         self._mark = mark
+        #: the subjects of expired messages that markers replace in this step, by sequence
+        self._unmarked: dict[int, bytes] = {}
         self._timer: IDelayedCall | None = None
         self.ttls = MessageTtls()
         #: by the start of a span: all its messages before this one are removed or kept
@@ -191,25 +194,48 @@ class Expiry:
 
     # the timer
 
+    @property
+    def shortest_ttl(self) -> int:
+        """The shortest TTL that :meth:`prolonged` does not change."""
+        config = self._stream.config
+        marker_ttl = 0 if config.max_msgs_per_subject == 1 else config.subject_delete_marker_ttl
+        return max(marker_ttl // _SECOND, 1) * _SECOND
+
     def prolonged(self, headers: bytes, ttl: int) -> tuple[bytes, int]:
         """Return the headers and the TTL with which to store a message that has a TTL.
 
         A message must not expire before an earlier marker of its subject, or it would leave none of
         its own. The longer TTL is written to the header, from which a start reads it.
         """
-        config = self._stream.config
-        seconds = config.subject_delete_marker_ttl // _SECOND
-        if ttl >= seconds * _SECOND or config.max_msgs_per_subject == 1:
+        if ttl >= (shortest := self.shortest_ttl):
             return headers, ttl
         headers = h.without_headers(headers, [h.TTL])
-        return h.add_headers(headers, [(h.TTL, b"%d" % seconds)]), seconds * _SECOND
+        return h.add_headers(headers, [(h.TTL, b"%d" % (shortest // _SECOND))]), shortest
 
     def add(self, seq: int, stored: int, ttl: int) -> None:
         """Add a message with a TTL; ``stored`` and ``ttl`` are nanoseconds."""
-        self.ttls.add(seq, stored, ttl)
-        if ttl != h.NO_EXPIRY and self.ttls.ends[0][1] == seq:
+        self.add_all([(seq, ttl)], stored)
+
+    def add_all(self, messages: Sequence[tuple[int, int]], stored: int) -> None:
+        """The same for the sequences and TTLs of messages that were stored together."""
+        ttls, ends = self.ttls, self.ttls.ends
+        first = ends[0] if ends else None
+        for seq, ttl in messages:
+            if ttl > 0:
+                heapq.heappush(ends, (stored + ttl, seq))
+            else:
+                ttls.add(seq, stored, ttl)
+        if ends and ends[0] is not first:
             self._hasten()
         self.prune()
+
+    def drop_removed(self, most: int) -> None:
+        """Drop the next TTLs while their messages are gone. Limits and renewals mostly remove just
+        those, and the sweeps of :meth:`prune` cost much more."""
+        ends, first_seq = self.ttls.ends, self._stream.store.first_seq
+        while most and ends and ends[0][1] < first_seq:
+            heapq.heappop(ends)
+            most -= 1
 
     def prune(self) -> None:
         """Free the TTLs of messages that were removed before their end."""
@@ -322,9 +348,11 @@ class Expiry:
             while left and self.ttls.ends and self.ttls.ends[0][0] <= now:
                 self._end_first_ttl(now)
                 left -= 1
+            self._store_markers()
             spans = self._aging_spans(now) if stream.config.max_age else ()
             return not left or any(self._expire_oldest(span, now, left) for span in spans)
         finally:
+            self._store_markers()
             stream.count()
             self._noticed = stream.notices.end
 
@@ -366,19 +394,25 @@ class Expiry:
         return True
 
     def _remove(self, seq: int) -> None:
-        stream = self._stream
-        marker_ttl = stream.config.subject_delete_marker_ttl
-        if marker_ttl:
+        stream, config = self._stream, self._stream.config
+        if config.subject_delete_marker_ttl:
             subject = stream.store.subject_of(seq)
             known = stream.store.subject_state(subject) if subject else None
             if known is not None and known.messages == 1 and not _is_marker(self._headers(seq)):
-                fields = [
-                    (h.MARKER_REASON, b"MaxAge"),
-                    (h.TTL, format_duration(marker_ttl / _SECOND).encode()),
-                    (h.ROLLUP, b"sub"),
-                ]
-                self._mark(subject, h.add_headers(b"", fields))
+                self._unmarked[seq] = subject
+                evicts = config.discard != NEW and (config.max_msgs > 0 or config.max_bytes > 0)
+                if evicts or config.subject_transform:
+                    # This marker can change which of the next messages need one.
+                    self._store_markers()
+                return
         stream.remove(seq)
+
+    def _store_markers(self) -> None:
+        if self._unmarked:
+            expired, self._unmarked = self._unmarked, {}
+            ttl = format_duration(self._stream.config.subject_delete_marker_ttl / _SECOND)
+            fields = [(h.MARKER_REASON, b"MaxAge"), (h.TTL, ttl.encode()), (h.ROLLUP, b"sub")]
+            self._mark(expired, h.add_headers(b"", fields))
 
     def _headers(self, seq: int) -> bytes:
         """The headers of a message. One that cannot be read has none, and expires like others."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from functools import lru_cache
 
 from pubsub.config.durations import parse_duration
 from pubsub.jetstream import errors
@@ -93,6 +94,8 @@ def read_number(value: bytes) -> int:
     return int(value) if value.isdigit() and len(value) <= 20 else NOT_A_NUMBER
 
 
+# Most applications use a few TTLs. Only valid values are kept, and those are short.
+@lru_cache(256)
 def read_ttl(value: bytes) -> int:
     """Parse a TTL into nanoseconds, without fractions of a second; 0 stands for no TTL,
     :data:`NO_EXPIRY` for ``never``.

@@ -156,6 +156,11 @@ class MessageIds:
             self._unread_last = 0
 
     @property
+    def are_used(self) -> bool:
+        """Whether the stream has had a message with an id."""
+        return self._records.exist
+
+    @property
     def has_unread(self) -> bool:
         """Whether the store may have ids of the window that are not in memory."""
         if self._unread and self._unread_at <= self._stream.now() - self.recent.window:
@@ -262,7 +267,7 @@ class MessageIds:
                 # other ids cannot be read; without this wait, these would be lost
                 start = bisect_left(seqs, complete(self._first_to_read()))
                 self._write(complete(self._load(seqs[start : bisect_right(seqs, self._unread)])))
-            found = self.recent.select(seqs)
+            found = self.recent.select(seqs[bisect_left(seqs, self._saved) :])
             self._write(found)
         seq = seqs[-1]
         if seq == stream.store.last_seq and seq not in found.seqs[-1:] and (last := self.last()):

@@ -24,6 +24,7 @@ from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.answers import Answers
 from pubsub.jetstream.streams.checks import Checks, Duplicate
 from pubsub.jetstream.streams.commits import ignore
+from pubsub.jetstream.streams.counters import SOURCES
 from pubsub.jetstream.streams.groups import Groups
 from pubsub.jetstream.streams.last_sequences import LastSequences
 from pubsub.jetstream.streams.predecessors import Predecessors
@@ -79,7 +80,7 @@ class Intake:
     def __init__(self, stream: StreamContext, retention: Retention, expiry: Expiry) -> None:
         self._stream = stream
         self._retention = retention
-        self._expiry = expiry
+        self.expiry = expiry
         self.space = Space(stream)
         self._ids = stream.ids
         self.last_sequences = LastSequences(stream)
@@ -179,6 +180,8 @@ class Intake:
         self.last_sequences.clear()
         self.predecessors.clear()
         self._groups.revert()
+        if self._compiled is not None:
+            self._compiled.revert()
 
     def known_ids(self) -> Duplicates:
         """The ids of all messages in the duplicate window."""
@@ -230,8 +233,11 @@ class Intake:
             if (last := store.last_seq) == before:
                 self._confirm(answers)
             else:
+                if stream.config.allow_msg_ttl:
+                    self.expiry.drop_removed(2 * (last - before))
                 if stream.config.allow_msg_schedules:
-                    self.scheduler.mark()
+                    self.scheduler.mark(before)
+                    self.scheduler.drop_removed(2 * (last - before))
                 waiting = [(partial(stream.show, last, commits.begun), ignore)]
                 if answers and not stream.config.no_ack:
                     waiting.append((answers.send, partial(self._refuse, answers)))
@@ -317,7 +323,7 @@ class Intake:
             answers.add(held.reply, answer)
         if stream.store.last_seq != before:
             stream.appended()
-            self.scheduler.mark()
+            self.scheduler.mark(before)
         self._confirm(answers)
         stream.count()
 
@@ -329,6 +335,8 @@ class Intake:
             batch := self.atomic_batches.get(given.get(h.BATCH_ID, b""))
         ):
             messages += [(m.subject, m.given) for m in batch.messages if m.given or has_counters]
+        if any(h.EXPECTED_LAST_SUBJECT_SEQ in each or h.SCHEDULER in each for _, each in messages):
+            yield from self._retention.finish_trimming()
         if has_counters:
             yield from self._prepare_counters([each for each, _ in messages])
         elif self._stream.config.allow_msg_schedules:
@@ -348,11 +356,12 @@ class Intake:
 
     def _prepare_counters(self, subjects: Sequence[bytes]) -> Steps[None]:
         """Transform subjects only once, as the result may be random, and load their totals."""
+        yield from self._retention.finish_trimming()
         self._chosen = {}
         counters = [*map(self.transformed, subjects)]
         for subject, counter in zip(subjects, counters, strict=True):
             self._chosen.setdefault(subject, []).append(counter)
-        return self.predecessors.prepare(counters)
+        yield from self.predecessors.prepare(counters)
 
     def store_all(self, batch: Batch, now: int, end: float) -> Answers:
         """Store the first messages of a batch, and remove them from it; return the answers to their
@@ -377,7 +386,7 @@ class Intake:
         self._ids.recent.last = last_id
         if crowded or full:
             self._retention.trim_run(crowded)
-        self._expiry.plan()
+        self.expiry.plan()
 
     def answer(
         self, subject: bytes, reply: bytes, headers: bytes, payload: bytes, now: int
@@ -470,7 +479,10 @@ class Intake:
         """
         subject = self.destination(subject)
         headers, payload, given, interest = self.checks.published(subject, headers, payload, now)
-        return self.keep(subject, headers, payload, now, given, interest=interest)
+        seq = self.keep(subject, headers, payload, now, given, interest=interest)
+        if self._stream.config.allow_msg_counter and self._compiled and SOURCES not in headers:
+            self._compiled.total_stored(subject, seq, self.checks.total.value)
+        return seq
 
     def keep(
         self,
@@ -500,19 +512,19 @@ class Intake:
                 self.scheduler.stored(0, subject, given, now)
             return int(store.last_seq)
         if ttl > 0:
-            headers, ttl = self._expiry.prolonged(headers, ttl)
+            headers, ttl = self.expiry.prolonged(headers, ttl)
         before = store.subject_state(subject) if self.republisher is not None else None
         seq = store.append(now, subject, headers, payload)
         self._ids.recent.add(message_id, seq, now)
         if ttl:
-            self._expiry.add(seq, now, ttl)
+            self.expiry.add(seq, now, ttl)
         # nats-server applies the limits first, too: they count the messages that a rollup removes
         self._retention.trim(subject)
         if rollup:
             self._roll_up(rollup, subject)
         if stream.config.allow_msg_schedules and (given or subject in self.scheduler.subjects):
             self.scheduler.stored(seq, subject, given, now)
-        self._expiry.plan()
+        self.expiry.plan()
         if self.republisher is not None:
             last = before.last if before is not None else 0
             self.republisher.publish(subject, headers, payload, seq, now, last)

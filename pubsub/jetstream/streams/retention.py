@@ -210,6 +210,12 @@ class Retention:
             yield from each_subject(store, None, add_subject)
         yield from self._trim_rest()
 
+    def finish_trimming(self) -> Steps[None]:
+        """Remove the messages above ``max_msgs`` and ``max_bytes`` that were left for later steps,
+        before a new message that depends on whether they exist."""
+        if self._is_full():
+            yield from self._trim_rest()
+
     def _trim_later(self) -> Steps[None]:
         # this turn has already removed some, and must not become too long
         yield

@@ -157,20 +157,43 @@ class Scheduler:
 
     def _set(self, seq: int, subject: bytes, time: int) -> None:
         """Set the time of the next message of a schedule."""
-        earlier = self._seqs.get(subject, seq)
-        if earlier != seq:
-            self._forget(earlier)
-        self._add(seq, subject, time)
-        self._number += 1
-        self._kept.delivered(self._number, seq, time, 1)
+        self.set_all({subject: (seq, time)})
+
+    def set_all(self, schedules: Mapping[bytes, tuple[int, int]]) -> None:
+        """Set the sequence and the next time of the schedules of some subjects."""
+        record, times, replaced = self._kept, self._times, []
+        first = times[0] if times else None
+        for subject, (seq, time) in schedules.items():
+            if (earlier := self._seqs.get(subject, seq)) != seq:
+                del self._schedules[earlier]
+                replaced.append(earlier)
+            self._insert(seq, subject, time, 0)
+            self._number += 1
+            record.delivered(self._number, seq, time, 1)
+        if replaced:
+            record.acknowledged(replaced, (0, 0))
+        is_sooner = self._timer is None or times[0] is not first
+        self._prune()
         self._mark()
-        self.plan()
+        if is_sooner:
+            self.plan()
 
     def _add(self, seq: int, subject: bytes, time: int, planned: int = 0) -> None:
-        self._schedules[seq] = _Schedule(subject, time, planned)
+        self._insert(seq, subject, time, planned)
+        self._prune()
+
+    def _insert(self, seq: int, subject: bytes, time: int, planned: int) -> None:
+        # The constructor of a named tuple is Python code.
+        self._schedules[seq] = tuple.__new__(_Schedule, (subject, time, planned))
         self._seqs[subject] = seq
         heapq.heappush(self._times, (time, seq))
-        self._prune()
+
+    def drop_removed(self, most: int) -> None:
+        """Drop the next times while their schedules are gone, which costs less than a sweep."""
+        times, schedules = self._times, self._schedules
+        while most and times and times[0][1] not in schedules:
+            heapq.heappop(times)
+            most -= 1
 
     def _prune(self) -> None:
         self._times.prune(len(self._schedules), self._is_planned, self._stream.account.slices)
@@ -215,11 +238,16 @@ class Scheduler:
         self._kept.passed(self._number, self._marked)
         self._stream.commits.touched()
 
-    def mark(self) -> None:
-        """Do that now and then, so that a start does not have to read many other messages."""
+    def mark(self, before: int) -> None:
+        """Do that now and then, so that a start does not have to read many other messages.
+
+        :param before: the last sequence before the new messages. If these have changed the record,
+            it is written anyway.
+        """
         stream = self._stream
         is_needed = self._record is not None or stream.config.allow_msg_schedules
-        if is_needed and stream.store.last_seq - self._marked > _MANY:
+        unmarked = stream.store.last_seq - self._marked
+        if is_needed and unmarked > (0 if self._marked > before else _MANY):
             self._mark()
 
     def recall(self) -> Steps[None]:
@@ -427,7 +455,7 @@ class Scheduler:
     ) -> None:
         """These messages are being removed."""
         if self._schedules:
-            for seq in self._schedules.keys() & seqs:
+            for seq in filter(self._schedules.__contains__, seqs):
                 self._forget(seq)
 
     def purged(self) -> None:

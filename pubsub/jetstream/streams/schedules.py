@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from datetime import datetime, timezone, tzinfo
+from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.config.durations import parse_duration
@@ -22,7 +23,15 @@ from pubsub.router.subjects import is_publishable
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext
 
-__all__ = ["Firing", "check_schedule", "make_message", "next_firing", "with_sender_of"]
+__all__ = [
+    "Firing",
+    "check_schedule",
+    "first_firing",
+    "is_target",
+    "make_message",
+    "next_firing",
+    "with_sender_of",
+]
 
 _TIME_ZONE = b"Nats-Schedule-Time-Zone"
 _TTL = b"Nats-Schedule-TTL"
@@ -48,6 +57,8 @@ _PATTERNS = {
     "@midnight": "0 0 0 * * *",
     "@hourly": "0 0 * * * *",
 }
+#: A time is parsed for the check of a schedule, and again when that is stored.
+_parse_moment = lru_cache(16)(parse_moment)
 
 
 class Firing(NamedTuple):
@@ -90,7 +101,7 @@ def next_firing(given: Mapping[bytes, bytes], after: int, now: int) -> Firing | 
         if kind in ("@at", "@every") and zone is not None:
             raise ValueError("the time zone has no effect")
         if kind == "@at":
-            time = min(max(parse_moment(value), 0), _LATEST)
+            time = min(max(_parse_moment(value), 0), _LATEST)
             return Firing(time, False, timezone.utc)
         if kind == "@every":
             interval = round(parse_duration(value) * _SECOND)
@@ -107,6 +118,24 @@ def next_firing(given: Mapping[bytes, bytes], after: int, now: int) -> Firing | 
         return Firing(time, True, zone)
     except (ValueError, OverflowError, InvalidField):
         raise ApiError(errors.MESSAGE_SCHEDULES_PATTERN_INVALID) from None
+
+
+def first_firing(pattern: bytes, now: int) -> int | None:
+    """The time of the first message of a schedule without a time zone; ``None`` if invalid."""
+    try:
+        firing = next_firing({h.SCHEDULE: pattern}, now, now)
+    except ApiError:
+        return None
+    return None if firing is None else firing.time
+
+
+def is_target(subject: bytes, stream: StreamContext) -> bool:
+    """Whether the schedules of other subjects may publish on a subject."""
+    return is_publishable(subject) and _is_stored(subject, stream)
+
+
+def _is_stored(subject: bytes, stream: StreamContext) -> bool:
+    return stream.config.name in stream.account.selecting(subject.decode(errors="surrogateescape"))
 
 
 def _read_zone(name: bytes) -> tzinfo:
@@ -175,7 +204,7 @@ def _check_message(given: Mapping[bytes, bytes], subject: bytes, stream: StreamC
     if source:
         _check_subject(source, (target, subject), wrong_source)
     for each, problem in ((target, wrong_target), (source, wrong_source)):
-        if each and stream.config.name not in stream.account.selecting(each.decode()):
+        if each and not _is_stored(each, stream):
             raise ApiError(problem)
     if (rollup or b"sub").lower() != b"sub":
         raise ApiError(errors.MESSAGE_SCHEDULES_ROLLUP_INVALID)

@@ -80,7 +80,7 @@ class Stream:
         #: called when the store has lost changes
         self.on_lost: Callable[[], object] = lambda: None
         self.retention = Retention(self.context)
-        self.expiry = Expiry(self.context, self._mark)
+        self.expiry = Expiry(self.context, self._mark_all)
         self._intake = Intake(self.context, self.retention, self.expiry)
         #: stores the messages of mirrors and sources
         self.copies = Copies(self.context, self._intake, self.expiry)
@@ -159,6 +159,19 @@ class Stream:
     def traces(self) -> StreamTraces:
         """The traces of messages that were not processed yet."""
         return self._intake.traces
+
+    def _mark_all(self, expired: Mapping[int, bytes], headers: bytes) -> None:
+        """Replace expired messages by markers; ``expired`` has their subjects by sequence."""
+        context, compiled, count = self.context, self._intake.compiled, 0
+        # Without a transform, the rollup of each marker removes the expired message.
+        if compiled is not None and self._intake.transform is None and not context.commits.broken:
+            count = compiled.store_markers([*expired.values()], headers, context.stamp())
+        if count:
+            context.appended()
+        for seq, subject in islice(expired.items(), count, None):
+            if self.store.subject_of(seq):
+                self._mark(subject, headers)
+                context.remove(seq)
 
     def _mark(self, subject: bytes, headers: bytes) -> None:
         """Store a marker, which the server itself creates."""

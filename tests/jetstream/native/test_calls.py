@@ -48,6 +48,23 @@ def calls_for_each(world: World, work: Callable[[], object]) -> float:
     return events.count("call") / _PENDING
 
 
+@pytest.mark.parametrize(
+    ("feature", "header", "most"),
+    [
+        ("allow_msg_ttl", "Nats-TTL: 1h", 8),
+        ("allow_msg_counter", "Nats-Incr: +1", 1),
+        ("allow_msg_schedules", "Nats-Schedule: @daily\r\nNats-Schedule-Target: T.due", 12),
+    ],
+)
+def test_common_headers_take_few_calls(world: World, feature: str, header: str, most: int) -> None:
+    world.stream("T", **{feature: True})
+    block = f"NATS/1.0\r\n{header}\r\n\r\n"
+    lines = (f"HPUB T.{n % 500} {len(block)} {len(block)}\r\n{block}\r\n" for n in range(_PENDING))
+    data, client = "".join(lines).encode(), Client(world)
+    assert calls_for_each(world, lambda: client.link.feed(data)) < most
+    assert world.request("STREAM.INFO.T")["state"]["last_seq"] == _PENDING
+
+
 def answer_all(client: Client, *payloads: str) -> Callable[[], object]:
     lines = [
         f"PUB {reply} {len(each)}\r\n{each}\r\n" for reply in client.replies() for each in payloads

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import errno
 from typing import Any
 
 import pytest
 
 from tests.jetstream.store.disk import TestDisk
+from tests.jetstream.streams.test_frozen_disk import failing
 from tests.jetstream.world import World, file_store
 
 
@@ -42,6 +44,29 @@ def test_totals_survive_a_crash(limits: dict[str, int]) -> None:
             world.stream(allow_msg_counter=True, **limits)
         assert add(world, 1)["val"] == expected
         disk.kill()
+
+
+@pytest.mark.usefixtures("backend")
+def test_a_lost_total_is_not_taken_for_the_next_message_with_its_sequence() -> None:
+    disk = TestDisk()
+    world = World(files=lambda clock: file_store(clock, disk))
+    world.stream(allow_msg_counter=True, allow_atomic=True)
+    add(world, 1)
+    disk.on_call = failing("write", errno.EIO)
+    assert "error" in add(world, 10)
+    disk.on_call = lambda name, path: None
+    batch = "Nats-Batch-Id: b", "Nats-Batch-Sequence: 1", "Nats-Batch-Commit: 1"
+    assert add(world, 100, *batch)["seq"] == 2
+    assert add(world, 0)["val"] == "101"
+
+
+def test_a_total_follows_deletions(world: World) -> None:
+    world.stream(allow_msg_counter=True)
+    add(world, 1)
+    world.request("STREAM.MSG.DELETE.S", {"seq": add(world, 10)["seq"]})
+    assert add(world, 100)["val"] == "101"
+    world.request("STREAM.PURGE.S")
+    assert add(world, 5)["val"] == "5"
 
 
 def test_a_repeated_message_is_not_added_again(world: World) -> None:
