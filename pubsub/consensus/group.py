@@ -380,7 +380,7 @@ class RaftGroup:
             self.may_lag
             and self.leader != self.replica
             and self.applied.term == self.term
-            and not (self._answered or self._changes)
+            and not (self._answered or self._changes or self.is_paused or self._is_cut_off)
             and self._entries.weight(self.applied.index, self.committed) < _COLLECTED
         )
 

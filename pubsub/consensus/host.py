@@ -541,7 +541,8 @@ class RaftHost:
             self.problem is not None or self._written - synced > self.limits.unsynced
         ):
             return False
-        return group.takes_entries()
+        # A group that collects entries has only a small backlog.
+        return group in self.collecting or group.takes_entries()
 
     def _refuse(self, reason: str) -> None:
         self._counts["frames_refused"] += 1
@@ -560,7 +561,9 @@ class RaftHost:
             elif (group := handles.get(handle)) is not None:
                 try:
                     if kind == Event.ENTRY:
-                        self._append(group, LoggedEntry(a, b, flag, data), c, sources)
+                        # The constructor of a named tuple is Python code.
+                        entry = tuple.__new__(LoggedEntry, (a, b, flag, data))
+                        self._append(group, entry, c, sources)
                     elif kind == Event.COMMITTED:
                         self._commit(group, a)
                     elif kind == Event.APPEND:
@@ -579,6 +582,7 @@ class RaftHost:
         group.committed = index
         if not (self.is_busy and group.may_collect()):
             self._attending[group] = None
+            self.collecting.pop(group, None)
         elif group not in self.collecting:
             self.collecting[group] = self.clock.seconds() + _COLLECTING
 
