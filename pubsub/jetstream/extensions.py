@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from importlib.util import find_spec
+
 from pubsub.extensions import are_enabled
 
 __all__ = ["COMPILED"]
@@ -11,10 +13,12 @@ def _is_built() -> bool:
     if not are_enabled():
         return False
     try:
-        import pubsub.jetstream.native.intake  # noqa: F401
+        # This one imports no Python module of JetStream. Those ask for ``COMPILED``, and the error
+        # of such a cycle would look like a missing build.
+        import pubsub.jetstream.native.headers  # noqa: F401
     except ImportError:
         return False
-    return True
+    return find_spec("pubsub.jetstream.native.intake") is not None
 
 
 #: Whether the compiled modules are in use.
