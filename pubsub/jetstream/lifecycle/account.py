@@ -171,6 +171,11 @@ class JetStreamAccount:
         """The handler of the link that sent the current request."""
         return self._router.requester()
 
+    @property
+    def max_pending(self) -> int:
+        """The unsent bytes above which this server disconnects a client."""
+        return int(self._router.settings.max_pending)
+
     def is_subscribed(self, subject: bytes) -> bool:
         """Whether there is a subscription to exactly that subject, or very many that match it."""
         found = self._router.few_matching(self.name, subject, most=256)

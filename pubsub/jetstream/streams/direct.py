@@ -54,7 +54,7 @@ __all__ = ["DirectGet", "GetRequest", "get_subjects", "queue_group"]
 _FEW_BEHIND, _MOST_BEHIND = 32, 32 * 1024 * 1024
 #: The maximum number of subjects in an answer to ``multi_last``.
 _MOST_SUBJECTS = 1024
-#: The default of ``max_bytes``: the maximum pending output of a connection.
+#: The default of ``max_bytes``, unless ``max_pending`` is lower.
 _MOST_BYTES = 64 * 1024 * 1024
 #: The number of subjects that are read in one step.
 _MANY = 1000
@@ -396,7 +396,7 @@ class DirectGet:
 
     def _page(self, request: GetRequest, wanted: int, left: int, *, plain: bool) -> AnswerPage:
         # a negative limit still allows one message
-        room = max(request.max_bytes or _MOST_BYTES, 1)
+        room = max(request.max_bytes or min(self._stream.account.max_pending, _MOST_BYTES), 1)
         return AnswerPage(self._name, wanted, room, left, plain=plain)
 
     def _load(self, page: AnswerPage, seqs: list[int], *, skip_lost: bool = False) -> Found:

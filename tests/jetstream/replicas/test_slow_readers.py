@@ -31,7 +31,7 @@ def cluster(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> 
     )
     more = "max_pending: 2MB\n" + "router: python" * (request.param == "python")
     with Cluster(3, more=more) as cluster:
-        cluster.client().stream(num_replicas=1, storage="memory")
+        cluster.client().stream(num_replicas=1, storage="memory", allow_direct=True)
         for _ in range(COUNT):
             cluster.client().connection.publish("S.a", bytes(SIZE))
         cluster.advance(1)
@@ -125,3 +125,14 @@ def test_a_hold_expires_and_bad_requests_are_ignored(cluster):
     assert not got
     cluster.advance(2)
     assert len(got) == 1
+
+
+@python_only
+@pytest.mark.parametrize(("limit", "count"), [(0, 2 * 2**20 // SIZE + 1), (60 * SIZE, 60)])
+def test_a_direct_batch_ends_at_max_pending_by_default(cluster, limit, count):
+    client = cluster.client(cluster.leader_of())
+    got = client.listen("in")
+    body = b'{"seq": 1, "batch": %d, "max_bytes": %d}' % (COUNT, limit)
+    client.connection.publish("$JS.API.DIRECT.GET.S", body, reply="in")
+    cluster.advance(1)
+    assert [len(each.payload) for each in got] == [SIZE] * count + [0]
