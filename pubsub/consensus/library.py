@@ -21,7 +21,7 @@ from pubsub.consensus.interfaces import ConsensusError
 from pubsub.extensions import advice_for_build
 
 #: ``version`` in ``engine/main.go``
-_VERSION: Final = 5
+_VERSION: Final = 6
 _PATH: Final = Path(__file__).parent / "engine" / "libraft.so"
 #: operations of ``prctl``, and nanoseconds: about the time from one entry to the next
 _SET_TIMER_SLACK: Final = 29

@@ -14,7 +14,7 @@ import (
 )
 
 // version changes with every change of a command, an event or a function; library.py has the same.
-const version = 5
+const version = 6
 
 // An instance keeps the events of the last call in place, where the caller reads them.
 type instance struct {
