@@ -539,6 +539,10 @@ class AuthorizationViolation(ClientFault):
     challenge: tuple[bytes, object] | None = None
 
 
+class UnusablePermissions(AuthorizationViolation):
+    """The credentials are valid, but a template or a grant cannot be applied to this user."""
+
+
 class ProxyNotTrusted(AuthorizationViolation):
     """The client connected through a proxy that is not trusted."""
 

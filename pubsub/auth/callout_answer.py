@@ -226,6 +226,8 @@ def identity(
         still_valid=still_valid,
         # the service may have checked only a token
         is_user_unverified=not user.name,
+        login_kind="callout",
+        login_issuer=callout.issuer,
     )
 
 

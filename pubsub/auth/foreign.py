@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import os
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Any
 
 from twisted.internet.defer import Deferred
@@ -43,6 +44,7 @@ class ForeignAuthenticator:
     def __init__(
         self, name: str, given: object, run: Callable[[Any], Deferred[Any]] | None = None
     ) -> None:
+        self._name = name
         self._label = f"authenticator {name}"
         self._given = given
         self._run = run or self._run_in_loop
@@ -77,7 +79,7 @@ class ForeignAuthenticator:
     def common_identity(self) -> Identity | None:
         """The identity of all clients. If that is invalid, each client is authenticated."""
         try:
-            return _answer(getattr(self._given, "common_identity", None))
+            return self._answer(getattr(self._given, "common_identity", None))
         except UnfitPlugin as error:
             if not self._has_warned:
                 text = "{label}: common_identity is not used: {error}"
@@ -95,7 +97,7 @@ class ForeignAuthenticator:
 
     def _listed(self, method: str, *arguments: object) -> Identity | None:
         lookup = getattr(self._given, method, None)
-        return None if lookup is None else _answer(lookup(*arguments))
+        return None if lookup is None else self._answer(lookup(*arguments))
 
     def use_rest(self, rest: object) -> None:
         """Pass on the function that calls the later authenticators."""
@@ -135,13 +137,19 @@ class ForeignAuthenticator:
             _refused(Failure())
             raise
         if not inspect.isawaitable(outcome):
-            return _answer(outcome)
+            return self._answer(outcome)
         later = outcome if isinstance(outcome, Deferred) else self._run(outcome)
-        return later.addCallbacks(_answer, _refused)
+        return later.addCallbacks(self._answer, _refused)
 
-
-def _answer(answer: object) -> Identity | None:
-    return None if answer is None else checked(answer, Identity, "its result")
+    def _answer(self, answer: object) -> Identity | None:
+        if answer is None:
+            return None
+        identity = checked(answer, Identity, "its result")
+        # An identity that has a kind is that of a later authenticator: see ``use_rest``.
+        if identity.login_kind or not identity.user:
+            return identity
+        issuer = f"{self._name} {identity.login_issuer}" if identity.login_issuer else self._name
+        return replace(identity, login_kind="plugin", login_issuer=issuer)
 
 
 def _refused(failure: Failure) -> Failure:

@@ -38,7 +38,7 @@ class UserPassAuthenticator:
         from pubsub.auth.passwords import Secret
 
         self._user = user.encode("utf-8", "surrogatepass")
-        self._identity = Identity(user=user)
+        self._identity = Identity(user=user, login_kind="user")
         self._secret = Secret(password, "authorization.password")
         self._decoy = self._secret.decoy() if self._secret.slow else None
         self._slow_work: SlowWork | None = None

@@ -104,7 +104,8 @@ class UserList:
             account = self._account(user.account)
             if account is None or account.default_permissions is None:
                 permissions = self._global_permissions
-        return Identity(user.nkey or user.user, user.account, permissions, nkey=user.nkey)
+        name, kind = (user.nkey, "nkey") if user.nkey else (user.user, "user")
+        return Identity(name, user.account, permissions, nkey=user.nkey, login_kind=kind)
 
     def admitted(self, user: UserOptions | None, attempt: ConnectionAttempt) -> Identity | None:
         """Return the identity of a user without checking credentials, if it may connect in this

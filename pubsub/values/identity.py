@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from pubsub.errors import AuthenticationFailed
 from pubsub.values.connection_type import ConnectionType
 from pubsub.values.links import PeerKind
+from pubsub.values.templates import TemplateValues
 
 if TYPE_CHECKING:
     from pubsub.errors import ClientFault
@@ -117,6 +120,8 @@ class Permissions:
     subscribe_allow: tuple[str, ...] | None = None
     subscribe_deny: tuple[str, ...] = ()
     responses: ResponsePermission | None = None
+    #: the lists have placeholders, such as ``{{name()}}``, which are replaced for each user
+    is_template: bool = False
 
     def __post_init__(self) -> None:
         for name in ("publish_allow", "publish_deny", "subscribe_allow", "subscribe_deny"):
@@ -131,6 +136,25 @@ class Permissions:
             publish_deny=other.publish_deny + self.publish_deny,
             subscribe_deny=other.subscribe_deny + self.subscribe_deny,
         )
+
+    def filled(self, values: TemplateValues) -> Permissions:
+        """Return the permissions of one user.
+
+        :raises pubsub.errors.AuthenticationFailed: it has no valid value for a placeholder.
+        """
+        if not self.is_template:
+            return self
+        return Permissions(
+            self.publish_allow and values.fill(self.publish_allow),
+            values.fill(self.publish_deny),
+            self.subscribe_allow and values.fill(self.subscribe_allow),
+            values.fill(self.subscribe_deny),
+            self.responses,
+        )
+
+
+_filled = lru_cache(maxsize=4096)(Permissions.filled)
+_NOTHING_ALLOWED = Permissions((), (">",), (), (">",))
 
 
 @dataclass(frozen=True)
@@ -165,12 +189,39 @@ class Identity:
     is_user_unverified: bool = field(default=False, compare=False)
     #: deny lists that are added to ``permissions``, or to the default ones of the account
     denials: Permissions | None = None
+    #: what has verified ``user``: ``user``, ``nkey``, ``jwt``, ``callout``, ``plugin`` or ``oidc``.
+    #: The server sets this and the next field for a plugin.
+    login_kind: str = field(default="", compare=False)
+    #: within that kind, the authority for which ``user`` is unique
+    login_issuer: str = field(default="", compare=False)
+
+    @property
+    def owner(self) -> tuple[str, str, str] | None:
+        """The kind of login, the issuer and the name, which identify the user in its account on
+        every server; ``None`` without a verified name."""
+        if not self.user or self.is_user_unverified:
+            return None
+        return self.login_kind, self.login_issuer, self.user
 
     def permissions_in(self, account: AccountOptions | None) -> Permissions | None:
-        """Return the permissions that apply with the present options of its account."""
+        """Return the permissions that apply with the present options of its account. If a
+        template cannot be filled, they allow nothing."""
+        try:
+            return self.checked_permissions(account)
+        except AuthenticationFailed:
+            return _NOTHING_ALLOWED
+
+    def checked_permissions(self, account: AccountOptions | None) -> Permissions | None:
+        """Return the same as :meth:`permissions_in`.
+
+        :raises pubsub.errors.AuthenticationFailed: a template cannot be filled.
+        """
         found = self.permissions
         if found is None and account is not None:
             found = account.default_permissions
+        if found is not None and found.is_template:
+            name, key = self.user if self.owner else "", account.nkey if account else ""
+            found = _filled(found, TemplateValues(name, self.nkey, self.account, key, self.tags))
         return found if self.denials is None else self.denials.added_to(found)
 
 

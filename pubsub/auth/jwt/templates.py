@@ -3,7 +3,7 @@
 
 (nats-server: ``processUserPermissionsTemplate``.) If an allowed subject is invalid after the
 expansion, it is ignored. If a denied subject is invalid, the user is refused, since its meaning is
-unknown.
+unknown. Grants follow the stricter rules of :mod:`pubsub.values.templates`.
 """
 
 from __future__ import annotations
@@ -17,15 +17,17 @@ from pubsub.credentials.account_claims import AccountClaims
 from pubsub.credentials.claims import PermissionClaims, UserClaims
 from pubsub.errors import AuthenticationFailed
 from pubsub.router.subjects import is_valid
+from pubsub.values.templates import (
+    MAX_EXPANSIONS,
+    PLACEHOLDER,
+    TemplateValues,
+    template_error,
+    too_many_subjects,
+)
 
 __all__ = ["MAX_EXPANSIONS", "expand"]
 
-#: Maximum number of subjects after the expansion of a list. A placeholder for tags has several
-#: values, and several placeholders have all combinations. The limit is nats-server's.
-MAX_EXPANSIONS = 4096
-
-#: a match cannot contain the start of another one, so the search takes linear time
-_BLANK = re.compile(r"\{\{((?:(?!\{\{)[^}])+)\}\}")
+_GRANT = "$GRANT."
 _TAG = re.compile(r"(account-)?tag\(.*\)\Z", re.IGNORECASE | re.DOTALL)
 
 
@@ -34,8 +36,8 @@ def expand(
 ) -> PermissionClaims:
     """Return ``template`` with its placeholders replaced for ``user``.
 
-    :raises pubsub.errors.AuthenticationFailed: an unknown operation, an invalid denied subject, or
-        more subjects than :data:`MAX_EXPANSIONS`.
+    :raises pubsub.errors.AuthenticationFailed: an unknown operation, an invalid denied subject, an
+        invalid value in a grant, or more subjects than :data:`MAX_EXPANSIONS`.
     """
     filled = _Filler(user, account)
     subscribe_allow = filled.subjects(template.subscribe_allow, must_be_valid=False)
@@ -60,21 +62,29 @@ class _Filler:
     def __init__(self, user: UserClaims, account: AccountClaims) -> None:
         self._user = user
         self._account = account
+        self._strict = TemplateValues(
+            user.name, user.subject, account.name, account.subject, user.tags, account.tags
+        )
 
     def subjects(self, entries: Sequence[str], *, must_be_valid: bool) -> tuple[str, ...]:
-        if not any(_BLANK.search(entry) for entry in entries):
+        if not any(PLACEHOLDER.search(entry) for entry in entries):
             return tuple(entries)
         found: list[str] = []
         for entry in entries:
-            blanks = [match[0] for match in _BLANK.finditer(entry)]
+            if entry.startswith(_GRANT):
+                found += self._strict.fill([entry])
+                if len(found) > MAX_EXPANSIONS:
+                    raise too_many_subjects()
+                continue
+            blanks = [match[0] for match in PLACEHOLDER.finditer(entry)]
             values = [self._values(entry, blank[2:-2].strip(), must_be_valid) for blank in blanks]
             combinations = 1
             for value in values:
                 combinations *= len(value)
                 if combinations > MAX_EXPANSIONS:
-                    raise _too_many()
+                    raise too_many_subjects()
             if len(found) + combinations > MAX_EXPANSIONS:
-                raise _too_many()
+                raise too_many_subjects()
             found += self._filled(entry, blanks, values, must_be_valid)
         return tuple(found)
 
@@ -89,6 +99,8 @@ class _Filler:
             subject = entry
             for blank, value in zip(blanks, row, strict=True):
                 subject = subject.replace(blank, value)
+            if subject.startswith(_GRANT):
+                raise template_error(f"a value would turn {entry[:128]!r} into a grant")
             if is_valid(subject.encode("utf-8", "surrogatepass")):
                 yield subject
             elif must_be_valid:
@@ -103,6 +115,8 @@ class _Filler:
         }.get(operation.lower())
         if simple is not None:
             return [simple]
+        if operation.lower().startswith("base64url("):
+            return self._strict.tokens(operation)
         tag = _TAG.match(operation)
         if tag is None:
             raise AuthenticationFailed(f"a scope has an unknown operation in {entry[:128]!r}")
@@ -118,7 +132,3 @@ class _Filler:
                 )
             return [" "]  # a subject with a space is invalid, so it is ignored
         return values
-
-
-def _too_many() -> AuthenticationFailed:
-    return AuthenticationFailed(f"template expansion exceeds limit: {MAX_EXPANSIONS}")

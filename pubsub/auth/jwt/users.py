@@ -142,6 +142,9 @@ def identity_of(
         issuer_key=user.issuer,
         name_tag=user.name,
         tags=user.tags,
+        login_kind="jwt",
+        # not the signing key, so that a user keeps its consumers when that is rotated
+        login_issuer=account.subject,
         still_valid=_StillValid(
             user.subject,
             user.issued_at,

@@ -23,11 +23,13 @@ def permissions_rows(
     description: str = "What a user may publish and subscribe to",
     unsupported: str = "",
     attribute: str | None = None,
+    grants: bool = True,
 ) -> tuple[Option, ...]:
     """The rows of a permissions block at ``path``.
 
     :param description: describes the block itself.
     :param attribute: see :class:`~pubsub.config.row.Option`.
+    :param grants: whether the block can have grants.
     """
 
     def row(name: str, kind: K, description: str, *aliases: str) -> Option:
@@ -52,7 +54,27 @@ def permissions_rows(
         row("allow_responses.expires", K.STRICT_DURATION,
             'Time limit for answers, "2m" by default; negative for no limit',
             "expiration", "ttl"),
+        *(_grant_rows(path) if grants else ()),
     )  # fmt: skip
+
+
+def _grant_rows(path: str) -> list[Option]:
+    rows = (
+        ("streams", K.MAP, "A user's grants for streams, by name"),
+        ("streams.*", K.BLOCK, "The grants for one stream"),
+        (
+            "streams.*.read",
+            K.STRINGS,
+            "Subjects that the user may get, and read with own consumers",
+        ),
+        ("streams.*.consume", K.STRINGS, "Shared consumers that the user may pull from"),
+        ("buckets", K.MAP, "A user's grants for key-value buckets, by name"),
+        ("buckets.*", K.BLOCK, "The grants for one bucket"),
+        ("buckets.*.read", K.STRINGS, "Keys that the user may get, list and watch"),
+        ("buckets.*.write", K.STRINGS, "Keys that the user may read, put, delete and purge"),
+        ("objects", K.MAP, "A user's grants for object stores, by name: read or write"),
+    )
+    return [_part(f"{path}.{name}", kind, text, own=True) for name, kind, text in rows]
 
 
 def user_rows(path: str) -> tuple[Option, ...]:

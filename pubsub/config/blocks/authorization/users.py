@@ -8,7 +8,14 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
+from functools import partial
 
+from pubsub.config.blocks.authorization.grants import (
+    GRANT_BLOCKS,
+    check_placeholders,
+    read_grants,
+    sample_of,
+)
 from pubsub.config.durations import parse_duration
 from pubsub.config.reading import Problems, entries, map_of, read_each
 from pubsub.config.row import Option
@@ -103,15 +110,19 @@ def _connection_types(token: Token) -> frozenset[ConnectionType]:
 # permissions
 
 
-def read_permissions(path: str, token: Token, warn: Warn) -> Permissions:
+def read_permissions(path: str, token: Token, warn: Warn, *, claims: bool = False) -> Permissions:
     """A permissions block.
 
     :param path: of the block in the table.
+    :param claims: whether templates may use the claims of a token.
     :raises ConfigError: or ConfigErrors, if the block is invalid.
     """
     map_of(token, "Expected permissions to be a map/struct")
     problems = Problems()
     permissions = Permissions()
+    with problems.caught():
+        permissions = Permissions(is_template=check_placeholders(token, claims=claims))
+    grants: list[str] = []
     for row, _, element in entries(path, token, problems, _UNKNOWN_PERMISSION):
         with problems.caught():
             if row.name == "publish":
@@ -120,9 +131,14 @@ def read_permissions(path: str, token: Token, warn: Warn) -> Permissions:
             elif row.name == "subscribe":
                 allow, deny = _subject_lists(row, element, queues=True)
                 permissions = replace(permissions, subscribe_allow=allow, subscribe_deny=deny)
+            elif row.name in GRANT_BLOCKS:
+                grants += read_grants(row, element, partial(_subject, queues=False))
             else:
                 permissions = replace(permissions, responses=_responses(row, element, warn))
     problems.raise_all()
+    if grants:
+        allow = (*(permissions.publish_allow or ()), *grants)
+        permissions = replace(permissions, publish_allow=allow)
     if permissions.responses is not None and permissions.publish_allow is None:
         # with allow_responses but without publish, the user may publish nothing else
         permissions = replace(permissions, publish_allow=())
@@ -168,9 +184,9 @@ def _subject(token: Token, *, queues: bool) -> str:
     text = token.value
     if not isinstance(text, str):
         raise invalid("Subject in permissions array cannot be cast to string", token)
-    if is_subject(text):
+    if is_subject(sample_of(text)):
         return text
-    words = text.split()
+    words = sample_of(text).split()
     if not queues or len(words) != 2 or "\r" in text or "\n" in text:
         raise invalid(f'subject "{text}" is not a valid subject', token)
     if not is_subject(words[0]):

@@ -72,6 +72,9 @@ def _permissions(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
     permissions = read_permissions("cluster.permissions", token, warn)
     if permissions.responses is not None:
         raise invalid("Cluster permissions do not support dynamic responses", token)
+    allowed = permissions.publish_allow or ()
+    if permissions.is_template or any(each.startswith("$GRANT.") for each in allowed):
+        raise invalid("Cluster permissions do not support templates or grants", token)
     subjects = (*(permissions.subscribe_allow or ()), *permissions.subscribe_deny)
     if any(" " in subject for subject in subjects):
         raise invalid("Cluster permissions do not support queue groups", token)

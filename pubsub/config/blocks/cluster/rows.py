@@ -54,7 +54,9 @@ ROWS = (
     *(
         row.with_changes(reloadable=True)
         for row in permissions_rows(
-            "cluster.permissions", description="Subjects that routes may import and export"
+            "cluster.permissions",
+            description="Subjects that routes may import and export",
+            grants=False,
         )
     ),
     _row("pool_size", K.INTEGER, "Connections to each server; -1 for a single one, no pool",

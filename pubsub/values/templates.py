@@ -1,0 +1,144 @@
+"""Placeholders in permissions, such as ``{{name()}}``, and their values for one user.
+
+A value must be one literal token. Otherwise ``{{name()}}.>`` would give the user ``ann@x.com`` the
+subjects of ``ann@x.com.au``, and the user ``*`` those of all others.
+"""
+
+from __future__ import annotations
+
+import itertools
+import math
+import re
+from base64 import urlsafe_b64encode
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from pubsub.errors import AuthenticationFailed, UnusablePermissions
+
+__all__ = [
+    "MAX_EXPANSIONS",
+    "PLACEHOLDER",
+    "Placeholder",
+    "TemplateValues",
+    "template_error",
+    "too_many_subjects",
+]
+
+#: Maximum number of subjects after the expansion of a list. A placeholder for tags has several
+#: values, and several placeholders have all combinations. The limit is nats-server's.
+MAX_EXPANSIONS = 4096
+#: a match cannot contain the start of another one, so the search takes linear time
+PLACEHOLDER = re.compile(r"\{\{((?:(?!\{\{)[^}])+)\}\}")
+
+_CALL = re.compile(
+    r"(?P<encoded>base64url\(\s*)?"
+    r"(?:(?P<plain>(?:account-)?(?:name|subject))\(\)"
+    r"|(?P<keyed>(?:account-)?tag|claim)\((?P<key>[^()\s]+)\))"
+    r"(?(encoded)\s*\))",
+    re.IGNORECASE | re.ASCII,
+)
+_MAX_VALUE = 256
+_TOKEN = re.compile(r"[^.*>{} ]+")
+#: The server gives these subjects a meaning, so that no user may reach them by choosing its name.
+_RESERVED = ("$GRANT.", "$", "_INBOX", "_R_.", "_GR_.")
+#: Users enter these claims themselves. OpenID Connect reports in another claim that one is proven.
+_SELF_ASSERTED = ("email", "phone_number")
+
+
+class Placeholder(NamedTuple):
+    """The text between the braces."""
+
+    function: str
+    #: the name of a tag or a claim
+    key: str
+    is_encoded: bool
+
+    @classmethod
+    def parse(cls, text: str) -> Placeholder | None:
+        """Return ``None`` for an unknown function."""
+        if (call := _CALL.fullmatch(text.strip())) is None:
+            return None
+        function = (call["plain"] or call["keyed"]).lower()
+        return cls(function, call["key"] or "", bool(call["encoded"]))
+
+
+class TemplateValues(NamedTuple):
+    """What a login has proved about a user; the rest is empty."""
+
+    name: str = ""
+    subject: str = ""
+    account_name: str = ""
+    account_subject: str = ""
+    tags: tuple[str, ...] = ()
+    account_tags: tuple[str, ...] = ()
+    #: those of an OIDC token
+    claims: Mapping[str, Any] | None = None
+
+    def fill(self, entries: Iterable[str]) -> tuple[str, ...]:
+        """Return the entries of a permission list, with their placeholders replaced.
+
+        :raises pubsub.errors.AuthenticationFailed: a value is missing or invalid. To leave out the
+            entry instead could remove a denial, or the grant that makes the user restricted.
+        """
+        found: list[str] = []
+        for entry in entries:
+            parts = PLACEHOLDER.split(entry)
+            start, texts = parts[0], parts[1::2]
+            values = {text: self.tokens(text) for text in texts}
+            if texts and len(found) + math.prod(map(len, values.values())) > MAX_EXPANSIONS:
+                raise too_many_subjects()
+            for row in itertools.product(*values.values()):
+                chosen = dict(zip(values, row, strict=True))
+                parts[1::2] = [chosen[text] for text in texts]
+                subject = "".join(parts)
+                if any(subject.startswith(x) and not start.startswith(x) for x in _RESERVED):
+                    raise template_error(f"{entry!r} would be the reserved subject {subject!r}")
+                found.append(subject)
+        return tuple(found)
+
+    def tokens(self, text: str) -> list[str]:
+        """Return the values of the placeholder with this text, at least one.
+
+        :raises pubsub.errors.AuthenticationFailed: as for :meth:`fill`.
+        """
+        written = "{{" + text[:128] + "}}"
+        if (placeholder := Placeholder.parse(text)) is None:
+            raise template_error(f"{written} is an unknown template function")
+        tokens = []
+        for given in self._values(placeholder) or [None]:
+            value = str(given) if type(given) is int else given
+            if value is None or value == "":
+                raise template_error(f"the login has no verified value for {written}")
+            if not isinstance(value, str) or len(value) > _MAX_VALUE:
+                raise template_error(f"{written} is not a text of up to {_MAX_VALUE} characters")
+            if placeholder.is_encoded:
+                encoded = urlsafe_b64encode(value.encode("utf-8", "surrogatepass"))
+                value = encoded.decode().rstrip("=")
+            elif not (_TOKEN.fullmatch(value) and value.isprintable()):
+                advice = "use {{base64url(" + text.strip() + ")}}"
+                raise template_error(f"{written} is {value!r}, not one literal token: {advice}")
+            tokens.append(value)
+        return tokens
+
+    def _values(self, placeholder: Placeholder) -> Sequence[object]:
+        function, key, _ = placeholder
+        if function == "claim":
+            claims = self.claims or {}
+            if key in _SELF_ASSERTED and claims.get(f"{key}_verified") not in (True, "true"):
+                return []
+            value = claims.get(key)
+            return value if isinstance(value, list) else [value]
+        if key:
+            tags, prefix = self.tags if function == "tag" else self.account_tags, f"{key.lower()}:"
+            return [tag[len(prefix) :] for tag in tags if tag.startswith(prefix)]
+        return [getattr(self, function.replace("-", "_"))]
+
+
+def template_error(reason: str) -> AuthenticationFailed:
+    """Return a refusal whose reason is logged without ``debug``, since the credentials are valid."""
+    return AuthenticationFailed(reason, UnusablePermissions(reason))
+
+
+def too_many_subjects() -> AuthenticationFailed:
+    """Return the error for more subjects than :data:`MAX_EXPANSIONS`."""
+    return template_error(f"template expansion exceeds limit: {MAX_EXPANSIONS}")
