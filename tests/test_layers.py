@@ -49,6 +49,7 @@ LAYERS = (
     ("part_interfaces",),
     ("plugins", "plugin_objects"),
     ("router",),
+    ("grants",),
     ("plugin_values",),
     ("connection",),
     ("transport",),

@@ -1,0 +1,137 @@
+"""The verdict of the client's server on a message that a restricted user publishes."""
+
+from __future__ import annotations
+
+import enum
+import json
+import re
+from collections.abc import Mapping
+
+from pubsub.grants.requests import Rule, admit, classify
+from pubsub.grants.rights import CONSUME, READ, WRITE, Denied, Grants, bucket_subjects, missing
+from pubsub.router.subjects import is_valid
+from pubsub.wire.headers import build_headers, get_header
+
+__all__ = ["CODE", "ERR_CODE", "HEADERS", "Need", "check_headers", "needs_label", "refusal"]
+
+#: The codes of a denial. The second is that of "bad request": clients know none for permissions.
+CODE, ERR_CODE = 403, 10003
+
+
+class Need(enum.Enum):
+    """What a header needs."""
+
+    NOTHING = enum.auto()
+    #: Only servers and operators set it.
+    NEVER = enum.auto()
+    #: The user may publish to the subject in its value.
+    TARGET = enum.auto()
+    #: The user may read the subject in its value.
+    SOURCE = enum.auto()
+    #: The user may read the whole stream: the error shows a header of the last message.
+    WHOLE_STREAM = enum.auto()
+    #: Unless the value is ``sub``, the user may write the whole bucket.
+    ROLLUP = enum.auto()
+    #: The message gets no acknowledgement, which would show the total of a counter.
+    NO_ANSWER = enum.auto()
+
+
+_NAMES = {
+    Need.NOTHING: b"""
+        Nats-Msg-Id Nats-TTL Nats-Required-Api-Level Nats-Pin-Id Nats-Trace-Only
+        Nats-Expected-Stream Nats-Expected-Last-Sequence Nats-Expected-Last-Subject-Sequence
+        Nats-Batch-Id Nats-Batch-Sequence Nats-Batch-Commit
+        Nats-Schedule Nats-Schedule-Next Nats-Schedule-Rollup Nats-Schedule-TTL
+        Nats-Schedule-Time-Zone Nats-Service-Error Nats-Service-Error-Code
+        Pubsub-User Pubsub-Account Pubsub-Client-Id Pubsub-Stream-Extent""",
+    Need.TARGET: b"Nats-Schedule-Target Nats-Scheduler Nats-Trace-Dest",
+    Need.SOURCE: b"Nats-Schedule-Source Nats-Expected-Last-Subject-Sequence-Subject",
+    Need.WHOLE_STREAM: b"Nats-Expected-Last-Msg-Id",
+    Need.ROLLUP: b"Nats-Rollup",
+    Need.NO_ANSWER: b"Nats-Incr",
+    Need.NEVER: b"""
+        Nats-Stream Nats-Subject Nats-Sequence Nats-Time-Stamp Nats-Last-Sequence Nats-Num-Pending
+        Nats-UpTo-Sequence Nats-Msg-Size Nats-Marker-Reason Nats-Counter-Sources Nats-Stream-Source
+        Nats-Stream-Identity Nats-Consumer-Stalled Nats-Last-Consumer Nats-Last-Stream
+        Nats-Pending-Bytes Nats-Pending-Messages Nats-Wrong-Pin-Id Nats-Request-Info
+        Nats-Trace-Hop Nats-Trace-Origin-Account Nats-Server-Xkey Nats-Login Nats-No-Masking
+        Nats-Status Pubsub-Agreed-Sequence Pubsub-Copied Pubsub-Delete-Offline Pubsub-Epochs
+        Pubsub-Restored-Sequence Pubsub-Grants Pubsub-Grants-Reply""",
+}
+#: The headers that begin with ``Nats-`` or ``Pubsub-``, in lower case. Others need nothing.
+HEADERS: Mapping[bytes, Need] = {
+    name: need for need, names in _NAMES.items() for name in names.lower().split()
+}
+#: This finds more than any server takes for a header, and each of several with the same name.
+_HEADER = re.compile(rb"(?is)\n((?:nats|pubsub)-[^:\r\n]*):?(?=(.*?)(?:\r\n|\Z))")
+#: Bounds for the time of a check: the number of such headers, and the bytes of a block with any.
+_MOST_HEADERS, _LONGEST = 32, 65_535
+
+
+def needs_label(grants: Grants, subject: bytes) -> bool:
+    """Whether the stream's server has to decide; otherwise the subject is allowed as it is.
+
+    :raises Denied: it is not allowed.
+    """
+    if not subject.startswith(b"$JS."):
+        if grants.may_publish(subject):
+            return False
+        if (bucket := _bucket_of(subject)) and not grants.covers(WRITE, bucket, subject):
+            raise missing(WRITE, bucket, subject)
+        raise Denied(f"missing permission to publish to {subject.decode(errors='replace')}")
+    if not is_valid(subject):
+        raise Denied("the subject is invalid")
+    rule, stream, consumer, rest = admit(grants, subject)
+    if rule is Rule.DIRECT_GET and rest:
+        return not grants.covers(READ, stream, rest)
+    # The long form of an acknowledgement can name another domain or account.
+    if rule in (Rule.PULL, Rule.ACK) and not rest:
+        return consumer not in grants.granted(CONSUME, stream)
+    return True
+
+
+def check_headers(grants: Grants, subject: bytes, reply: bytes, headers: bytes) -> None:
+    """Check the side effects of a message that gets no label.
+
+    :raises Denied: the user lacks the rights for one.
+    """
+    for number, found in enumerate(_HEADER.finditer(headers)):
+        if number >= _MOST_HEADERS or len(headers) > _LONGEST:
+            raise Denied("too many headers")
+        need = HEADERS.get(found[1].lower(), Need.NEVER)
+        if need is Need.NOTHING:
+            continue
+        name, value = found[1].decode(errors="replace"), found[2].strip()
+        if need is Need.TARGET:
+            grants.require_target(value)
+        elif need in (Need.SOURCE, Need.WHOLE_STREAM):
+            # This server does not know which stream will store the message.
+            stream = get_header(headers, b"Nats-Expected-Stream") or _bucket_of(subject)
+            if not stream:
+                raise Denied(f"{name} needs the header Nats-Expected-Stream, and a read grant")
+            grants.require(READ, stream, value if need is Need.SOURCE else b">")
+        elif need is Need.ROLLUP and value == b"sub":
+            continue
+        elif need is Need.ROLLUP and (bucket := _bucket_of(subject)):
+            grants.require_removal(bucket, bucket_subjects(bucket))
+        elif need is not Need.NO_ANSWER:
+            raise Denied(f"no grant allows the header {name}")
+        elif reply or b"Nats-Batch-" in headers:
+            raise Denied(f"no grant allows {name} with a reply subject, or in a batch")
+
+
+def refusal(subject: bytes, denied: Denied) -> tuple[bytes, bytes]:
+    """Return the headers and the payload of the answer that clients take for an error."""
+    rule = classify(subject).rule
+    if rule in (Rule.DIRECT_GET, Rule.PULL, Rule.ACK, Rule.FLOW_CONTROL):
+        # Clients take any answer but "no responders" for the confirmation of an acknowledgement.
+        return build_headers((), 503 if rule is Rule.ACK else CODE, str(denied).encode()), b""
+    error = {"code": CODE, "err_code": ERR_CODE, "description": str(denied)}
+    return b"", json.dumps({"error": error}, separators=(",", ":")).encode()
+
+
+def _bucket_of(subject: bytes) -> bytes:
+    """Return the stream of the bucket or object store with a subject; ``b""`` for others."""
+    first, _, rest = subject.partition(b".")
+    kind = {b"$KV": b"KV_", b"$O": b"OBJ_"}.get(first)
+    return kind + rest.partition(b".")[0] if kind else b""
