@@ -524,7 +524,9 @@ POSTGRESQL = ["psycopg[binary]>=3.2.1"]
 OPENTELEMETRY = ["opentelemetry-sdk>=1.40", "opentelemetry-exporter-otlp-proto-http>=1.40"]
 # an archive of streams in S3
 S3 = ["botocore>=1.36"]
-ALL = [*ARGON2, *OPENTELEMETRY, *POSTGRESQL, *S3]
+# the tokens of OpenID Connect providers; earlier versions ignore critical headers
+OIDC = ["PyJWT>=2.12"]
+ALL = [*ARGON2, *OIDC, *OPENTELEMETRY, *POSTGRESQL, *S3]
 # `make` runs this file in the environment of the server; pyproject.toml has the same
 COMPILE = ["setuptools>=78.1.1", "Cython>=3.1"]
 TEST = [
@@ -631,6 +633,7 @@ setup(
     ],
     extras_require={
         "argon2": ARGON2,
+        "oidc": OIDC,
         "opentelemetry": OPENTELEMETRY,
         "postgresql": POSTGRESQL,
         "s3": S3,

@@ -239,6 +239,12 @@ LOGINS_UNCHECKED = _row(
     "A change could not be applied to some logins, which keep their old permissions meanwhile.",
     "Restore the auth callout service, or the service of the plugin. The log has the error.",
 )
+ISSUER_UNAVAILABLE = _row(
+    "issuer_unavailable",
+    (),
+    "The keys of an OIDC issuer cannot be fetched. Logins use the cached keys, if there are any.",
+    "Restore the identity provider, or correct the URL or the certificate that the error names.",
+)
 LOG_BEHIND = _row(
     "log_behind",
     (),

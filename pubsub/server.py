@@ -321,7 +321,8 @@ class PubSubServer:
     def client_problems(self) -> Sequence[HealthProblem]:
         """Return why the running server does not take new clients, and its own warnings."""
         of_workers = self._worker.problems() if self._worker else ()
-        return [*self._clients.problems(), *of_workers, *self._server_log.warnings()]
+        warnings = [*self.security.warnings(), *self._server_log.warnings()]
+        return [*self._clients.problems(), *of_workers, *warnings]
 
     @property
     def lacks_descriptors(self) -> bool:

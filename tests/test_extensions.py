@@ -42,6 +42,7 @@ def test_extensions_are_enabled_by_default(monkeypatch: pytest.MonkeyPatch) -> N
     ("extra", "libraries"),
     [
         ("argon2", {"argon2-cffi"}),
+        ("oidc", {"PyJWT"}),
         ("opentelemetry", {"opentelemetry-sdk", "opentelemetry-exporter-otlp-proto-http"}),
         ("postgresql", {"psycopg[binary]"}),
         ("s3", {"botocore"}),

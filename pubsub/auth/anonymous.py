@@ -69,6 +69,7 @@ class AnonymousPlugin:
             or authorization.user
             or authorization.plugin
             or authorization.plugins
+            or authorization.oidc
             or authorization.auth_callout is not None
         ):
             raise NotConfigured("credentials are configured")

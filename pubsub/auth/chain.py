@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorTime
@@ -53,6 +53,9 @@ from pubsub.interfaces import (
     IUsers,
 )
 from pubsub.values.connection_type import ConnectionType
+
+if TYPE_CHECKING:
+    from pubsub.auth.oidc.keys import IssuerKeys
 
 __all__ = ["AuthenticatorChain", "create_chain"]
 
@@ -307,6 +310,7 @@ def create_chain(
     plugins: Iterable[IAuthenticatorPlugin] | None = None,
     server: IServerAccess | None = None,
     mapped: Callable[[], frozenset[ConnectionType]] = frozenset,
+    issuer_keys: dict[tuple[str, str], IssuerKeys] | None = None,
 ) -> AuthenticatorChain:
     """Create and start the authenticators that ``options`` require.
 
@@ -317,6 +321,7 @@ def create_chain(
     :param plugins: replace the installed ones.
     :param server: passed to those that provide :class:`pubsub.interfaces.IServerAuthenticator`.
     :param mapped: returns the types of connections with ``verify_and_map`` on any port.
+    :param issuer_keys: the keys of OIDC issuers, which all chains of a server share.
     :raises pubsub.errors.BackendUnavailable: a named plugin is not installed, or fails.
     :raises pubsub.errors.ConfigError: an authenticator cannot use its options.
     """
@@ -334,6 +339,8 @@ def create_chain(
         for name, authenticator, built_in in made:
             if isinstance(authenticator, UsersAuthenticator):
                 authenticator.mapped_types = mapped
+            if built_in and issuer_keys is not None and hasattr(authenticator, "share_keys"):
+                authenticator.share_keys(issuer_keys)
             if IThreadedAuthenticator.providedBy(authenticator):
                 authenticator.use_threads(slow_work if built_in else defer_to_thread)
             if server is not None and IServerAuthenticator.providedBy(authenticator):

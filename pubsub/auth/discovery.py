@@ -27,12 +27,13 @@ __all__ = ["BUILT_IN", "ENTRY_POINTS", "Made", "make_authenticators"]
 
 #: authenticators that are used without being named
 BUILT_IN = frozenset(
-    {"callout", "jwt", "nkeys", "tlsmap", "users", "token", "userpass", "anonymous"}
+    {"callout", "jwt", "nkeys", "tlsmap", "oidc_issuers", "users", "token", "userpass", "anonymous"}
 )
 ENTRY_POINTS = "pubsub.authenticators"
 #: the options that the built-in authenticators read, for error messages
 _ABOUT: dict[str, Path] = {
     "callout": ("authorization", "auth_callout"),
+    "oidc_issuers": ("authorization", "oidc"),
     "token": ("authorization", "token"),
     "userpass": ("authorization", "password"),
 }

@@ -39,6 +39,7 @@ class LoginChanges:
             self._users |= {old.no_auth_user, new.no_auth_user} - {""}
         self._are_users_mapped = bool(self._users and mapped_types(new))
         self._token = old.authorization.token != new.authorization.token
+        self._issuers = differing(_issuers(old), _issuers(new))
         self._defaults = _global_defaults(old) != _global_defaults(new)
         self._operator = _operator(old) != _operator(new)
         self._preloaded = differing(old.resolver_preload, new.resolver_preload)
@@ -70,9 +71,11 @@ class LoginChanges:
         identity, connect, listed = connection.identity, connection.connect, connection.listed
         if self._methods or self.concern_keys(connection):
             return True
+        if identity.login_kind == "oidc":
+            return identity.login_issuer in self._issuers
         if identity is ANONYMOUS or not (identity.user or connect.auth_token):
             # Credentials may have become necessary, or unnecessary.
-            return self._token or bool(self._users)
+            return self._token or bool(self._users or self._issuers)
         if (
             self._defaults
             and listed
@@ -139,6 +142,10 @@ def _methods(options: Options) -> tuple[object, ...]:
     block = options.authorization
     plugins = block.plugin, block.options, block.plugins, block.auth_callout
     return plugins, block.proxy_required, mapped_kinds(options), mapped_types(options)
+
+
+def _issuers(options: Options) -> dict[str, object]:
+    return {each.issuer: each for each in options.authorization.oidc}
 
 
 def _users(options: Options) -> dict[str, object]:

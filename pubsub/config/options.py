@@ -280,7 +280,9 @@ class Options:
         ML-DSA."""
         if self.max_connect_line:
             return self.max_connect_line
-        sends_jwt = self.operator or self.trusted_keys or self.authorization.auth_callout
+        block = self.authorization
+        takes_tokens = block.auth_callout or block.oidc or block.plugin or block.plugins
+        sends_jwt = self.operator or self.trusted_keys or takes_tokens
         if (sends_jwt or self._long_keys) and self.max_control_line >= _USUAL_LINE:
             return max(_LONGEST_JWT, self.max_control_line)
         return self.max_control_line

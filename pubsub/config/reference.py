@@ -55,6 +55,8 @@ server refuses the reload. A version of nats-server beside an option is the firs
 #: Blocks with the same keys as another block; the page refers to the table of that one.
 _ALIKE = {
     "authorization.default_permissions": "authorization.users.permissions",
+    "authorization.oidc.permissions": "authorization.users.permissions",
+    "authorization.oidc.roles.*": "authorization.users.permissions",
     "accounts.*.users": "authorization.users",
     "accounts.*.default_permissions": "authorization.users.permissions",
     "accounts.*.mappings": "mappings",

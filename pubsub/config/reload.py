@@ -102,7 +102,10 @@ def diff(old: Options, new: Options) -> list[Change]:
     check_listener("Websocket", old.websocket, new.websocket)
     check_listener("MQTT", old.mqtt, new.mqtt, RELOADABLE)
     check_listener(
-        "HTTPGateway", old.http_gateway, new.http_gateway, ("allowed_origins", "pass_headers")
+        "HTTPGateway",
+        old.http_gateway,
+        new.http_gateway,
+        ("allowed_origins", "pass_headers", "token_cookie"),
     )
     _check_gateway(old, new)
     for row in TABLE:

@@ -20,6 +20,7 @@ from pubsub.config.blocks.http_users import rows as http_users_rows
 from pubsub.config.blocks.jetstream import rows as jetstream_rows
 from pubsub.config.blocks.leafnodes import rows as leafnodes_rows
 from pubsub.config.blocks.mqtt import rows as mqtt_rows
+from pubsub.config.blocks.oidc import rows as oidc_rows
 from pubsub.config.blocks.operator import rows as operator_rows
 from pubsub.config.blocks.streams import rows as streams_rows
 from pubsub.config.blocks.tls import rows as tls_rows
@@ -37,6 +38,7 @@ TABLE: tuple[Option, ...] = (
     *logging.ROWS,
     *process.ROWS,
     *authorization_rows.ROWS,
+    *oidc_rows.ROWS,
     *tls_rows.ROWS,
     *accounts_rows.ROWS,
     *operator_rows.ROWS,

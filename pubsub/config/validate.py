@@ -7,6 +7,7 @@ from pubsub.config.blocks.gateway.check import validate_gateway
 from pubsub.config.blocks.jetstream.read import is_domain
 from pubsub.config.blocks.leafnodes.check import validate_leafnodes
 from pubsub.config.blocks.mqtt.check import validate_mqtt
+from pubsub.config.blocks.oidc.check import validate_oidc
 from pubsub.config.blocks.tls.check import validate_ocsp
 from pubsub.config.blocks.websocket.check import validate_websocket
 from pubsub.config.durations import format_duration
@@ -31,6 +32,7 @@ def validate(options: Options, source: Places | None = None) -> None:
     _sizes(options, source)
     _names(options, source)
     validate_security(options, source)
+    validate_oidc(options, source)
     _system_account(options, source)
     _default_domains(options, source)
     validate_leafnodes(options, source)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from io import BytesIO
 from math import inf
 from typing import TYPE_CHECKING, Any
@@ -25,10 +25,10 @@ from zope.interface import alsoProvides, implementer
 from pubsub.connection.closing import hang_up
 from pubsub.http_gateway.answers import HttpAnswer, HttpError
 from pubsub.http_gateway.arguments import credentials_of, subject_of, timeout_of
-from pubsub.http_gateway.routing import allowed_origin, route
+from pubsub.http_gateway.routing import allowed_origin, cookie_token, route
 from pubsub.http_gateway.session import GatewaySession
 from pubsub.transport.unsent import unsent_bytes
-from pubsub.values.http_limits import LONGEST_HEADER_NAME
+from pubsub.values.http_limits import LONGEST_HEADER_NAME, LONGEST_TOKEN
 
 if TYPE_CHECKING:
     from twisted.python.failure import Failure
@@ -190,8 +190,15 @@ class GatewayRequest(Request):
     @property
     def authorization(self) -> bytes | None:
         """The credentials, as the value of the header."""
-        token = self.parameters.get(b"access_token")
-        return self.getHeader(b"Authorization") if token is None else b"Bearer " + token
+        token, header = self.parameters.get(b"access_token"), self.getHeader(b"Authorization")
+        if token is None and header is None:
+            token = self._cookie_token
+        return header if token is None else b"Bearer " + token
+
+    @cached_property
+    def _cookie_token(self) -> bytes | None:
+        name = self.gateway.options.http_gateway.token_cookie
+        return cookie_token(self.requestHeaders, name, self.gateway.origins) if name else None
 
     async def session(self) -> GatewaySession:
         """Return a client of the caller's user.
@@ -228,6 +235,8 @@ class GatewayChannel(HTTPChannel):
     def __init__(self, gateway: HttpGateway) -> None:
         super().__init__()  # type: ignore[no-untyped-call]
         self.gateway = gateway
+        if gateway.takes_long_tokens:
+            self.MAX_LENGTH = self.totalHeadersSize = HTTPChannel.totalHeadersSize + LONGEST_TOKEN
         self.host = ""
         self.deadline = self.probe_at = inf
         #: the bytes of the current head; the output that was left at the last look

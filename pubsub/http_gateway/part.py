@@ -18,6 +18,7 @@ from pubsub.http_gateway.channel import GatewayChannel
 from pubsub.http_gateway.unauthenticated import Unauthenticated
 from pubsub.part_interfaces import IServerPartPlugin, PortSettings
 from pubsub.parts.part import ServerPart
+from pubsub.values.http_limits import LONGEST_TOKEN
 from pubsub.values.identity import GLOBAL_ACCOUNT
 from pubsub.values.origins import Origin
 
@@ -78,6 +79,7 @@ class HttpGateway(ServerPart):
 
     def _use(self, options: Options) -> None:
         self.options = options
+        self.takes_long_tokens = options.longest_connect > LONGEST_TOKEN
         self.origins = frozenset(map(Origin.parse, options.http_gateway.allowed_origins))
         names = map(str.encode, options.http_gateway.pass_headers)
         self.passed_headers = {name.lower(): name for name in names}

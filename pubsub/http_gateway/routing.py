@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from pubsub.http_gateway.channel import GatewayRequest
 
-__all__ = ["allowed_origin", "route"]
+__all__ = ["allowed_origin", "cookie_token", "route"]
 
 _Call = Callable[["GatewayRequest", bytes], Awaitable[HttpAnswer | None]]
 _DESCRIPTION = files(__package__).joinpath("openapi.json").read_bytes()
@@ -66,6 +66,24 @@ def allowed_origin(headers: Headers, allowed: Collection[Origin]) -> bytes | Non
         except ValueError:
             pass
     raise HttpError(403, "the origin of the page is not in allowed_origins")
+
+
+def cookie_token(headers: Headers, name: str, allowed: Collection[Origin]) -> bytes | None:
+    """Return the value of a cookie, if the request proves that an allowed page has sent it.
+
+    Without TLS, the request for another site's image has cookies, but neither of the two headers.
+    """
+    try:
+        origin = allowed_origin(headers, allowed)
+    except HttpError:
+        return None
+    if origin is None and headers.getRawHeaders(b"Sec-Fetch-Site") != [b"same-origin"]:
+        return None
+    cookies = map(bytes.strip, b";".join(headers.getRawHeaders(b"Cookie", [])).split(b";"))
+    prefix = name.encode() + b"="
+    values = [each[len(prefix) :].strip(b'"') for each in cookies if each.startswith(prefix)]
+    # A second one may have been set by another subdomain.
+    return values[0] if len(values) == 1 and values[0] else None
 
 
 def route(request: GatewayRequest) -> Callable[[], Awaitable[HttpAnswer | None]]:

@@ -11,6 +11,7 @@ from pubsub.accounts.registry import Accounts
 from pubsub.accounts.users import Users
 from pubsub.auth.chain import AuthenticatorChain, create_chain
 from pubsub.auth.mapped_ports import mapped_types
+from pubsub.health import ISSUER_UNAVAILABLE, HealthProblem
 from pubsub.parts.access import ServerAccess
 from pubsub.parts.part import ServerPart
 from pubsub.values.accounts import AccountOptions
@@ -18,6 +19,7 @@ from pubsub.values.connection_type import ConnectionType
 from pubsub.values.identity import GLOBAL_ACCOUNT
 
 if TYPE_CHECKING:
+    from pubsub.auth.oidc.keys import IssuerKeys
     from pubsub.config.options import Options
     from pubsub.interfaces import ILink, IRouter, IServerIdentity
     from pubsub.part_interfaces import Reload
@@ -72,6 +74,7 @@ class Security(ServerPart):
         self.system_account = system_account_of(options)
         self._reactor = reactor
         self._mapped = mapped_types(options)
+        self._issuer_keys: dict[tuple[str, str], IssuerKeys] = {}
         #: for each port of a plugin, whether it has ``verify_and_map``
         self.port_maps: dict[str, bool] = {}
         router.system_account = self.system_account
@@ -107,8 +110,27 @@ class Security(ServerPart):
         """
         access = self.access
         return create_chain(
-            options, self._reactor, access.defer_to_thread, server=access, mapped=self._mapped_types
+            options,
+            self._reactor,
+            access.defer_to_thread,
+            server=access,
+            mapped=self._mapped_types,
+            issuer_keys=self._issuer_keys,
         )
+
+    def start(self) -> None:
+        """Begin to fetch the keys of OIDC issuers. The server starts even if they are down."""
+        self.tick()
+
+    def tick(self) -> None:
+        """Keep the keys of OIDC issuers current."""
+        for keys in self._issuer_keys.values():
+            keys.tick()
+
+    def warnings(self) -> list[HealthProblem]:
+        """The OIDC issuers whose keys cannot be fetched."""
+        texts = [keys.problem for keys in self._issuer_keys.values()]
+        return [ISSUER_UNAVAILABLE.problem(text) for text in texts if text]
 
     def _mapped_types(self) -> frozenset[ConnectionType]:
         if any(self.port_maps.values()):

@@ -84,6 +84,9 @@ def client_block(
     :param stop: the time of its disconnection, 0 while it is connected.
     """
     identity, jwt = client.identity, client.connect.jwt
+    if jwt == client.connect.auth_token and not identity.jwt:
+        # MQTT and HTTP offer a password as both. Unless it is a NATS JWT, it is a secret.
+        jwt = ""
     by_key = bool(jwt or identity.nkey)
     return {
         "start": rfc3339(info.start),

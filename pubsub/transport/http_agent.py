@@ -6,16 +6,27 @@ it was given. That one does not run in an application that embeds the server in 
 
 from __future__ import annotations
 
+from functools import lru_cache, partial
 from typing import Any
 
+from twisted.internet.defer import CancelledError
+from twisted.internet.defer import TimeoutError as TimedOut
 from twisted.internet.endpoints import HostnameEndpoint, wrapClientTLS
 from twisted.internet.interfaces import IStreamClientEndpoint
+from twisted.python.failure import Failure
 from twisted.web.client import URI, Agent, BrowserLikePolicyForHTTPS, HTTPConnectionPool
 from twisted.web.error import SchemeNotSupported
 from twisted.web.iweb import IAgent, IAgentEndpointFactory, IPolicyForHTTPS
 from zope.interface import implementer
 
-__all__ = ["create_agent"]
+from pubsub.config.options import TlsOptions
+from pubsub.errors import CredentialsError
+from pubsub.transport.pinned_tls import PinnedClientTls
+
+__all__ = ["HttpsPolicy", "create_agent", "failure_cause"]
+
+#: Hosts whose TLS contexts are kept: loading the authorities is slow, and redirects lead to others.
+_HOSTS = 10
 
 
 def create_agent(
@@ -32,6 +43,30 @@ def create_agent(
     endpoints = _Endpoints(reactor, connect_timeout, policy or BrowserLikePolicyForHTTPS())
     agent: IAgent = Agent.usingEndpointFactory(reactor, endpoints, pool)
     return agent
+
+
+def failure_cause(failure: Failure) -> str:
+    """Describe an error; Twisted's HTTP client wraps those of TLS in its own."""
+    while reasons := getattr(failure.value, "reasons", None):
+        failure = reasons[0]
+    text = failure.getErrorMessage()
+    if failure.check(CredentialsError) is not None:
+        return text
+    if failure.check(CancelledError, TimedOut) is not None:
+        return "TimeoutError"
+    return f"{type(failure.value).__name__}: {text}"
+
+
+@implementer(IPolicyForHTTPS)
+class HttpsPolicy:
+    """Applies a ``tls`` block to requests, as to any outgoing connection."""
+
+    def __init__(self, tls: TlsOptions) -> None:
+        self._creator = lru_cache(_HOSTS)(partial(PinnedClientTls, tls))
+
+    def creatorForNetloc(self, hostname: bytes, port: int) -> Any:
+        """Return the TLS for a host."""
+        return self._creator(hostname.decode("ascii"))
 
 
 @implementer(IAgentEndpointFactory)

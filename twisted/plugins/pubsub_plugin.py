@@ -36,6 +36,12 @@ nkeys = LazyAuthenticatorPlugin("nkeys", 20, "pubsub.auth.nkeys:NKeysPlugin")
 tlsmap = LazyAuthenticatorPlugin(
     "tlsmap", 25, "pubsub.auth.tlsmap:TlsMapPlugin", _maps_certificates
 )
+oidc_issuers = LazyAuthenticatorPlugin(
+    "oidc_issuers",
+    27,
+    "pubsub.auth.oidc.plugin:OidcPlugin",
+    lambda options: options.authorization.oidc,
+)
 users = LazyAuthenticatorPlugin("users", 30, "pubsub.auth.users:UsersPlugin")
 token = LazyAuthenticatorPlugin(
     "token", 40, "pubsub.auth.token:TokenPlugin", lambda options: options.authorization.token

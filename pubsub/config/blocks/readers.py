@@ -18,6 +18,7 @@ from pubsub.config.blocks.http_users import read as http_users_read
 from pubsub.config.blocks.jetstream import read as jetstream_read
 from pubsub.config.blocks.leafnodes import read as leafnodes_read
 from pubsub.config.blocks.mqtt import read as mqtt_read
+from pubsub.config.blocks.oidc import read as oidc_read
 from pubsub.config.blocks.operator import read as operator_read
 from pubsub.config.blocks.streams import read as streams_read
 from pubsub.config.blocks.tls import ocsp
@@ -199,6 +200,7 @@ _SPECIAL: dict[str, Read] = {
     **http_users_read.READERS,
     **jetstream_read.READERS,
     **leafnodes_read.READERS,
+    **oidc_read.READERS,
     **operator_read.READERS,
     **tls_read.READERS,
     **ocsp.READERS,

@@ -7,12 +7,10 @@ hangs or sends endlessly affects only the waiting client.
 from __future__ import annotations
 
 import base64
-from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote, urlsplit, urlunsplit
 
 from twisted.internet.defer import CancelledError, Deferred
-from twisted.internet.defer import TimeoutError as TimedOut
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
@@ -108,9 +106,11 @@ class UrlResolver:
 
     def _explain(self, failure: Failure, url: str) -> Failure:
         """Convert all errors to one type, and log those that the operator has to mend."""
+        from pubsub.transport.http_agent import failure_cause
+
         if failure.check(CancelledError) is not None:
             return failure
-        cause, now = _cause(failure), self._clock.seconds()
+        cause, now = failure_cause(failure), self._clock.seconds()
         error = CredentialsError(f"could not fetch <{url}>: {cause}")
         # any client can name an account that does not exist
         error.is_temporary = cause != "status 404"
@@ -132,43 +132,14 @@ def _agent(
 ) -> tuple[HTTPConnectionPool, IAgent]:
     from twisted.web.client import HTTPConnectionPool, RedirectAgent
 
-    from pubsub.transport.http_agent import create_agent
+    from pubsub.transport.http_agent import HttpsPolicy, create_agent
 
     pool = HTTPConnectionPool(reactor)
     pool.maxPersistentPerHost = 2
-    policy = None if tls is None else _policy(tls)
+    policy = None if tls is None else HttpsPolicy(tls)
     agent = create_agent(reactor, connect_timeout=timeout, policy=policy, pool=pool)
     return pool, RedirectAgent(agent, _REDIRECTS)
 
 
-def _policy(tls: TlsOptions) -> Any:
-    """Return the TLS settings, which are those of any outgoing connection."""
-    from twisted.web.iweb import IPolicyForHTTPS
-
-    from pubsub.transport.pinned_tls import PinnedClientTls
-
-    # Loading the authorities is slow. Redirects can lead to several hosts.
-    creator = lru_cache(_REDIRECTS)(partial(PinnedClientTls, tls))
-
-    @implementer(IPolicyForHTTPS)
-    class Policy:
-        def creatorForNetloc(self, hostname: bytes, port: int) -> Any:
-            return creator(hostname.decode("ascii"))
-
-    return Policy()
-
-
 def _decode(body: bytes) -> str:
     return body.decode("utf-8", "replace").strip()
-
-
-def _cause(failure: Failure) -> str:
-    """Describe an error; Twisted's HTTP client wraps those of TLS in its own."""
-    while reasons := getattr(failure.value, "reasons", None):
-        failure = reasons[0]
-    text = failure.getErrorMessage()
-    if failure.check(CredentialsError) is not None:
-        return text
-    if failure.check(CancelledError, TimedOut) is not None:
-        return "TimeoutError"
-    return f"{type(failure.value).__name__}: {text}"

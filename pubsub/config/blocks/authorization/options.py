@@ -7,7 +7,13 @@ from dataclasses import dataclass, field
 
 from pubsub.values.identity import GLOBAL_ACCOUNT, Permissions
 
-__all__ = ["AuthorizationOptions", "CalloutOptions", "PluginInstance", "PluginOptions"]
+__all__ = [
+    "AuthorizationOptions",
+    "CalloutOptions",
+    "OidcOptions",
+    "PluginInstance",
+    "PluginOptions",
+]
 
 
 @dataclass(frozen=True)
@@ -43,6 +49,23 @@ class CalloutOptions:
 
 
 @dataclass(frozen=True)
+class OidcOptions:
+    """``authorization { oidc }``: one OpenID Connect provider whose tokens are accepted."""
+
+    issuer: str = ""
+    #: a token must be meant for one of these
+    audience: tuple[str, ...] = ()
+    account: str = GLOBAL_ACCOUNT
+    name_claim: str = "sub"
+    #: authorities for the provider's certificate, ``""`` for those of the system
+    ca_file: str = ""
+    #: those of every user, to which its roles add
+    permissions: Permissions | None = None
+    roles_claim: str = ""
+    roles: Mapping[str, Permissions] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
 class AuthorizationOptions:
     """The ``authorization`` block: one user, or one token, or a list of users, or plugins."""
 
@@ -63,3 +86,4 @@ class AuthorizationOptions:
     #: all clients must connect through a trusted proxy
     proxy_required: bool = False
     auth_callout: CalloutOptions | None = None
+    oidc: tuple[OidcOptions, ...] = ()

@@ -23,3 +23,5 @@ class HttpGatewayOptions:
     allowed_origins: tuple[str, ...] = ()
     #: these headers of a request become headers of its message
     pass_headers: tuple[str, ...] = ()
+    #: the cookie that replaces a bearer header in the calls of allowed pages
+    token_cookie: str = ""

@@ -24,6 +24,8 @@ def _http_gateway(row: Option, token: Token, settings: Settings, warn: Warn) -> 
         raise invalid("http_gateway needs listen or port", token)
     if options.tls is None and not options.no_tls:
         raise invalid("http_gateway needs a tls block, or no_tls: true", token)
+    if options.token_cookie and not options.allowed_origins:
+        raise invalid("http_gateway: token_cookie needs allowed_origins", token)
     settings["http_gateway"] = options
 
 

@@ -22,6 +22,7 @@ ROWS = (
             ("no_tls", K.BOOL, "Accept calls without a tls block: http:// in place of https://"),
             ("allowed_origins", K.STRINGS, "Accept calls of pages from these URLs, and no others"),
             ("pass_headers", K.STRINGS, "Copy these headers of a request to its message"),
+            ("token_cookie", K.STRING, "Cookie with a token; needs allowed_origins"),
         )
     ),
     *tls_rows(f"{_PATH}.tls", "TLS for the calls"),

@@ -1,0 +1,1 @@
+"""Logins with the tokens of OpenID Connect providers."""

@@ -1,0 +1,96 @@
+"""Derives a user and its permissions from claims, without I/O and without PyJWT."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from math import inf
+from typing import Any
+
+from pubsub.config.blocks.authorization.options import OidcOptions
+from pubsub.errors import AuthenticationFailed
+from pubsub.values.identity import Identity, Permissions, ResponsePermission
+from pubsub.values.templates import TemplateValues
+
+__all__ = ["identity_from_claims"]
+
+#: OpenID Connect's limit for ``sub``.
+_LONGEST_NAME = 255
+
+
+def identity_from_claims(issuer: OidcOptions, claims: Mapping[str, Any]) -> Identity:
+    """Return the user of a token whose signature, audience and times the caller has checked.
+
+    :raises pubsub.errors.AuthenticationFailed: it has no name, cannot fill a template, or gets no
+        permissions.
+    """
+    name, roles, subject = _name(issuer, claims), _roles(issuer, claims), claims.get("sub")
+    values = TemplateValues(
+        name, subject if isinstance(subject, str) else "", issuer.account, claims=claims
+    )
+    # The order is fixed, since other grants would mean another inbox after a reconnect.
+    blocks = [issuer.permissions, *(issuer.roles[each] for each in sorted(roles & {*issuer.roles}))]
+    permissions = _union([each.filled(values) for each in blocks if each is not None])
+    if not (permissions.publish_allow or permissions.subscribe_allow):
+        raise AuthenticationFailed(f"the user {name!r} gets no permissions")
+    return Identity(
+        name, issuer.account, permissions, login_kind="oidc", login_issuer=issuer.issuer
+    )
+
+
+def _claim(claims: Mapping[str, Any], name: str) -> Any:
+    """A name with dots is a path, unless a claim has exactly that name, such as a URL."""
+    if name in claims:
+        return claims[name]
+    found: Any = claims
+    for part in name.split("."):
+        found = found.get(part) if isinstance(found, Mapping) else None
+    return found
+
+
+def _name(issuer: OidcOptions, claims: Mapping[str, Any]) -> str:
+    key = issuer.name_claim
+    name = _claim(claims, key)
+    if not (isinstance(name, str) and 0 < len(name) <= _LONGEST_NAME and name.isprintable()):
+        raise AuthenticationFailed(f"the claim {key} is missing, or is not a name")
+    if key in ("email", "phone_number") and claims.get(f"{key}_verified") not in (True, "true"):
+        raise AuthenticationFailed(f"the claim {key}_verified of {name!r} is not true")
+    return name
+
+
+def _roles(issuer: OidcOptions, claims: Mapping[str, Any]) -> set[str]:
+    key = issuer.roles_claim
+    if not key or (roles := _claim(claims, key)) is None:
+        return set()
+    if isinstance(roles, str):
+        # Only scopes are separated by spaces: the group "former support" is not "support".
+        return {*roles.split(" ")} if key in ("scope", "scp") else {roles}
+    if not (isinstance(roles, list) and all(isinstance(each, str) for each in roles)):
+        raise AuthenticationFailed(f"the claim {key} is not a string or a list of strings")
+    return {*roles}
+
+
+def _union(blocks: list[Permissions]) -> Permissions:
+    """An absent allow list adds nothing. If it meant "all", a role that only publishes could read
+    every subject."""
+
+    def joined(name: str) -> tuple[str, ...]:
+        return tuple(dict.fromkeys(entry for each in blocks for entry in getattr(each, name) or ()))
+
+    responses = [each.responses for each in blocks if each.responses is not None]
+    return Permissions(
+        joined("publish_allow"),
+        joined("publish_deny"),
+        joined("subscribe_allow"),
+        joined("subscribe_deny"),
+        _widest(responses) if responses else None,
+    )
+
+
+def _widest(responses: list[ResponsePermission]) -> ResponsePermission:
+    def size(limit: float) -> float:
+        return limit if limit > 0 else inf
+
+    return ResponsePermission(
+        max((each.max_messages for each in responses), key=size),
+        max((each.expires for each in responses), key=size),
+    )

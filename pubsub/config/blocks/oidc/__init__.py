@@ -1,0 +1,1 @@
+"""The ``oidc`` block of ``authorization``."""

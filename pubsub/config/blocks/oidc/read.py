@@ -1,0 +1,44 @@
+"""Reads ``authorization { oidc }``, which nats-server does not have."""
+
+from __future__ import annotations
+
+from pubsub.config.blocks.authorization.options import OidcOptions
+from pubsub.config.blocks.authorization.users import read_permissions
+from pubsub.config.reading import Fields, Read, Settings, map_of, read_fields
+from pubsub.config.row import Option
+from pubsub.config.tokens import Token
+from pubsub.config.values import Warn, invalid, string_list
+
+__all__ = ["READERS"]
+
+
+def _oidc(row: Option, token: Token, settings: Settings, warn: Warn) -> None:
+    blocks = token.value if isinstance(token.value, list) else [token]
+    if not blocks:
+        raise invalid("oidc is an empty list, which would require no login", token)
+    settings[row.path] = tuple(_issuer(row, each, warn) for each in blocks)
+
+
+def _issuer(row: Option, token: Token, warn: Warn) -> OidcOptions:
+    readers = {"audience": _audience, "permissions": _permissions, "roles": _roles}
+    complaint = "oidc must be a block, { issuer: …, audience: … }, or a list of blocks"
+    return OidcOptions(**read_fields(row, token, warn, complaint, readers))
+
+
+def _audience(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
+    fields["audience"] = string_list(row, token)
+
+
+def _permissions(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
+    fields["permissions"] = read_permissions(row.path, token, warn, claims=True)
+
+
+def _roles(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
+    roles = map_of(token, "roles must be a map from names to permissions")
+    fields["roles"] = {
+        name: read_permissions(f"{row.path}.*", each, warn, claims=True)
+        for name, each in roles.items()
+    }
+
+
+READERS: dict[str, Read] = {"authorization.oidc": _oidc}
