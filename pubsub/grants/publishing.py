@@ -7,7 +7,7 @@ import json
 import re
 from collections.abc import Mapping
 
-from pubsub.grants.requests import Rule, admit, classify
+from pubsub.grants.requests import RELAYED, Rule, admit, classify
 from pubsub.grants.rights import CONSUME, READ, WRITE, Denied, Grants, bucket_subjects, missing
 from pubsub.router.subjects import is_valid
 from pubsub.wire.headers import build_headers, get_header
@@ -123,7 +123,7 @@ def check_headers(grants: Grants, subject: bytes, reply: bytes, headers: bytes) 
 def refusal(subject: bytes, denied: Denied) -> tuple[bytes, bytes]:
     """Return the headers and the payload of the answer that clients take for an error."""
     rule = classify(subject).rule
-    if rule in (Rule.DIRECT_GET, Rule.PULL, Rule.ACK, Rule.FLOW_CONTROL):
+    if rule in RELAYED:
         # Clients take any answer but "no responders" for the confirmation of an acknowledgement.
         return build_headers((), 503 if rule is Rule.ACK else CODE, str(denied).encode()), b""
     error = {"code": CODE, "err_code": ERR_CODE, "description": str(denied)}

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from pubsub.grants.rights import CONSUME, READ, WRITE, Denied, Grants, missing
 
-__all__ = ["FIELDS", "REQUESTS", "Request", "Rule", "admit", "classify"]
+__all__ = ["FIELDS", "RELAYED", "REQUESTS", "Request", "Rule", "admit", "classify"]
 
 
 class Rule(enum.Enum):
@@ -44,6 +44,9 @@ class Rule(enum.Enum):
     FLOW_CONTROL = enum.auto()
 
 
+#: Their answers are messages and statuses, not JSON.
+RELAYED = (Rule.DIRECT_GET, Rule.PULL, Rule.ACK, Rule.FLOW_CONTROL)
+
 #: By the subject after ``$JS.``, in which ``S`` is the stream and ``C`` the consumer.
 REQUESTS: Mapping[str, Rule] = {
     # Any payload is allowed: ``+NXT`` is a pull, which needs the same rights.
@@ -76,6 +79,8 @@ REQUESTS: Mapping[str, Rule] = {
     "API.CONSUMER.PAUSE.S.C": Rule.MANAGE,
     # A consumer has the leader and the peers of its stream.
     "API.CONSUMER.LEADER.STEPDOWN.S.C": Rule.NEVER,
+    "API.CONSUMER.PEER.REMOVE.S.C": Rule.NEVER,
+    "API.CONSUMER.PEER.EVACUATE.S.C": Rule.NEVER,
     # A configuration can capture any subject.
     "API.STREAM.CREATE.S": Rule.NEVER,
     "API.STREAM.UPDATE.S": Rule.NEVER,
@@ -85,6 +90,10 @@ REQUESTS: Mapping[str, Rule] = {
     "API.STREAM.RESTORE.S": Rule.NEVER,
     "API.STREAM.LEADER.STEPDOWN.S": Rule.NEVER,
     "API.STREAM.PEER.REMOVE.S": Rule.NEVER,
+    "API.STREAM.PEER.EVACUATE.S": Rule.NEVER,
+    "API.STREAM.CANCEL_MOVE.S": Rule.NEVER,
+    "API.ACCOUNT.STREAM.MOVE.*.S": Rule.NEVER,
+    "API.ACCOUNT.STREAM.CANCEL_MOVE.*.S": Rule.NEVER,
 }
 
 _OF_GETS = (

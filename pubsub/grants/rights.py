@@ -42,7 +42,7 @@ RESERVED = (b"$JS.", b"$JSC.", b"$NRG.", b"$MQTT.", b"$GRANT.")
 #: Nor does the server publish on these for it.
 _NO_TARGETS = (*RESERVED, INBOX, b"$SYS.", b"_R_.", b"_GR_.", b"$GR.")
 #: The most comparisons of filters with grants, or with each other, for one request.
-_MOST_PAIRS = 10_000
+_MOST_PAIRS = 4096
 #: The most characters of a reason: a client chooses parts of it.
 _LONGEST = 300
 
@@ -134,6 +134,11 @@ class Grants:
         """The grants that are in effect, sorted."""
         found = {(*key, rest) for key, rests in self._granted.items() for rest in rests}
         return sorted(_PREFIX + b".".join(each).decode() for each in found)
+
+    @property
+    def streams(self) -> set[str]:
+        """The streams for which the user has any grant."""
+        return {stream.decode() for _, stream in self._granted}
 
     def granted(self, kind: bytes, stream: bytes) -> Sequence[bytes]:
         """Return the subjects or names in the grants of one kind."""

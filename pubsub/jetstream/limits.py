@@ -38,3 +38,5 @@ class ServerLimits:
     js_api_reply_v2: bool = False
     #: the bytes of messages that may wait for the replicas of a stream; never 0
     max_buffered_size: int = 128 * 1024 * 1024
+    #: the maximum number of own consumers of a restricted user on one stream
+    max_consumers_per_user: int = 100

@@ -362,6 +362,7 @@ def server_limits(
         known["js_ack_fc_v2"],
         known["js_api_reply_v2"],
         max(options.max_buffered_size, 0) or ServerLimits.max_buffered_size,
+        options.max_consumers_per_user,
     )
 
 

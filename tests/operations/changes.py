@@ -380,6 +380,7 @@ CHANGES = [
                     "max_request_batch": 1000,
                     "duplicate_window": "1h",
                     "default_max_consumers": 10000,
+                    "max_consumers_per_user": 50,
                     "batch": {
                         "max_inflight_per_stream": 5,
                         "max_inflight_total": 50,

@@ -29,6 +29,9 @@ def _info(request: ApiRequest) -> Deferred[dict[str, Any]]:
 def _describe(request: ApiRequest) -> Steps[dict[str, Any]]:
     account, limits = request.account, request.account.limits
     totals = yield from account.homes.totals()
+    if request.restriction is not None:
+        # The usage includes streams for which the user has no grant.
+        totals = dict.fromkeys((*_USED, "requests", "refused"), 0)
     used = _by_replicas(totals, is_tiered=bool(limits.tiers))
     answer: dict[str, Any] = {name: sum(each[name] for each in used.values()) for name in _USED}
     answer["limits"] = _limits(NO_TIER if limits.tiers else limits)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar
 
+from pubsub.grants.consumers import OWNER, shown
 from pubsub.jetstream import errors
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.api.lists import encode_list
@@ -81,14 +82,6 @@ class _ResetRequest(JsonFields):
     seq: int = f.integer("seq", kind="uint64")
 
 
-def _consumer(request: ApiRequest) -> Consumer:
-    """The consumer whose name is the second one in the subject."""
-    consumer = request.stream().consumers.get(request.names[1])
-    if consumer is None:
-        raise ApiError(errors.CONSUMER_NOT_FOUND)
-    return consumer
-
-
 def _make(
     request: ApiRequest, body: _CreateRequest, config: ConsumerConfig
 ) -> Steps[dict[str, Any]]:
@@ -99,6 +92,10 @@ def _make(
     yield from request.release()
     hosted = request.stream()
     known = hosted.consumers.get(config.durable_name or config.name)
+    if request.restriction is not None:
+        config = request.restriction.config(hosted, config)
+    elif known is not None:
+        _check_owner(known.config, config)
     if known is not None:
         # only CONSUMER.PAUSE pauses and resumes an existing consumer
         config = config.changed(pause_until=known.config.pause_until)
@@ -138,7 +135,16 @@ def _make(
     if (position := get_header(request.headers, EXTENT)) is not None:
         extent = yield from retrying(_extent, hosted, position)
         request.answer_headers = build_headers([(EXTENT, extent.to_bytes())])
-    return _shown(consumer)
+    return _shown(request, consumer)
+
+
+def _check_owner(before: ConsumerConfig, config: ConsumerConfig) -> None:
+    """Check the update of an unrestricted user. It may not know that a restricted one has taken the
+    name, whose waiting pulls would get the messages of a wider filter."""
+    owner = before.metadata.get(OWNER)
+    if config.metadata.get(OWNER) != owner or (owner and config.filters != before.filters):
+        text = f"{OWNER} and the filters of a user's own consumer can not be updated; delete it"
+        raise ApiError(errors.CONSUMER_CREATE, text)
 
 
 def _extent(hosted: HostedStream, position: bytes) -> StreamExtent:
@@ -192,8 +198,13 @@ def _with_level(config: ConsumerConfig) -> ConsumerConfig:
     return config.changed(metadata=metadata)
 
 
-def _shown(consumer: Consumer) -> dict[str, Any]:
+def _described(request: ApiRequest, consumer: Consumer) -> dict[str, Any]:
     info = consumer.info()
+    return info if request.restriction is None else shown(request.restriction.grants, info)
+
+
+def _shown(request: ApiRequest, consumer: Consumer) -> dict[str, Any]:
+    info = _described(request, consumer)
     return {**info, "config": with_versions(info["config"])}
 
 
@@ -229,9 +240,15 @@ def _create_durable(request: ApiRequest) -> Answer:
     return _make(request, body, body.config.changed(name=request.names[1]))
 
 
-def _names(request: ApiRequest) -> Answer:
+def _listed(request: ApiRequest) -> Steps[list[str]]:
+    if request.restriction is not None:
+        return (yield from request.restriction.consumers(request.stream()))
+    return request.stream().listed_consumers
+
+
+def _names(request: ApiRequest) -> Steps[dict[str, Any]]:
     offset = request.read(_PageRequest).offset
-    part = page(request.stream().listed_consumers, offset, _MOST_NAMES)
+    part = page((yield from _listed(request)), offset, _MOST_NAMES)
     return {**part.fields, "consumers": list(part.items)}
 
 
@@ -239,13 +256,13 @@ def _list(request: ApiRequest) -> Steps[EncodedAnswer]:
     offset = request.read(_PageRequest).offset
     hosted = request.stream()
     consumers = hosted.consumers
-    part = page(hosted.listed_consumers, offset, _MOST_CONSUMERS)
+    part = page((yield from _listed(request)), offset, _MOST_CONSUMERS)
     found = []
     for name in part.items:
         consumer = consumers.get(name)
         if consumer is not None:
             yield from _count(consumer)
-            found.append(consumer.info())
+            found.append(_described(request, consumer))
         yield
     return (yield from encode_list(request, {**part.fields, "consumers": found}, "consumers"))
 
@@ -257,20 +274,20 @@ def _count(consumer: Consumer) -> Steps[None]:
 
 
 def _info(request: ApiRequest) -> Steps[dict[str, Any]]:
-    consumer = _consumer(request)
+    consumer = request.consumer()
     yield from _count(consumer)
-    return _shown(consumer)
+    return _shown(request, consumer)
 
 
 def _delete(request: ApiRequest) -> Answer:
-    protection.check_release(request.stream().stream.context, _consumer(request).config)
+    protection.check_release(request.stream().stream.context, request.consumer().config)
     request.account.consumers.delete(request.stream(), request.names[1])
     return {"success": True}
 
 
 def _pause(request: ApiRequest) -> Steps[dict[str, Any]]:
     until = request.read(_PauseRequest).pause_until
-    consumer = _consumer(request)
+    consumer = request.consumer()
     now = request.account.now()
     config = _with_level(consumer.config.changed(pause_until=until))
     yield from request.account.consumers.update(request.stream(), consumer, config)
@@ -284,7 +301,7 @@ def _unpin(request: ApiRequest) -> Answer:
     if not request.payload.strip():
         raise ApiError(errors.INVALID_JSON, "unexpected end of JSON input")
     group = request.read(_UnpinRequest, lenient=True).group
-    consumer = _consumer(request)
+    consumer = request.consumer()
     if not group:
         raise ApiError(errors.INVALID_JSON, "consumer group not specified")
     if not GROUP_NAME.fullmatch(group):
@@ -296,15 +313,15 @@ def _unpin(request: ApiRequest) -> Answer:
 
 
 def _reset(request: ApiRequest) -> Steps[dict[str, Any]]:
-    consumer = _consumer(request)
+    consumer = request.consumer()
     if get_header(request.headers, IDENTITY) is not None and request.add_identity(request.stream()):
         yield from request.check_position(request.stream())
-        consumer = _consumer(request)
+        consumer = request.consumer()
     if seq := request.read(_ResetRequest).seq:
         protection.check_release(request.stream().stream.context, consumer.config)
     seq = yield from consumer.reset(seq)
     yield from _count(consumer)
-    return {**_shown(consumer), "reset_seq": seq}
+    return {**_shown(request, consumer), "reset_seq": seq}
 
 
 _NO_LIST = {**NO_PAGE, "consumers": []}

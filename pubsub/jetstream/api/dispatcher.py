@@ -13,13 +13,17 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from pubsub.gojson import InvalidJson, go_json, omit_empty
+from pubsub.grants.labels import LABELLED, original_subject
+from pubsub.grants.rights import Denied
 from pubsub.jetstream import errors
 from pubsub.jetstream.api import account as account_api
 from pubsub.jetstream.api import backups, cluster, consumers, streams
+from pubsub.jetstream.api.labelled import RELAY, find_relay, report, restrict
 from pubsub.jetstream.api.requests import ApiRequest, Body, EncodedAnswer, Row
 from pubsub.jetstream.api.shedding import Shedding
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.service_rules import announce_change
+from pubsub.jetstream.status import status
 from pubsub.jetstream.streams.work import StreamWork
 from pubsub.steps import NOTICEABLE, report_operation, result_of
 from pubsub.store_interfaces import StoreFailed
@@ -29,6 +33,7 @@ if TYPE_CHECKING:
     from pubsub.interfaces import IInternalClient, InternalMessage
     from pubsub.jetstream.interfaces import IAdvisories
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
+    from pubsub.router_interfaces import IOutlet
     from pubsub.steps import Steps
 
 __all__ = ["PREFIX", "ROWS", "Dispatcher", "Refusals", "audit", "find_row"]
@@ -56,7 +61,7 @@ _compiled = cache(re.compile)
 _AUDITED = 32 * 1024
 #: The types of requests without an advisory, which the statistics do not count either; and those
 #: for which that holds if they succeed. Reading a stream of advisories must not fill it.
-_NEVER_AUDITED = ("consumer_reset",)
+_NEVER_AUDITED = ("consumer_reset", RELAY)
 _NOT_AUDITED = (*_NEVER_AUDITED, "stream_msg_get")
 #: The number of subjects or sources from which on an answer is encoded in steps.
 _MANY = 250
@@ -65,6 +70,10 @@ _MANY = 250
 @lru_cache(maxsize=256)
 def find_row(subject: bytes) -> tuple[Row, Sequence[str]] | None:
     """The row that matches the subject of a request, and the names in the subject."""
+    if subject.startswith(LABELLED):
+        subject = original_subject(subject)
+        if relay := find_relay(subject):
+            return relay
     text = subject.decode(errors="replace").removeprefix(PREFIX)
     for row, pattern in _BY_START.get(tuple(text.split(".", 2)[:2]), ()):
         if found := _compiled(pattern).fullmatch(text):
@@ -80,6 +89,14 @@ def _refusal(row: Row, error: ApiError) -> bytes:
     return go_json({"type": row.full_type, "error": error.to_json(), **row.always})
 
 
+def _reply(outlet: IOutlet, row: Row, reply: bytes, answer: bytes, headers: bytes = b"") -> None:
+    """Publish an answer. For a relayed message it is an error, which the client would take for a
+    stored message; it gets "no responders", as other users do without a stream or consumer."""
+    if row.type == RELAY:
+        answer, headers = b"", status(503, "")
+    outlet.publish(reply, answer, headers=headers)
+
+
 def audit(
     advisories: IAdvisories,
     server: str,
@@ -92,7 +109,7 @@ def audit(
         fields = {
             "server": server,
             "client": describe_requester(),
-            "subject": request.subject.decode(errors="replace"),
+            "subject": original_subject(request.subject).decode(errors="replace"),
             **omit_empty(request=request.payload[:_AUDITED].decode(errors="replace")),
             "response": answer.decode(),
         }
@@ -129,7 +146,7 @@ class Refusals:
         if not self._is_addressed(message.subject):
             return
         answer = _refusal(found[0], ApiError(errors.NOT_ENABLED_FOR_ACCOUNT))
-        self._client.publish(message.reply, answer)
+        _reply(self._client, found[0], message.reply, answer)
         self._refused(message, answer)
 
     def close(self) -> None:
@@ -183,7 +200,8 @@ class Dispatcher:
         for request, message in self._open.items():
             # in a cluster, other servers may complete it
             if message.reply and not (request.passage is not None and request.has_begun):
-                request.outlet.publish(message.reply, _refusal(request.row, ApiError(problem)))
+                answer = _refusal(request.row, ApiError(problem))
+                _reply(request.outlet, request.row, message.reply, answer)
         self._open.clear()
 
     def received(self, message: InternalMessage) -> None:
@@ -197,7 +215,7 @@ class Dispatcher:
                 return
         except ApiError as error:
             if message.reply:
-                self.account.client.publish(message.reply, _refusal(row, error))
+                _reply(self.account.client, row, message.reply, _refusal(row, error))
             return
         self.answer(ApiRequest(row, self.account, names, message))
 
@@ -217,6 +235,8 @@ class Dispatcher:
             # the stream was created or deleted while the request waited
             return current.run_request(self._answer, row, request, current)
         request.has_begun = True
+        if request.message.subject.startswith(LABELLED):
+            restrict(request)
         request.check()
         if row.type == "consumer_create" and (message := self._open.get(request)) is not None:
             self._shedding.check(request, message.reply, message.payload)
@@ -225,8 +245,9 @@ class Dispatcher:
             if known.stream.context.replication is not None:
                 # even a refusal shows the state, which a deposed leader must not
                 request.hosted = known
+        is_long = request.is_long and row.type != RELAY
         try:
-            answer = self._answer_long(row, request) if request.is_long else row.answer(request)
+            answer = self._answer_long(row, request) if is_long else row.answer(request)
         except ApiError as error:
             return self._refuse(error, request)
         return self._encode_long(request, answer) if type(answer) is GeneratorType else answer
@@ -261,6 +282,8 @@ class Dispatcher:
             )
 
         def refuse(failure: Failure) -> dict[str, Any] | None:
+            if isinstance(failure.value, Denied):
+                return self._refuse(report(request, failure.value), request)
             failure.trap(ApiError, StoreFailed)
             return self._refuse(cast("ApiError | StoreFailed", failure.value), request)
 
@@ -304,6 +327,7 @@ class Dispatcher:
         self, fields: dict[str, Any] | EncodedAnswer | None, request: ApiRequest
     ) -> Deferred[None] | None:
         if fields is None:
+            self._open.pop(request, None)
             return None
         if isinstance(fields, EncodedAnswer):
             answer = fields.text
@@ -342,7 +366,7 @@ class Dispatcher:
             subject = message.subject.decode(errors="replace")
             report_operation("JetStream request", seconds, subject=subject)
         if message.reply:
-            request.outlet.publish(message.reply, answer, headers=headers)
+            _reply(request.outlet, request.row, message.reply, answer, headers)
         if audited:
             server = self.account.server_name
             audit(self._advisories, server, request.describe_requester, message, answer)

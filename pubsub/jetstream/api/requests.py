@@ -30,6 +30,8 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
     from pubsub.interfaces import InternalMessage
+    from pubsub.jetstream.api.restriction import Restriction
+    from pubsub.jetstream.consumers.consumer import Consumer
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.jetstream.lifecycle.interfaces import Passage
@@ -121,7 +123,10 @@ class ApiRequest:
     :ivar passage: its way through a cluster; ``None`` if JetStream is not clustered.
     :ivar outlet: publishes the answer.
     :ivar hosted: the stream whose changes the answer depends on, set by :meth:`stream`.
+    :ivar restriction: the grants of a restricted user, which the handler has to apply.
     """
+
+    restriction: Restriction | None = None
 
     def __init__(
         self, row: Row, account: JetStreamAccount, names: Sequence[str], message: InternalMessage
@@ -221,9 +226,12 @@ class ApiRequest:
         unknown = None if self.strict and not lenient else _ignore
         try:
             decoded = decode_plain(text) if self._decoded is None else self._decoded
-            return kind.from_json(decoded, unknown=unknown)
+            body = kind.from_json(decoded, unknown=unknown)
         except InvalidField as error:
             raise ApiError(errors.INVALID_JSON, error) from None
+        if self.restriction is not None:
+            self.restriction.check_fields(body)
+        return body
 
     def stream(self) -> HostedStream:
         """The stream whose name is the first one in the subject.
@@ -232,6 +240,19 @@ class ApiRequest:
         """
         self.hosted = self.account.find(self.names[0])
         return self.hosted
+
+    def consumer(self) -> Consumer:
+        """The consumer whose name is the second one in the subject.
+
+        :raises ApiError: there is no such consumer.
+        :raises Denied: the user may not use it for this request.
+        """
+        consumer = self.stream().consumers.get(self.names[1])
+        if consumer is None:
+            raise ApiError(errors.CONSUMER_NOT_FOUND)
+        if self.restriction is not None:
+            self.restriction.check_consumer(self.stream(), consumer)
+        return consumer
 
     def encode(self, fields: dict[str, Any]) -> Steps[EncodedAnswer]:
         """Encode a long answer in steps."""

@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING, Any, cast
 from twisted.internet.defer import Deferred, succeed
 
 from pubsub.gojson import InvalidJson, decode_object, go_json
+from pubsub.grants.labels import LABELLED
 from pubsub.interfaces import PeerKind
 from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import describe_client
@@ -41,6 +42,7 @@ from pubsub.jetstream.replicas.health import NO_QUORUM
 from pubsub.jetstream.subscribers import Subscribers
 from pubsub.steps import result_of
 from pubsub.values.jetstream import API_SUBJECTS
+from pubsub.values.levels import LEVEL_4
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
@@ -66,6 +68,9 @@ _MOST_HELD = 64 * 1024 * 1024
 #: A request reaches the leader of a new stream within so many hops. After more, the servers
 #: disagree about the leader, and each one holds it for a moment.
 _HOPS = 3
+_NO_GRANTS = errors.CLUSTER_NOT_AVAIL._replace(
+    text=f"grants can not be used until all servers are upgraded (cluster level {LEVEL_4})"
+)
 
 
 def _has_entered(requester: object) -> bool:
@@ -323,6 +328,9 @@ class RequestRouter:
             self._fetch(passage.account)
             return is_late
         verdict = self._decide(passage, row, name, dispatcher)
+        if verdict and self._meta.level < LEVEL_4 and passage.message.subject.startswith(LABELLED):
+            # An earlier release would drop the request, and would not protect an own consumer.
+            verdict = partial(_refuse, _NO_GRANTS)
         if isinstance(verdict, int):
             may_pass = bool(verdict) and (was_held or passage.hops < _HOPS)
             if may_pass and self._forwarding.send(passage, verdict):
@@ -493,7 +501,7 @@ def _without_leader(replica: Replica, request: ApiRequest) -> Answer:
     info: dict[str, Any] | None = None
     if request.row.type == "stream_info" and (info := replica.describe()) is not None:
         info = {**NO_PAGE, **info}
-    elif request.row.type == "consumer_info":
+    elif request.row.type == "consumer_info" and request.restriction is None:
         info = replica.describe_consumer(request.names[1])
     if info is None:
         raise ApiError(errors.CLUSTER_NOT_AVAIL)

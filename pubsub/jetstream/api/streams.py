@@ -27,7 +27,6 @@ from pubsub.jetstream.api.requests import (
 )
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import JsonFields, render_moment
-from pubsub.jetstream.filters import make_filter
 from pubsub.jetstream.lifecycle.host import HostedStream
 from pubsub.jetstream.lifecycle.operations import create_stream, update_stream
 from pubsub.jetstream.limits import API_LEVEL
@@ -212,6 +211,8 @@ def _page(request: ApiRequest, most: int) -> Steps[Page]:
     """The requested part of the names of all streams."""
     body = request.read(_ListRequest)
     names = yield from request.account.homes.names(body.subject, request.refreshes)
+    if request.restriction is not None:
+        names = [*filter(request.restriction.grants.streams.__contains__, names)]
     return page(names, body.offset, most)
 
 
@@ -287,7 +288,10 @@ def _detailed_info(
         part, pages = range(offset, offset + _MOST_SUBJECTS), request.account.subject_pages
         # the state has to be that of the moment at which the subjects were counted
         stream = hosted.stream.context
-        subjects, total = yield from pages.read(stream, body.subjects_filter, part, describe)
+        patterns: tuple[str, ...] = (body.subjects_filter,)
+        if request.restriction is not None:
+            patterns = request.restriction.narrow(*patterns)
+        subjects, total = yield from pages.read(stream, patterns, part, describe)
         if total:
             answer.update(total=total, offset=offset, limit=_MOST_SUBJECTS)
     else:
@@ -304,6 +308,8 @@ def _detailed_info(
 
 def _purge(request: ApiRequest) -> Steps[dict[str, Any]]:
     body = request.read(_PurgeRequest)
+    if request.restriction is not None:
+        body.filter = request.restriction.purge(body.filter)
     if body.seq and body.keep:
         raise ApiError(errors.BAD_REQUEST)
     stream = request.stream().stream
@@ -325,6 +331,8 @@ def _get_message(request: ApiRequest) -> Steps[Any]:
         or (body.start_time and body.last_by_subj)
     ):
         raise ApiError(errors.BAD_REQUEST)
+    if request.restriction is not None:
+        body = request.restriction.get(body, request.restriction.check_message)
     # a get by sequence lets an operator rescue what the origin has lost
     if body.last_by_subj and (reason := request.stream().origins.divergence):
         raise ApiError(errors.STREAM_GENERAL_ERROR, reason)
@@ -354,14 +362,15 @@ def _find_message(stream: StreamContext, body: GetRequest) -> Steps[dict[str, An
     store = stream.store
     start = (yield from retrying(stream.seq_at, body.start_time)) if body.start_time else body.seq
     if body.last_by_subj:
-        selected = make_filter([body.last_by_subj])
+        selected = body.selection()
         message = yield from last_message(store, selected)
     elif body.next_by_subj or body.start_time:
-        message = yield from next_message(store, make_filter([body.next_by_subj]), start)
+        message = yield from next_message(store, body.selection(), start)
     else:
         message = yield from retrying(load_now, store, body.seq)
     if message is None:
         raise ApiError(errors.NO_MESSAGE_FOUND)
+    body.check_result(message.subject)
     shown: dict[str, Any] = {
         "subject": message.subject.decode(errors="replace"),
         "seq": message.seq,

@@ -119,6 +119,8 @@ class JetStreamAccount:
         self.level: int = LEVEL
         #: requests to the API
         self.requests = self.refused = 0
+        #: the requests of restricted users that were denied here
+        self.denied = 0
         #: the number of restores that are under way
         self.restores = 0
         self.domain = domain

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, cast
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import deferLater
 
+from pubsub.grants.consumers import OWNER
 from pubsub.jetstream import errors
 from pubsub.jetstream.compiled import compiled_acks
 from pubsub.jetstream.consumers.config import ACK_EXPLICIT, ACK_FLOW_CONTROL, ACK_NONE, ALL
@@ -24,7 +25,7 @@ from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.patterns import PatternTree, in_parts
 from pubsub.jetstream.status import status
 from pubsub.jetstream.streams.config import WORK_QUEUE
-from pubsub.jetstream.streams.direct import DirectGet, get_subjects, queue_group
+from pubsub.jetstream.streams.direct import DirectGet, GetRequest, get_subjects, queue_group
 from pubsub.jetstream.streams.headers import REQUIRED_API_LEVEL, read_number
 from pubsub.router.internal import Entrance
 from pubsub.router.subjects import is_subset, overlaps
@@ -83,6 +84,8 @@ class HostedStream:
         self.stream = stream
         self.consumers: dict[str, Consumer] = {}
         self.listed_consumers: list[str] = []
+        #: the names of the consumers that restricted users own, by owner
+        self.owned: dict[str, set[str]] = {}
         #: the number of consumers to which limits apply
         self._limited = 0
         #: counts the consumers by whether lists include them, with those of the other streams
@@ -298,6 +301,13 @@ class HostedStream:
             message.subject[start:], message.reply, message.payload, message.headers
         )
 
+    def answer_get(self, request: GetRequest, reply: bytes) -> None:
+        """Answer a direct get that has not come through a subscription of the stream."""
+        if reason := self.origins.divergence:
+            self._direct.refuse(reply, reason)
+        else:
+            self._direct.answer_parsed(request, reply)
+
     # consumers
 
     def check_consumers(self, config: StreamConfig) -> None:
@@ -392,6 +402,8 @@ class HostedStream:
             progress,
         )
         self.consumers[name] = consumer
+        if owner := config.metadata.get(OWNER):
+            self.owned.setdefault(owner, set()).add(name)
         self.counts[not config.direct] += 1
         self._limited += not config.is_for_copies
         if not config.direct:
@@ -466,6 +478,10 @@ class HostedStream:
         """Delete an existing consumer; see :meth:`Consumer.destroy`."""
         _leave(self._inbox, self._sids.pop(name, {}))
         consumer = self.consumers.pop(name)
+        if names := self.owned.get(owner := consumer.config.metadata.get(OWNER, "")):
+            names.discard(name)
+            if not names:
+                del self.owned[owner]
         self.counts[not consumer.config.direct] -= 1
         self._limited -= not consumer.config.is_for_copies
         if not consumer.config.direct:

@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.view import StreamView
     from pubsub.steps import Steps
 
-__all__ = ["DirectGet", "GetRequest", "get_subjects", "queue_group"]
+__all__ = ["DirectGet", "GetRequest", "Refused", "get_subjects", "queue_group", "read_get"]
 
 #: The gets, and about their bytes, above which no more answers are loaded until a commit has ended.
 _FEW_BEHIND, _MOST_BEHIND = 32, 32 * 1024 * 1024
@@ -113,6 +113,13 @@ class GetRequest(JsonFields):
             or (self.up_to_seq and self.up_to_time)
         )
 
+    def selection(self) -> SubjectFilter | None:
+        """The filter of a search for the last message, or for the next ones."""
+        return make_filter([self.last_by_subj or self.next_by_subj])
+
+    def check_result(self, subject: bytes) -> None:
+        """Raise an exception if the requester may not read the single message that was found."""
+
 
 def get_subjects(stream: str) -> tuple[bytes, bytes]:
     """The subjects of the gets for a stream: with a request, and with a subject instead."""
@@ -126,7 +133,9 @@ def queue_group(domain: str) -> bytes:
     return b"_sys_.%b" % domain.encode() if domain else b"_sys_"
 
 
-class _Refused(Exception):
+class Refused(Exception):
+    """A get is answered with a status."""
+
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)
         self.headers = status(code, text)
@@ -174,6 +183,11 @@ class DirectGet:
         elif not self._answer_at_once(subject, reply, body):
             self._begin(subject, reply, body, _ATTEMPTS)
 
+    def answer_parsed(self, request: GetRequest, reply: bytes) -> None:
+        """Answer a request that :func:`read_get` has returned."""
+        if reply:
+            self._begin(b"", reply, request, _ATTEMPTS)
+
     def refuse(self, reply: bytes, reason: str) -> None:
         """Answer a request with an error."""
         if reply:
@@ -184,7 +198,7 @@ class DirectGet:
         store = self._stream.store
         return bool(self._behind * store.size > _MOST_BEHIND * store.messages)
 
-    def _begin(self, subject: bytes, reply: bytes, body: bytes, attempts: int) -> None:
+    def _begin(self, subject: bytes, reply: bytes, body: bytes | GetRequest, attempts: int) -> None:
         def counted() -> Steps[None]:
             try:
                 yield from self._answer(subject, reply, body, attempts)
@@ -277,7 +291,9 @@ class DirectGet:
         headers = place_headers(self._name, message)
         return partial(self._stream.outlet.publish, reply, message.payload, headers=headers)
 
-    def _answer(self, subject: bytes, reply: bytes, body: bytes, attempts: int) -> Steps[None]:
+    def _answer(
+        self, subject: bytes, reply: bytes, body: bytes | GetRequest, attempts: int
+    ) -> Steps[None]:
         """Send the answers when the messages are durable, some of them in each step."""
         stream = self._stream
         answers: list[Answer | Sender] = []
@@ -298,7 +314,10 @@ class DirectGet:
             has_failed = True
 
         try:
-            request = yield from _read(subject.decode(errors="replace"), body)
+            if isinstance(body, GetRequest):
+                request = body
+            else:
+                request = yield from read_get(subject.decode(errors="replace"), body)
             for answer in () if stream.closed else self._find(request):
                 waiting = None
                 if answer is None or isinstance(answer, Deferred):
@@ -315,7 +334,7 @@ class DirectGet:
                     yield from self._wait_for_removals(request.last_by_subj.encode())
                 if has_failed or stream.closed:
                     return
-        except _Refused as refused:
+        except Refused as refused:
             answers.append((b"", refused.headers))
         except StoreFailed as error:
             answers.append((b"", status(500, str(error))))
@@ -340,7 +359,8 @@ class DirectGet:
         else:
             message = yield from self._one(request)
             if message is None:
-                raise _Refused(404, "Message Not Found")
+                raise Refused(404, "Message Not Found")
+            request.check_result(message.subject)
             headers = b"" if request.no_hdr else place_headers(self._name, message)
             yield message.payload, headers
 
@@ -358,10 +378,10 @@ class DirectGet:
     def _one(self, request: GetRequest) -> Steps[StoredMessage | None]:
         store = self._stream.store
         if request.last_by_subj:
-            selected = make_filter([request.last_by_subj])
+            selected = request.selection()
             return (yield from last_message(store, selected))
         if request.next_by_subj or request.start_time:
-            selected = make_filter([request.next_by_subj])
+            selected = request.selection()
             return (yield from next_message(store, selected, (yield from self._start(request))))
         return (yield from retrying(load_now, store, request.seq))
 
@@ -372,7 +392,7 @@ class DirectGet:
 
     def _batch(self, request: GetRequest) -> Found:
         """Several messages in order, then a status with the number of remaining ones."""
-        store, selected = self._stream.store, make_filter([request.next_by_subj])
+        store, selected = self._stream.store, request.selection()
         start = yield from self._start(request)
         last_seq = store.last_seq
         left = yield from count(store, selected, start)
@@ -389,7 +409,7 @@ class DirectGet:
                 # it can take many searches to find the next message
                 yield None
         if not (page.last or left):
-            raise _Refused(404, "Message Not Found")
+            raise Refused(404, "Message Not Found")
         if store.last_seq != last_seq:
             page.left = yield from count(store, selected, max(page.last + 1, start))
         yield page.end()
@@ -451,7 +471,7 @@ class DirectGet:
     ) -> Steps[Iterable[bytes]]:
         """The subjects that match one of the patterns, which ``selected`` consists of.
 
-        :raises _Refused: too many of them have a message up to the sequence ``limit``.
+        :raises Refused: too many of them have a message up to the sequence ``limit``.
         """
         literals: dict[bytes, None] = {}
         for number, pattern in enumerate(map(str.encode, patterns), 1):
@@ -468,7 +488,7 @@ class DirectGet:
             if state.first <= limit:
                 found.append(subject)
             if len(found) > _MOST_SUBJECTS:
-                raise _Refused(413, "Too Many Results")
+                raise Refused(413, "Too Many Results")
 
         yield from each_subject(self._stream.store, selected, add)
         return found
@@ -490,7 +510,7 @@ class DirectGet:
             if not last:
                 del lasts[subject]
             if len(lasts) > _MOST_SUBJECTS:
-                raise _Refused(413, "Too Many Results")
+                raise Refused(413, "Too Many Results")
 
         start, together = store.last_seq, _MANY if limit > store.last_seq else _FEW
         subjects = yield from self._subjects(patterns, selected, limit)
@@ -537,7 +557,7 @@ class DirectGet:
         found = [seq for seq in lasts if seq >= request.seq]
         limit = store.last_seq if limit == _NO_LIMIT else limit
         if not lasts:
-            raise _Refused(404, "No Results")
+            raise Refused(404, "No Results")
         wanted = request.batch if request.batch > 0 else len(found)
         page = self._page(request, wanted, len(found), plain=False)
         yield from self._load(page, found)
@@ -558,25 +578,25 @@ def _read_simple(body: bytes) -> tuple[bytes, int]:
     return b"", 0
 
 
-def _read(subject: str, body: bytes) -> Steps[GetRequest]:
+def read_get(subject: str, body: bytes) -> Steps[GetRequest]:
     """Parse a request.
 
-    :raises _Refused: the request is invalid.
+    :raises Refused: the request is invalid.
     """
     if not body and not subject:
-        raise _Refused(408, "Empty Request")
+        raise Refused(408, "Empty Request")
     try:
         request = yield from read_payload(
             body or b"null", lambda value: GetRequest.from_json(value, unknown=lambda name: None)
         )
         if subject:
             if not request.is_empty or request.batch or request.up_to_seq or request.up_to_time:
-                raise _Refused(408, "Bad Request")
+                raise Refused(408, "Bad Request")
             return GetRequest.from_json({"last_by_subj": subject, "no_hdr": request.no_hdr})
     except (InvalidJson, InvalidField):
-        raise _Refused(408, "Malformed Request") from None
+        raise Refused(408, "Malformed Request") from None
     if request.is_empty:
-        raise _Refused(408, "Empty Request")
+        raise Refused(408, "Empty Request")
     if request.is_contradictory:
-        raise _Refused(408, "Bad Request")
+        raise Refused(408, "Bad Request")
     return request

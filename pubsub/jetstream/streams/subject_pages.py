@@ -40,7 +40,11 @@ class SubjectPages:
         self._kept: tuple[list[tuple[bytes, int]], object, IDelayedCall] | None = None
 
     def read(
-        self, stream: StreamContext, pattern: str, part: range, counted: Callable[[], object]
+        self,
+        stream: StreamContext,
+        patterns: tuple[str, ...],
+        part: range,
+        counted: Callable[[], object],
     ) -> Steps[tuple[bytes, int]]:
         """Return a part of the matching subjects as the members of a JSON object, and the number
         of all of them.
@@ -50,14 +54,14 @@ class SubjectPages:
 
         def state() -> object:
             store, commits = stream.store, stream.commits
-            return pattern, commits, commits.failed_last, store.last_seq, store.messages
+            return patterns, commits, commits.failed_last, store.last_seq, store.messages
 
         began = state()
         if self._kept is not None and self._kept[1] == began:
             found = self._take()
             counted()
         else:
-            found = yield from count_subjects(stream.store, make_filter([pattern]), counted)
+            found = yield from count_subjects(stream.store, make_filter(patterns), counted)
         total, pieces = len(found), list[bytes]()
         for at in range(part.start, min(part.stop, total), _TOGETHER):
             if pieces:

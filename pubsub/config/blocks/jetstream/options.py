@@ -82,3 +82,5 @@ class JetStreamOptions:
     max_buffered_size: int = 128 * 1024 * 1024
     #: whether this server gives and takes leaderships of streams to even out their numbers
     balance_leaders: bool = True
+    #: own consumers of a user with grants on one stream; 0 or less for any number
+    max_consumers_per_user: int = 100

@@ -23,6 +23,7 @@ LIMITS = frozenset(
         "max_request_batch",
         "duplicate_window",
         "default_max_consumers",
+        "max_consumers_per_user",
         "max_batch_inflight_per_stream",
         "max_batch_inflight_total",
         "max_batch_size",
