@@ -104,6 +104,7 @@ __all__ = [
     "ConnectionThrottled",
     "CredentialsError",
     "FailedAccountRegistration",
+    "GrantViolation",
     "HeadersNotSupported",
     "HubNotReached",
     "ImportCycle",
@@ -781,6 +782,18 @@ class MessageRefused(_SubjectFault):
         words = " ".join(clean.replace("'", '"').split())
         self.wire = self.detail = f"{self.wire}: {words[:_LONGEST_REASON]}"
         self.args = (self.wire,)
+
+
+class GrantViolation(PublishPermissionViolation):
+    """A user with grants may not publish this message.
+
+    :ivar reason: one line that names what is missing.
+    """
+
+    def __init__(self, subject: bytes, reason: str) -> None:
+        super().__init__(subject)
+        self.reason = reason
+        self.wire = MessageRefused(subject, reason).wire
 
 
 class TooManyTokens(_SubjectFault):

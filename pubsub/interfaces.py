@@ -118,6 +118,8 @@ __all__ = [
     "IMessageTrace",
     "IMessageTracer",
     "IOutlet",
+    "IRestrictableLink",
+    "IRestriction",
     "IRouter",
     "IRouterBackend",
     "IRouterExtras",
@@ -263,6 +265,57 @@ class IEditingRouter(Interface):
     def set_header_editor(name: str, editor: IHeaderEditor | None) -> None:
         """Add or replace the editor with this name, and read its attributes; ``None`` removes
         it."""
+
+
+class IRestriction(Interface):
+    """Decides what a user with grants may publish. The server provides it; it never changes.
+
+    A router may skip :meth:`admit` for a message with a literal, unmapped subject that is in
+    ``allowed`` and not in ``denied``, with only plain headers, and with an inbox or nothing as its
+    reply subject.
+    """
+
+    inbox: bytes = Attribute("bytes: ``_INBOX.<id>.``, the prefix of the user's inboxes")
+    allowed: Sequence[bytes] = Attribute(
+        "Sequence[bytes]: patterns; a leading wildcard matches no subject that begins with ``$``"
+    )
+    denied: Sequence[bytes] = Attribute("Sequence[bytes]: patterns")
+    plain_headers: Sequence[bytes] = Attribute(
+        "Sequence[bytes]: the names with ``nats-`` or ``pubsub-`` that need no check, in any letter"
+        " case. All other names are plain."
+    )
+
+    def admit(
+        sender: Any, written: bytes, subject: bytes, reply: bytes, headers: bytes, is_response: bool
+    ) -> bool | tuple[bytes, bytes]:
+        """Return True to publish a message, False if it was refused and reported, or the subject
+        and the header block of a labelled request. Hooks get the message as it was before.
+
+        :param sender: the handler of the link.
+        :param written: the subject before the mappings.
+        :param is_response: ``allow_responses`` permits the subject, which does not begin with
+            ``$``.
+        """
+
+    def refuse(sender: Any, subject: bytes, reply: bytes, reason: str) -> None:
+        """Report a message that the router itself has refused."""
+
+
+class IRestrictableLink(Interface):
+    """A CLIENT link that can confine a user with grants. This is optional; without it, the server
+    rejects such users.
+
+    Its router keeps clients, mappings and imports from forging labelled requests, with the
+    functions of :mod:`pubsub.router.restrictions`.
+    """
+
+    def restrict(restriction: IRestriction | None) -> None:
+        """Let a restriction replace the predicate for PUB subjects; ``None`` ends that.
+
+        The link puts ``restriction.inbox`` before reply subjects, and before SUB subjects that
+        begin with ``_INBOX.``, and removes it on delivery. Its other subscriptions receive neither
+        the deliveries of consumers nor ``pubsub.router.restrictions.HIDDEN``.
+        """
 
 
 class IMessageHookPlugin(Interface):

@@ -11,6 +11,9 @@ The rules are nats-server's (``canSubscribeInternal``, ``pubAllowedFullCheck``,
   ``["foo", "foo v1"]`` allows ``foo`` and ``foo v1``, but not ``foo v2``;
 * with permission to respond, an empty publish list no longer allows everything.
 
+For a user with grants, an absent list allows nothing, and no list opens ``$JS.`` or the inboxes of
+others. Its requests need :mod:`pubsub.client.restriction`.
+
 ``foo.*`` does not cover ``foo.>`` (in nats-server since 2.15.4).
 """
 
@@ -21,7 +24,9 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import NamedTuple
 
+from pubsub.grants.rights import grants_of, is_restricted
 from pubsub.interfaces import Permissions, ResponsePermission
+from pubsub.router.restrictions import HIDDEN, INBOX, is_labelled, unlabelled
 from pubsub.router.subjects import has_empty_token, has_wildcard, is_valid
 from pubsub.values.accounts import LARGEST_LIMIT
 
@@ -61,8 +66,10 @@ def predicates(permissions: Permissions | None) -> Predicates:
 @lru_cache(maxsize=_KEPT)
 def client_predicates(permissions: Permissions | None) -> Predicates:
     """The same for a client, whose deny list also covers what a consumer delivers from the retained
-    messages of MQTT."""
+    messages of MQTT. With grants, it may subscribe to inboxes, since it has its own."""
     plain = predicates(permissions)
+    if permissions is not None and is_restricted(permissions):
+        plain = plain._replace(subscribe=_restricted_subscribe(permissions, has_inboxes=True))
     if (may_deliver := plain.deliver) is None:
         return plain
 
@@ -92,6 +99,9 @@ def _predicates(permissions: Permissions) -> Predicates:
     denied = _Entries(_pairs(permissions.subscribe_deny))
     if (responses := permissions.responses) and abs(responses.max_messages) > LARGEST_LIMIT:
         responses = replace(responses, max_messages=-1)
+    if (grants := grants_of(permissions, ())) is not None:
+        subscribe = _restricted_subscribe(permissions, has_inboxes=False)
+        return Predicates(grants.may_publish, subscribe, _deliver(denied), responses)
     return Predicates(
         _publish(allowed, _Entries(_publish_denials(permissions.publish_deny))),
         _subscribe(permissions.subscribe_allow, denied),
@@ -111,6 +121,11 @@ def _publish(allowed: _Entries | None, denied: _Entries) -> Callable[[bytes], bo
             # the server publishes the message again, on the rest of the subject
             rest = subject[len(_AS_MQTT) :]
             if rest.startswith(_AS_MQTT) or not may_publish(rest):
+                return False
+        if is_labelled(subject):
+            # A label must not take a request past the permissions of a link between servers.
+            rest = unlabelled(subject)
+            if is_labelled(rest) or not may_publish(rest):
                 return False
         return not denied.has(subject)
 
@@ -134,6 +149,21 @@ def _subscribe(
             if not may:
                 return False
         return not _denied(denied, subject, queue, strict=True)
+
+    return may_subscribe
+
+
+def _restricted_subscribe(
+    permissions: Permissions, has_inboxes: bool
+) -> Callable[[bytes, bytes], bool]:
+    denied = _Entries(_pairs(permissions.subscribe_deny))
+    listed = _subscribe(permissions.subscribe_allow or (), denied)
+    assert listed is not None
+
+    def may_subscribe(subject: bytes, queue: bytes) -> bool:
+        if has_inboxes and subject.startswith(INBOX):
+            return not _denied(denied, subject, queue, strict=True)
+        return not subject.startswith(HIDDEN) and listed(subject, queue)
 
     return may_subscribe
 

@@ -13,6 +13,7 @@ from pubsub.errors import (
     AuthenticationTimeout,
     AuthorizationViolation,
     ClientFault,
+    GrantViolation,
     InvalidPublishSubject,
     InvalidSubject,
     MaximumPayloadViolation,
@@ -208,6 +209,9 @@ def fault_line(
         return LogLevel.debug, "Stale Client Connection - Closing"
     if isinstance(fault, _DEBUG):
         return LogLevel.debug, fault.wire
+    if isinstance(fault, GrantViolation):
+        subject = go_quote(fault.subject)
+        return LogLevel.error, f"Publish Violation - Subject {subject} - {fault.reason}"
     if isinstance(fault, (PublishPermissionViolation, ReplyPermissionViolation)):
         kind = "Reply" if isinstance(fault, ReplyPermissionViolation) else "Subject"
         return LogLevel.error, f"Publish Violation - {kind} {go_quote(fault.subject)}"

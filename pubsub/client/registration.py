@@ -8,7 +8,7 @@ the account apply to a user without permissions.
 from __future__ import annotations
 
 from itertools import islice
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from twisted.internet.protocol import connectionDone
 from twisted.logger import LogLevel
@@ -38,6 +38,7 @@ from pubsub.errors import (
     go_quote,
     quoted,
 )
+from pubsub.grants.rights import is_restricted
 from pubsub.interfaces import ANONYMOUS, GLOBAL_ACCOUNT, IAccountMember, Identity, Permissions
 from pubsub.router.subjects import has_wildcard
 from pubsub.steps import Steps
@@ -51,7 +52,8 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
     from twisted.python.failure import Failure
 
-    from pubsub.interfaces import ILink, SubscriptionInfo
+    from pubsub.client.restriction import Restriction
+    from pubsub.interfaces import ILink, IRestrictableLink, SubscriptionInfo
     from pubsub.steps import Steps
     from pubsub.values.accounts import AccountOptions, UserOptions
 
@@ -65,6 +67,7 @@ _CHECKED = 64
 _REMOVAL = 7
 #: the identity of a client before authentication
 _UNIDENTIFIED = Identity()
+_MQTT = (ConnectionType.MQTT, ConnectionType.MQTT_WS)
 
 
 @implementer(IAccountMember)
@@ -73,6 +76,7 @@ class RegisteredClient(Connection):
 
     :ivar connect: the fields of CONNECT; the defaults before it.
     :ivar identity: the authenticated identity; an empty one before CONNECT.
+    :ivar restriction: that of a user with grants, else ``None``.
     """
 
     __slots__ = (
@@ -86,6 +90,7 @@ class RegisteredClient(Connection):
         "last_connect",
         "listed",
         "named",
+        "restriction",
         "tls_first",
     )
 
@@ -104,6 +109,7 @@ class RegisteredClient(Connection):
         #: the permissions that the link has
         self._applied: Permissions | None = None
         self._deny_filter: DenyFilter | None = None
+        self.restriction: Restriction | None = None
         self.last_connect = 0.0
         self.tls_first = False
         #: CONNECT was accepted: names in log lines can be trusted
@@ -136,7 +142,29 @@ class RegisteredClient(Connection):
             link.account = identity.account
         self._use_identity(link, identity)
         self._set_permissions(link)
+        restriction = self._new_restriction()
+        if restriction is not None and not hasattr(link, "restrict"):
+            return AuthorizationViolation(
+                f"user {quoted(identity.user)} has grants, which this router does not support"
+            )
+        self._restrict(restriction)
         return None
+
+    def _new_restriction(self) -> Restriction | None:
+        permissions, identity = self.permissions(), self.identity
+        if permissions is None or not is_restricted(permissions):
+            return None
+        # imported here, because most servers have no user with grants
+        from pubsub.client.restriction import shared_restriction
+
+        # The account refuses a login that has grants but no owner.
+        who = identity.account, *(identity.owner or ())
+        return shared_restriction(permissions, who, self.connection_type in _MQTT)
+
+    def _restrict(self, restriction: Restriction | None) -> None:
+        if restriction is not self.restriction:
+            self.restriction = restriction
+            cast("IRestrictableLink", self.link).restrict(restriction)
 
     def reapply_identity(self, identity: Identity) -> None:
         """Replace the identity by one of the same account, with other permissions and limits."""
@@ -158,6 +186,7 @@ class RegisteredClient(Connection):
         assert link is not None
         link.clear_subscriptions()
         link.set_permissions(None, None, None)
+        self._restrict(None)
         self._deny_filter = self._applied = self.listed = None
         self.context.accounts.unregister(self)
         self.identity = _UNIDENTIFIED
@@ -191,8 +220,19 @@ class RegisteredClient(Connection):
 
     def update_permissions(self) -> None:
         """Apply the permissions if they have changed. With new ones, the link forgets the requests
-        that ``allow_responses`` lets it answer."""
-        if self.link is not None and self.permissions() != self._applied:
+        that ``allow_responses`` lets it answer.
+
+        Other grants mean other inboxes. The client is closed without an error, so that it
+        reconnects and subscribes to those.
+        """
+        if self.link is None:
+            return
+        old, new = self.restriction, self._new_restriction()
+        if (old and old.inbox) != (new and new.inbox):
+            self.log(LogLevel.info, "Closing the connection, since its grants have changed")
+            self.close(ClosedState.CLIENT_CLOSED)
+        elif self.permissions() != self._applied:
+            self._restrict(new)
             self._set_permissions(self.link)
             self._check_subscriptions()
 
@@ -242,7 +282,8 @@ class RegisteredClient(Connection):
         :param pattern: the subject of the subscription. One that is wider than an inbox only
             watches the deliveries of others, as does a client that may not acknowledge them.
         """
-        may_publish = self._predicates().publish
+        # A restricted client gets deliveries only on its own inboxes.
+        may_publish = None if self.restriction else self._predicates().publish
         is_inbox = not has_wildcard(pattern.removesuffix(b".*"))
         if self.link is not None and is_inbox and (may_publish is None or may_publish(ack)):
             self.context.clock.callLater(0, self._report_withheld, self.link.account, ack)
@@ -268,12 +309,14 @@ class RegisteredClient(Connection):
     def _check(self, link: ILink) -> Steps[None]:
         first = self._deny_filter
         may_subscribe = first or self._predicates().subscribe
+        inbox = self.restriction.inbox if self.restriction else b""
         work = 0
         for subscription in link.each_subscription():
             if may_subscribe is None:
                 return
-            if not may_subscribe(subscription.subject, subscription.queue):
-                self._remove_forbidden(link, subscription)
+            subject = subscription.subject.removeprefix(inbox)
+            if not may_subscribe(subject, subscription.queue):
+                self._remove_forbidden(link, subscription._replace(subject=subject))
                 work += _REMOVAL
             work += 1
             if work >= _CHECKED:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pubsub.client.protocol import ClientProtocol  # noqa: F401  the base class names it
     from pubsub.connection.info import ConnectionInfo
     from pubsub.connection.interfaces import ServerContext
-    from pubsub.errors import ClientFault, ClosedState
+    from pubsub.errors import ClientFault, ClosedState, GrantViolation
     from pubsub.interfaces import SubscriptionInfo
 
 __all__ = ["ConnectionTotals", "Registry"]
@@ -55,6 +55,8 @@ class ConnectionTotals:
     mqtt_refused: int = 0
     #: of the ports for clients and leaf nodes
     admission: AdmissionTotals = field(default_factory=AdmissionTotals)
+    #: messages of users with grants that this server has refused
+    grant_denials: int = 0
 
 
 class Registry(ConnectionTable["ClientProtocol"]):
@@ -94,6 +96,8 @@ class Registry(ConnectionTable["ClientProtocol"]):
         super().count(fault)
         if isinstance(fault, AuthorizationViolation):
             self.totals.authentication_failures += 1
+        elif isinstance(fault, GrantViolation):
+            self.totals.grant_denials += 1
 
     def was_closed(self, ended: ClosedConnection) -> None:
         """Store the description of a connection that was closed or refused."""

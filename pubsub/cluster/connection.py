@@ -23,6 +23,7 @@ from pubsub.connection.handshake_settings import loss_text
 from pubsub.connection.tls_refusal import tls_refusal
 from pubsub.errors import ClientFault, ClosedState, PublishPermissionViolation, SlowConsumer
 from pubsub.interfaces import GLOBAL_ACCOUNT, ILink, LinkOptions, ServerPeer
+from pubsub.router.restrictions import unlabelled
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -47,7 +48,7 @@ _WITHIN_DOMAIN = (b"$JS.API.CONSUMER.MSG.NEXT.", b"$JS.API.DIRECT.GET.", b"$KV."
 
 
 def _may_enter(subject: bytes) -> bool:
-    return not subject.startswith(_WITHIN_DOMAIN)
+    return not unlabelled(subject).startswith(_WITHIN_DOMAIN)
 
 
 def _may_leave(subject: bytes, queue: bytes) -> bool:

@@ -194,10 +194,12 @@ def _troubles(state: IServerState) -> dict[str, Any]:
         "disk_io_wait_stats": {"waiters": 0, "waits": 0, "wait_time": 0, "max_wait_time": 0},
     }
     totals = state.registry.totals
+    accounts = [*state.jetstream.accounts.values()] if state.jetstream is not None else []
     shown |= omit_empty(
         waiting_connections=totals.admission.waiting,
         shed_connections=totals.admission.shed,
         mqtt_refused_msgs=totals.mqtt_refused,
+        grant_denials=totals.grant_denials + sum(account.denied for account in accounts),
     )
     trusted = state.options.trusted_proxies
     if trusted:

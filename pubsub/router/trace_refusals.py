@@ -13,9 +13,9 @@ from pubsub.router.reserved import is_for_mqtt
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from pubsub.interfaces import ILink, ILinkHandler, IMessageTracer
+    from pubsub.interfaces import ILink, ILinkHandler, IMessageTracer, IRestriction
 
-__all__ = ["is_reserved_destination", "report_oversized"]
+__all__ = ["is_reserved_destination", "refuse_destination", "report_oversized"]
 
 _log = Logger()
 
@@ -25,6 +25,21 @@ def is_reserved_destination(subject: bytes) -> bool:
     requests."""
     is_internal = subject.startswith((b"_GR_.", b"$GR.", b"$NRG.")) or is_for_mqtt(subject)
     return is_internal or is_api_request(subject)
+
+
+def refuse_destination(
+    handler: ILinkHandler,
+    restriction: IRestriction | None,
+    subject: bytes,
+    reply: bytes,
+    destination: bytes,
+) -> None:
+    """Report a message whose trace may not go to its destination."""
+    if restriction is None:
+        handler.fault(TracePermissionViolation(destination))
+    else:
+        reason = f"missing permission to publish to {destination.decode(errors='replace')}"
+        restriction.refuse(handler, subject, reply, reason)
 
 
 def report_oversized(

@@ -26,6 +26,7 @@ from pubsub.cluster.leafnodes.protocol import MIN_VERSION, SAME_CLUSTER, LeafPro
 from pubsub.connection import keepalive
 from pubsub.connection.handshake import Preamble, PreambleSettings
 from pubsub.errors import AuthorizationViolation, ClientFault, ClosedState, MalformedArguments
+from pubsub.grants.rights import is_restricted
 from pubsub.interfaces import GLOBAL_ACCOUNT, ConnectionAttempt, PeerKind
 from pubsub.transport.admission import time_lost
 from pubsub.transport.tcp import input_silence
@@ -307,8 +308,20 @@ class AcceptedLeaf(LeafProtocol):
             return
         self.identity, self.account = identity, identity.account
         self.listed = self.entry_of(identity)
-        if not self._is_refused():
+        account = self.context.client.accounts.find(self.account)
+        if not (self._refuse_grants(account) or self._is_refused()):
             self._link(identity)
+
+    def _refuse_grants(self, account: AccountOptions | None) -> bool:
+        """Close a link whose user has grants, and return whether it has. A link carries the
+        requests and inboxes of many users, which this server cannot tell apart."""
+        if not is_restricted(self.identity.permissions_in(account)):
+            return False
+        user = self.identity.user
+        self.fault(
+            AuthorizationViolation(f"user {user!r} has grants, which a leaf node cannot have")
+        )
+        return True
 
     def _is_refused(self) -> bool:
         """Perform step 2; return whether the leaf node was refused."""
@@ -386,6 +399,8 @@ class AcceptedLeaf(LeafProtocol):
 
     def update_permissions(self, account: AccountOptions | None) -> None:
         """Enforce changed permissions at once, and send them to the other end. The link stays."""
+        if self._refuse_grants(account):
+            return
         old, new = self.permissions, self._permissions_in(account)
         if new.user == old.user or self.link is None or self.closed_state is not None:
             return

@@ -111,6 +111,12 @@ GENERAL = MetricGroup(
             lambda values: values.get("mqtt_refused_msgs", 0),
             COUNTER,
         ),
+        Metric(
+            "pubsub_grant_denials_total",
+            "Messages and requests of users with grants that this server has denied.",
+            lambda values: values.get("grant_denials", 0),
+            COUNTER,
+        ),
     ),
     _general,
 )

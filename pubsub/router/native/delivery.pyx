@@ -30,7 +30,7 @@ from pubsub.router.native.deferred_free cimport enter_delivery, exit_delivery
 from pubsub.router.native.faults cimport log_failure, report_fault, report_slow_consumer
 from pubsub.router.native.gateway_matching cimport count_groups, gateway_matches_of
 from pubsub.router.native.hashing cimport hash_bytes
-from pubsub.router.native.headers cimport concerns_editors, edit_headers
+from pubsub.router.native.headers cimport concerns_editors, edit_headers, set_headers
 from pubsub.router.native.holds cimport is_congested, is_reported, report_congestion
 from pubsub.router.native.imports cimport AccountMapping
 from pubsub.router.native.index cimport (
@@ -52,12 +52,15 @@ from pubsub.router.native.prefixes cimport (
 )
 from pubsub.router.native.random_choice cimport random32
 from pubsub.router.native.reserved cimport is_for_mqtt
+from pubsub.router.native.restrictions cimport (
+    in_namespace, is_labelled, is_visible, judge, namespace_length,
+)
 from pubsub.router.native.text cimport starts_with, write_field, write_number
-from pubsub.router.native.turns cimport UNLIMITED, end_slice, slice_over, spend, spend_all
+from pubsub.router.native.turns cimport UNLIMITED, end_slice, slice_over, spend, spend_all, unlikely
 from pubsub.router.native.types cimport (
     ANSWERS, BATCHED, CALLED_BACK, COUNTED, ENCODED_ACK, LEAF_KIND, LIMITED, MQTT, ON_BEHALF,
-    ORDINARY, PARSED, PREFIXED_REPLY, SERVER, SERVICE, SHARED_PAYLOAD, SUPERCLUSTER, Account, Block,
-    Conn, Core, Message, Result, Sub,
+    ORDINARY, PARSED, PREFIXED_REPLY, RESTRICTED, SERVER, SERVICE, SHARED_PAYLOAD, SUPERCLUSTER,
+    Account, Block, Conn, Core, Message, Result, Sub,
 )
 
 cdef enum:
@@ -85,6 +88,9 @@ cdef inline int append_client_frame(Conn* dest, Sub* sub, Message* m, bint strip
     cdef size_t body = <size_t>m.size + 2
     cdef char* start
     cdef char* at
+    cdef int cut = 0
+    if unlikely(dest.capabilities & RESTRICTED):
+        cut = namespace_length(dest, m.subject, m.slen)
     if strip:
         payload += m.hdr
         body -= m.hdr
@@ -96,7 +102,7 @@ cdef inline int append_client_frame(Conn* dest, Sub* sub, Message* m, bint strip
         at = write_field(start, b"HMSG", 4)
     else:
         at = write_field(start, b"MSG", 3)
-    at = write_field(at, m.subject, m.slen)
+    at = write_field(at, m.subject + cut, m.slen - cut)
     at = write_field(at, sid_of(sub), sub.sid_len)
     if m.rlen:
         at = write_field(at, m.reply, m.rlen)
@@ -300,6 +306,8 @@ cdef int deliver_to_subscriber(Core* core, Conn* origin, Sub* sub, Message* m) e
         return deliver_on_ack_subject(core, origin, sub, m)
     if dest == NULL or (dest == origin and not origin.echo):
         return 0
+    if unlikely(dest.capabilities & RESTRICTED) and not is_visible(sub, m):
+        return 0
     if dest.deliver_check != NULL and not may_receive(
         dest, m.subject, m.slen, queue_of(sub), sub.queue_len
     ):
@@ -485,17 +493,24 @@ cdef int is_refused(Conn* conn, Message* m, uint64_t h) except -1:
     """Whether the message is not accepted: reserved subjects, permissions, hook."""
     cdef int hdr = m.hdr if m.hdr > 0 else 0
     cdef bint client = conn.capabilities & LIMITED
+    cdef bint is_judged = conn.capabilities & RESTRICTED
     cdef Decisions decisions
+    # For a NATS client, ``admit_restricted`` has asked the restriction.
+    if is_judged and conn.capabilities & MQTT and judge(conn, m, m.subject, m.slen) is not True:
+        return 1
     if (client and is_gateway_reply(m.subject, m.slen)) or (
         client and is_for_mqtt(m.subject, m.slen)
-        and not starts_with(m.subject, m.slen, b"$MQTT.pub.", 10)
-    ) or (
-        conn.publish_check != NULL
+        and (
+            not starts_with(m.subject, m.slen, b"$MQTT.pub.", 10)
+            or is_labelled(m.subject + 10, m.slen - 10)
+        )
+    ) or (client and m.subject[0] == c'$' and is_labelled(m.subject, m.slen)) or (
+        conn.publish_check != NULL and not is_judged
         and not may_publish(conn, m.subject, m.slen, h)
     ) or (client and starts_with(m.subject, m.slen, b"$NRG.", 5)):
         report_fault(conn, errors.PublishPermissionViolation(m.subject[:m.slen]))
         return 1
-    if conn.allowed_replies != NULL and conn.publish_check != NULL:
+    if conn.allowed_replies != NULL and conn.publish_check != NULL and not is_judged:
         # an own reference: the predicate may change the link's permissions
         decisions = <Decisions>conn.publish_check
         if not decisions.allows(m.subject, m.slen):
@@ -514,6 +529,35 @@ cdef int is_refused(Conn* conn, Message* m, uint64_t h) except -1:
         )
         return result is not True and not is_accepted(result)
     return 0
+
+
+cdef object admit_restricted(
+    Conn* conn, Message* m, const char* written, int wlen, uint64_t* h, char* digits
+):
+    """Check a message of a restricted NATS client, and give it its reply subject and its label.
+
+    :param written: the subject before the mappings.
+    :return: what the message refers to; None if it is refused.
+    """
+    cdef bytes reply = in_namespace(conn, m.reply, m.rlen) if m.rlen else b""
+    cdef bytes subject
+    cdef bytes mapped
+    verdict = judge(conn, m, written, wlen)
+    if not verdict or is_refused(conn, m, h[0]):
+        return None
+    m.reply = reply
+    m.rlen = <int>len(reply)
+    if verdict is True:
+        return reply
+    subject, headers = verdict
+    if conn.account.mapper != NULL:
+        mapped = map_in_account(conn.account, subject)
+        if is_labelled(mapped, <int>len(mapped)):
+            subject = mapped
+    m.subject = subject
+    m.slen = <int>len(subject)
+    h[0] = hash_bytes(m.subject, m.slen, &conn.core.hash_key)
+    return reply, subject, set_headers(m, headers, digits)
 
 
 cdef inline bint may_be_reserved(char first) noexcept nogil:
@@ -545,6 +589,8 @@ cdef int publish(Conn* conn, Message* m, bint answer) except -1:
     cdef char digits[48]
     cdef int delivered
     cdef uint64_t h
+    cdef const char* written = m.subject
+    cdef int wlen = m.slen
     count_message(conn, account, m)
     if account.mapper != NULL and conn.capabilities & (PARSED | SUPERCLUSTER) == PARSED:
         subject = map_subject(conn, m)
@@ -564,9 +610,13 @@ cdef int publish(Conn* conn, Message* m, bint answer) except -1:
         edited = edit_headers(conn, m, digits)
         if edited is None:
             return 0
-    if (
+    if unlikely(conn.capabilities & (RESTRICTED | MQTT) == RESTRICTED):
+        confined = admit_restricted(conn, m, written, wlen, &h, digits)
+        if confined is None:
+            return 0
+    elif (
         may_be_reserved(m.subject[0]) or (m.rlen and may_be_reserved(m.reply[0]))
-        or conn.publish_check != NULL or conn.core.hook != NULL
+        or conn.publish_check != NULL or conn.core.hook != NULL or conn.capabilities & RESTRICTED
     ):
         if is_refused(conn, m, h):
             return 0
@@ -645,7 +695,7 @@ cdef bint is_ordinary(Conn* conn, Message* m) noexcept:
         )
     return (
         conn.mapped_replies == NULL and conn.account.mapper == NULL and conn.core.hook == NULL
-        and not conn.trace and not conn.verbose
+        and not conn.trace and not conn.verbose and not conn.capabilities & RESTRICTED
         and not may_be_reserved(m.subject[0]) and not (m.rlen and may_be_reserved(m.reply[0]))
         and (
             conn.publish_check == NULL

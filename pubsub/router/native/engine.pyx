@@ -17,7 +17,7 @@ from zope.interface import classImplements
 from pubsub.deprecation import deprecated
 from pubsub.interfaces import IDeliverySteps, IEditingRouter, ILink, ILinkExtras, IRouter
 from pubsub.interfaces import IRouterExtras, ISenderReports, LinkCounters, LinkOptions, PeerKind
-from pubsub.interfaces import ServerPeer
+from pubsub.interfaces import IRestrictableLink, ServerPeer
 from pubsub.router.adapters import complete_handler
 from pubsub.router.native.accounts import link_order
 from pubsub.router.native.backlog cimport advance_interrupted, deliver_long, drop_backlog, postpone
@@ -37,6 +37,7 @@ from pubsub.router.native.message cimport init_message
 from pubsub.router.native.output cimport drop_output, free_pool, monotonic, queue_bytes, wall_clock
 from pubsub.router.native.parser cimport forget_input, forget_tail, parse_input
 from pubsub.router.native.permissions cimport AllowedReplies
+from pubsub.router.native.restrictions cimport NativeRestriction
 from pubsub.router.native.scheduler cimport serve, throttle
 from pubsub.router.native.server_delivery cimport deliver_with_servers
 from pubsub.router.native.server_publish cimport publish_as_peer, publish_as_server
@@ -51,8 +52,8 @@ from pubsub.router.native.subscribing cimport subscribe, unsubscribe
 from pubsub.router.native.text cimport write_number
 from pubsub.router.native.turns cimport begin_slice
 from pubsub.router.native.types cimport (
-    BATCHED, GATEWAY_KIND, NO_VERB, PAUSED_BY_HANDLER, READ_SIZE, SERVER, Account, Conn, Core,
-    Message, Sub,
+    BATCHED, GATEWAY_KIND, NO_VERB, PAUSED_BY_HANDLER, READ_SIZE, RESTRICTED, SERVER, Account, Conn,
+    Core, Message, Sub,
 )
 from pubsub.router.native.unsubscribe_all cimport drop_ending, unsubscribe_all
 
@@ -124,6 +125,7 @@ cdef class NativeLink:
         assign_object(&conn.subscribe_check, None)
         assign_object(&conn.deliver_check, None)
         assign_object(&conn.allowed_replies, None)
+        assign_object(&conn.restriction, None)
         assign_object(&conn.request_info, None)
         assign_object(&conn.detailed_request_info, None)
         assign_object(&conn.forwarded_request_info, None)
@@ -458,6 +460,16 @@ cdef class NativeLink:
             (<AllowedReplies>replies).waiting = (<AllowedReplies>conn.allowed_replies).waiting
         assign_object(&conn.allowed_replies, replies)
 
+    def restrict(self, restriction):
+        cdef Conn* conn = &self.conn
+        conn.line_len = 0
+        if restriction is None:
+            conn.capabilities &= ~RESTRICTED
+            assign_object(&conn.restriction, None)
+        else:
+            assign_object(&conn.restriction, NativeRestriction(restriction))
+            conn.capabilities |= RESTRICTED
+
     def forget_request_info(self):
         assign_object(&self.conn.request_info, None)
         assign_object(&self.conn.detailed_request_info, None)
@@ -625,5 +637,5 @@ cdef class NativeRouter(NativeGateways):
 
 DEFAULT_OPTIONS = LinkOptions()
 DEFAULT_PEER = ServerPeer()
-classImplements(NativeLink, ILink, ILinkExtras, ISenderReports)
+classImplements(NativeLink, ILink, ILinkExtras, IRestrictableLink, ISenderReports)
 classImplements(NativeRouter, IRouter, IRouterExtras, IEditingRouter, IDeliverySteps)

@@ -9,6 +9,7 @@ cdef Block* replace_headers(Message* m, bytes headers, char* digits) except NULL
 cdef uint64_t starts_of(tuple patterns) except? 0
 cdef bint matches_editors(Core* core, Message* m) noexcept
 cdef bytes edit_headers(Conn* conn, Message* m, char* digits)
+cdef bytes set_headers(Message* m, bytes headers, char* digits)
 
 
 cdef inline uint64_t start_bit(const char* subject, int slen) noexcept nogil:

@@ -155,7 +155,6 @@ cdef bytes edit_headers(Conn* conn, Message* m, char* digits):
     :param digits: room for 48 bytes. The message refers to these, and to the result.
     """
     cdef int before = m.hdr if m.hdr > 0 else 0
-    cdef size_t body = <size_t>(m.size - before) + 2
     # an own reference: an editor may remove itself
     cdef object editors = <object>conn.core.editors
     cdef bytes headers = editors.edit(
@@ -165,13 +164,20 @@ cdef bytes edit_headers(Conn* conn, Message* m, char* digits):
     )
     if headers is None or conn.closed:
         return None
+    return set_headers(m, headers, digits)
+
+
+cdef bytes set_headers(Message* m, bytes headers, char* digits):
+    """Give a message other headers; it refers to the result, and to 48 bytes of ``digits``."""
+    cdef int before = m.hdr if m.hdr > 0 else 0
+    cdef size_t body = <size_t>(m.size - before) + 2
     cdef bytes data = PyBytes_FromStringAndSize(NULL, len(headers) + body)
     cdef char* start = PyBytes_AS_STRING(data)
     memcpy(start, <char*>headers, len(headers))
     memcpy(start + len(headers), m.payload + before, body)
     m.payload = start
     m.block = NULL
-    # The editors have compared the size with max_payload.
+    # The editors have compared the size with max_payload, and a label adds only permissions.
     m.size = <int>len(data) - 2
     m.szb = digits + 24
     m.szb_len = write_number(digits + 24, m.size)

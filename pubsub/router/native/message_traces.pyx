@@ -9,17 +9,17 @@ call other code set it to NULL meanwhile, since that code may publish messages o
 
 from cpython.ref cimport PyObject
 
-from pubsub import errors
-from pubsub.router.trace_refusals import is_reserved_destination
+from pubsub.router.trace_refusals import is_reserved_destination, refuse_destination
 from pubsub.wire import traces
 
 from pubsub.router.native.delivery cimport deliver_to_subscriber, publish
-from pubsub.router.native.faults cimport log_failure, report_fault
+from pubsub.router.native.faults cimport log_failure
 from pubsub.router.native.headers cimport replace_headers
 from pubsub.router.native.imports cimport AccountMapping
 from pubsub.router.native.index cimport delivered_to, queue_of, subject_of
 from pubsub.router.native.output cimport release_block
 from pubsub.router.native.permissions cimport Decisions, may_receive
+from pubsub.router.native.restrictions cimport NativeRestriction
 from pubsub.router.native.server_publish cimport publish_routed
 from pubsub.router.native.turns cimport spend, spend_all
 from pubsub.router.native.types cimport (
@@ -34,6 +34,15 @@ cdef enum:
 
 cdef inline int publish_parsed(Conn* conn, Message* m) except -1:
     return publish_routed(conn, m) if conn.capabilities & SERVER else publish(conn, m, True)
+
+
+cdef int refuse(Conn* conn, Message* m, bytes destination) except -1:
+    refuse_destination(
+        <object>conn.handler,
+        None if conn.restriction == NULL else (<NativeRestriction>conn.restriction).source,
+        <bytes>m.subject[:m.slen], <bytes>m.reply[:m.rlen], destination,
+    )
+    return 0
 
 
 cdef int publish_traced(Conn* conn, Message* m) except -1:
@@ -57,13 +66,12 @@ cdef int publish_traced(Conn* conn, Message* m) except -1:
     if not trace.destination:
         return 0
     if is_reserved_destination(trace.destination):
-        return report_fault(conn, errors.TracePermissionViolation(trace.destination))
+        return refuse(conn, m, trace.destination)
     if conn.publish_check != NULL:
         # an own reference: the predicate may change the link's permissions
         decisions = <Decisions>conn.publish_check
         if not decisions.allows(<char*>(<bytes>trace.destination), <int>len(trace.destination)):
-            report_fault(conn, errors.TracePermissionViolation(trace.destination))
-            return 0
+            return refuse(conn, m, trace.destination)
     # Nothing else is being traced: see parser.parse_input.
     core.trace = <PyObject*>trace
     try:

@@ -10,8 +10,9 @@ from pubsub.router.native.hashing cimport hash_bytes
 from pubsub.router.native.index cimport members, sid_of
 from pubsub.router.native.matching cimport lookup_within
 from pubsub.router.native.output cimport queue_bytes
+from pubsub.router.native.restrictions cimport is_own_inbox, namespace_length
 from pubsub.router.native.turns cimport spend
-from pubsub.router.native.types cimport Conn, Core, Message, Result, Sub
+from pubsub.router.native.types cimport RESTRICTED, Conn, Core, Message, Result, Sub
 
 cdef enum:
     # Units of work to find the inbox of a requester, a millisecond. A reply subject that takes more
@@ -48,6 +49,7 @@ cdef int notify(Conn* conn, const char* subject, int slen, const char* reply, in
     cdef size_t count
     cdef size_t i
     cdef bytes line
+    cdef int cut = namespace_length(conn, reply, rlen) if conn.capabilities & RESTRICTED else 0
     enter_delivery(core)
     try:
         result = lookup_within(
@@ -60,9 +62,9 @@ cdef int notify(Conn* conn, const char* subject, int slen, const char* reply, in
         spend(core, count >> 3)
         subs = members(result)
         for i in range(count):
-            if subs[i].conn == conn:
+            if subs[i].conn == conn and (cut == 0 or is_own_inbox(subs[i])):
                 line = b"HMSG %b %b %d %d\r\nNATS/1.0 503\r\nNats-Subject: %b\r\n\r\n\r\n" % (
-                    reply[:rlen], (sid_of(subs[i]))[:subs[i].sid_len],
+                    reply[cut:rlen], (sid_of(subs[i]))[:subs[i].sid_len],
                     32 + slen, 32 + slen, subject[:slen],
                 )
                 queue_bytes(conn, line, len(line))

@@ -5,6 +5,7 @@ from libc.string cimport memchr
 
 from pubsub.router.native.headers cimport replace_headers
 from pubsub.router.native.prefixes cimport monotonic_of, prefix_length
+from pubsub.router.native.restrictions cimport forbids_rename
 from pubsub.router.native.text cimport starts_with
 from pubsub.router.native.types cimport COUNTED, ON_BEHALF, Account, Block, Conn, Message
 
@@ -112,7 +113,7 @@ cdef inline bint drops_renamed(Account* account, Conn* origin, Message* m, bytes
     """Whether a message is dropped instead of getting ``subject``, which is None for the same."""
     if subject is None or control_of(subject, <int>len(subject)) == NO_CONTROL:
         return False
-    if not is_on_behalf(origin, m):
+    if not (is_on_behalf(origin, m) or forbids_rename(origin, m, subject)):
         return False
     report_request(account, m, subject)
     return True

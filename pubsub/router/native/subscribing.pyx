@@ -18,9 +18,12 @@ from pubsub.router.native.interest cimport end_subscription, notify_added, notif
 from pubsub.router.native.literal_index cimport expect_node
 from pubsub.router.native.output cimport queue_bytes
 from pubsub.router.native.reserved cimport is_for_mqtt
+from pubsub.router.native.restrictions cimport in_namespace
 from pubsub.router.native.shadows cimport add_shadows
-from pubsub.router.native.text cimport classify_pattern, count_tokens, has_line_break
-from pubsub.router.native.types cimport GATEWAY_KIND, LIMITED, REMOTE, Conn, Core, Node, Sub
+from pubsub.router.native.text cimport classify_pattern, count_tokens, has_line_break, starts_with
+from pubsub.router.native.types cimport (
+    GATEWAY_KIND, LIMITED, REMOTE, RESTRICTED, Conn, Core, Node, Sub,
+)
 from pubsub.router.native.unsubscribe_all cimport finish_unsubscribing
 
 
@@ -67,6 +70,7 @@ cdef int subscribe(
     const char* sid, int sid_len,
 ) except -1:
     """Subscribe as SUB does: 1 if there is such a subscription now, 0 if a fault was raised."""
+    cdef bytes inbox
     conn.active = True
     if (
         conn.subscribe_check != NULL
@@ -88,6 +92,10 @@ cdef int subscribe(
         return 0
     if conn.closed:
         return 0
+    if conn.capabilities & RESTRICTED and starts_with(subject, slen, b"_INBOX.", 7):
+        inbox = in_namespace(conn, subject, slen)
+        subject = inbox
+        slen = <int>len(inbox)
     if not add_subscription(conn, subject, slen, queue, qlen, sid, sid_len):
         report_fault(conn, errors.InvalidSubject(errors.go_quote(subject[:slen])))
         return 0

@@ -137,6 +137,8 @@ cdef enum Capability:
     SERVER = 32
     SUPERCLUSTER = 64
     MQTT = 128
+    # only in this router: the link has a ``restriction``
+    RESTRICTED = 256
 
 cdef enum Where:
     IN_NODE = 0
@@ -434,6 +436,7 @@ cdef struct Conn:
     bint old_replies
     # see ISenderReports
     bint reports_senders
+    bint has_sender
     # input: ``tail`` is the beginning of a verb, or of the argument of ``verb``; or the input that
     # arrived while it was paused, or that a later turn parses. It begins at ``tail_at``.
     char* tail
@@ -497,7 +500,8 @@ cdef struct Conn:
     void* copy
     # the cid of the server that was last reported as the sender, 0 for this one; if ``has_sender``
     uint64_t sender
-    bint has_sender
+    # with the capability RESTRICTED: a NativeRestriction
+    PyObject* restriction
 
 cdef struct Core:
     # Steps of a delivery in the units above ``delivery``, which does not depend on them.

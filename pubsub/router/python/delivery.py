@@ -19,6 +19,7 @@ from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import deliver_traced
 from pubsub.router.python.on_behalf import drops_renamed
 from pubsub.router.python.prefixes import ack_end, has_prefix, imported_reply
+from pubsub.router.python.restrictions import is_visible
 from pubsub.router.python.server_delivery import Targets
 from pubsub.router.python.subscription import Forwarder, RemoteSubscription, Subscription
 from pubsub.steps import Steps
@@ -241,6 +242,8 @@ def deliver_to_subscriber(
         message = _on_ack_subject(message)
     if link is publisher and not link.options.echo:
         return False
+    if link.restriction and not is_visible(link.restriction, sub, message.subject, message.reply):
+        return False
     if link.deliver_check is not None and not link.deliver_check(message.subject, sub.queue):
         if publisher is not None:
             _note_denial(publisher, sub, message)
@@ -305,6 +308,8 @@ def _send_to_link(
     link.expect_answer(message.reply)
     if publisher is not None and publisher.capabilities & SERVER and is_tracked(message.reply):
         track_request(link, message.subject, message.reply)
+    if link.restriction is not None:
+        message = message.delivered_on(message.subject.removeprefix(link.restriction.inbox))
     head, before = frame_head(sub, message), link.pending_bytes
     if message.size < _SHARED_PAYLOAD:
         link.write(b"%b\r\n%b\r\n" % (head, payload))

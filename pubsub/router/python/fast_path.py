@@ -187,6 +187,7 @@ def _renew(link: PythonLink, version: tuple[int, int]) -> None:
     link.ordinary = (
         link.capabilities & COUNTED != 0
         and not link.trace
+        and link.restriction is None
         and not link.options.verbose
         and home.mapping is None
         and home.caching
@@ -370,7 +371,8 @@ def _delivered_on(entry: Entry, subject: bytes) -> tuple[Subscription, bytes] | 
     mapped = entry.mapping.recall(subject)
     if mapped is None:
         raise _NotCached
-    return entry, mapped
+    # ``drops_renamed`` has to check what an import turns into a request.
+    return None if mapped.startswith(b"$JS.") else (entry, mapped)
 
 
 class _NotCached(Exception):
@@ -399,6 +401,7 @@ def _is_odd(sub: Subscription, with_headers: bool) -> bool:
     return bool(
         sub.max
         or reader.trace
+        or reader.restriction is not None
         or reader.capabilities & (CALLED_BACK | SERVER | MQTT)
         or (with_headers and not reader.options.headers)
     )

@@ -17,6 +17,8 @@ from pubsub.interfaces import (
     ILink,
     ILinkExtras,
     ILinkHandler,
+    IRestrictableLink,
+    IRestriction,
     ISenderReports,
     LinkCounters,
     LinkOptions,
@@ -58,7 +60,7 @@ _NEVER = (0, 0)
 _PIECE = 1 << 20
 
 
-@implementer(ILink, ILinkExtras, ISenderReports)
+@implementer(ILink, ILinkExtras, IRestrictableLink, ISenderReports)
 class PythonLink(Link):
     """See :class:`~pubsub.interfaces.ILink`.
 
@@ -114,6 +116,7 @@ class PythonLink(Link):
         self.subscribe_check: Callable[[bytes, bytes], bool] | None = None
         self.deliver_check: Decisions | None = None
         self.allowed_replies: AllowedReplies | None = None
+        self.restriction = None
         self._request_infos: dict[tuple[bool, bool, str], bytes] = {}
         self.subs: dict[bytes, Subscription] = {}
         self.remote_subs: dict[RemoteKey, RemoteSubscription] = {}
@@ -226,6 +229,11 @@ class PythonLink(Link):
             self.allowed_replies = AllowedReplies(responses, self.router.monotonic)
             if keeps and before is not None:
                 self.allowed_replies.waiting = before.waiting
+        self._changed()
+
+    def restrict(self, restriction: IRestriction | None) -> None:
+        """See :meth:`pubsub.interfaces.IRestrictableLink.restrict`."""
+        self.restriction = restriction
         self._changed()
 
     def expect_answer(self, reply: bytes) -> None:

@@ -13,10 +13,9 @@ from typing import TYPE_CHECKING, cast
 
 from twisted.logger import Logger
 
-from pubsub.errors import TracePermissionViolation
 from pubsub.interfaces import ILink
 from pubsub.router.python.message import Message
-from pubsub.router.trace_refusals import is_reserved_destination
+from pubsub.router.trace_refusals import is_reserved_destination, refuse_destination
 from pubsub.values.links import BATCHED
 from pubsub.wire.traces import (
     CLOSED,
@@ -102,7 +101,9 @@ def publish_traced(
     if is_reserved_destination(trace.destination) or (
         link.publish_check is not None and not link.publish_check(trace.destination)
     ):
-        link.handler.fault(TracePermissionViolation(trace.destination))
+        refuse_destination(
+            link.handler, link.restriction, message.subject, message.reply, trace.destination
+        )
         return
     router.trace = trace
     try:

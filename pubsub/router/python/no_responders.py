@@ -24,12 +24,13 @@ def notify_no_responders(link: Link, message: Message) -> None:
         result = link.home.match(message.reply, _INBOX)
     except LongMatching:
         return
+    inbox = b"" if link.restriction is None else link.restriction.inbox
     # a cached result can have any size
     for sub in result.plain[: 8 * _INBOX]:
-        if isinstance(sub, Subscription) and sub.link is link:
+        if isinstance(sub, Subscription) and sub.link is link and sub.subject.startswith(inbox):
             size = 32 + len(message.subject)
             link.write(
                 b"HMSG %b %b %d %d\r\nNATS/1.0 503\r\nNats-Subject: %b\r\n\r\n\r\n"
-                % (message.reply, sub.sid, size, size, message.subject)
+                % (message.reply.removeprefix(inbox), sub.sid, size, size, message.subject)
             )
             return

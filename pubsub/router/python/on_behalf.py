@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from pubsub.router.on_behalf import is_api_request, is_control, is_own_request, with_mark
 from pubsub.router.python.message import Message
 from pubsub.router.python.prefixes import gateway_prefix_of
+from pubsub.router.restrictions import is_forbidden_rename
 from pubsub.values.links import COUNTED
 
 if TYPE_CHECKING:
@@ -75,7 +76,11 @@ def drops_renamed(
     subject: bytes,
 ) -> bool:
     """Whether a message is dropped instead of getting ``subject`` from an import or a mapping."""
-    if not (is_control(subject) and is_on_behalf(publisher, message, payload)):
+    is_restricted = publisher is not None and publisher.restriction is not None
+    if not is_control(subject) or not (
+        is_on_behalf(publisher, message, payload)
+        or is_forbidden_rename(message.subject, subject, is_restricted)
+    ):
         return False
     router.long_lines.report_request(home.name, message.subject, subject, router.monotonic())
     return True

@@ -24,8 +24,10 @@ from pubsub.router.python.message_traces import names_trace, publish_traced, unt
 from pubsub.router.python.no_responders import notify_no_responders
 from pubsub.router.python.on_behalf import drops_forged_reply, drops_renamed
 from pubsub.router.python.prefixes import ack_end, without_prefix
+from pubsub.router.python.restrictions import confine, judge
 from pubsub.router.python.verbs import write_ok
 from pubsub.router.reserved import is_for_mqtt
+from pubsub.router.restrictions import is_labelled
 from pubsub.values.links import COUNTED, LIMITED, SERVER
 
 if TYPE_CHECKING:
@@ -168,6 +170,7 @@ def admit(link: Link, message: Message, payload: bytes) -> bytes | None:
     link.in_msgs += 1
     link.in_bytes += message.size
     link.last_activity = link.last_input = link.router.clock()
+    written, restriction = message.subject, link.restriction
     if link.home.mapping is not None and link.capabilities & LIMITED:
         _map_subject(link, link.home.mapping, message)
     if link.trace:
@@ -176,7 +179,8 @@ def admit(link: Link, message: Message, payload: bytes) -> bytes | None:
         if (edited := _edit_headers(link, message, payload)) is None:
             return None
         payload = edited
-    if not _permitted(link, message):
+    verdict = restriction is None or judge(link, restriction, written, message, payload)
+    if not verdict or not _permitted(link, message):
         return None
     hook = link.router.hook
     if hook is not None and link.capabilities & LIMITED:
@@ -184,8 +188,9 @@ def admit(link: Link, message: Message, payload: bytes) -> bytes | None:
         result = hook.publishing(
             cast(ILink, link), message.subject, message.reply, payload[:cut], payload[cut:]
         )
-        return payload if result is True or is_accepted(result) else None
-    return payload
+        if result is not True and not is_accepted(result):
+            return None
+    return payload if restriction is None else confine(link, restriction, verdict, message, payload)
 
 
 def _edit_headers(link: Link, message: Message, payload: bytes) -> bytes | None:
@@ -276,8 +281,8 @@ def is_reserved(link: Link, subject: bytes) -> bool:
     if not link.capabilities & LIMITED:
         return False
     if is_for_mqtt(subject):
-        return not subject.startswith(b"$MQTT.pub.")
-    return _is_gateway_reply(subject) or subject.startswith(CONSENSUS)
+        return not subject.startswith(b"$MQTT.pub.") or is_labelled(subject[10:])
+    return _is_gateway_reply(subject) or subject.startswith(CONSENSUS) or is_labelled(subject)
 
 
 def _is_reserved_reply(reply: bytes) -> bool:
@@ -306,7 +311,7 @@ def _refuse(link: Link, fault: ClientFault) -> None:
 
 def _may_publish(link: Link, message: Message) -> bool:
     """Whether the peer may publish a message, always or as an answer."""
-    if link.publish_check is None or link.publish_check(message.subject):
+    if link.publish_check is None or link.restriction or link.publish_check(message.subject):
         return True
     return _is_allowed_reply(link, message)
 

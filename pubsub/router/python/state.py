@@ -19,6 +19,7 @@ from pubsub.interfaces import (
     IMessageHook,
     IMessageTrace,
     IMessageTracer,
+    IRestriction,
     IServiceTracker,
     ISubjectMapper,
     LinkOptions,
@@ -74,8 +75,9 @@ class Link(ABC):
         "deliver_check", "handler", "home", "in_bytes", "in_msgs", "kind",
         "last_activity", "last_input", "mapped_replies", "message", "message_account", "mqtt",
         "no_deliveries", "out", "out_bytes", "out_msgs", "output_paused", "peer_account",
-        "pending_bytes", "publish_check", "remote_subs", "router", "sender", "shadow_accounts",
-        "stalled", "stalls", "subs", "subscribe_check", "undelivered", "verb", "waiting",
+        "pending_bytes", "publish_check", "remote_subs", "restriction", "router", "sender",
+        "shadow_accounts", "stalled", "stalls", "subs", "subscribe_check", "undelivered", "verb",
+        "waiting",
     )  # fmt: skip
 
     router: Router
@@ -96,6 +98,7 @@ class Link(ABC):
     subscribe_check: Callable[[bytes, bytes], bool] | None
     deliver_check: Decisions | None
     allowed_replies: AllowedReplies | None
+    restriction: IRestriction | None
     mapped_replies: MappedReplies | None
     subs: dict[bytes, Subscription]
     remote_subs: dict[RemoteKey, RemoteSubscription]

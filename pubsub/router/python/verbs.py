@@ -18,6 +18,7 @@ from pubsub.errors import (
 from pubsub.router.python.message import Message, parse_hpub, parse_pub, parse_size, split_fields
 from pubsub.router.python.server_lines import parse_routed
 from pubsub.router.reserved import is_for_mqtt
+from pubsub.router.restrictions import INBOX
 from pubsub.router.subjects import has_line_break, is_valid_literal, token_count
 from pubsub.values.links import LIMITED
 
@@ -87,6 +88,8 @@ def _subscribe(link: Link, subject: bytes, queue: bytes, sid: bytes) -> None:
     if client and 0 < most < token_count(subject):
         link.handler.fault(TooManyTokens(subject))
         return
+    if link.restriction is not None and subject.startswith(INBOX):
+        subject = link.restriction.inbox + subject
     if 0 < link.options.max_subscriptions <= len(link.subs):
         link.handler.fault(MaximumSubscriptionsExceeded())
     elif not link.subscribe(subject, queue, sid):

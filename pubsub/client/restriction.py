@@ -1,0 +1,114 @@
+"""Applies the policy of :mod:`pubsub.grants` to what a restricted client publishes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any
+
+from zope.interface import implementer
+
+from pubsub.auth.permissions import subjects_of
+from pubsub.errors import GrantViolation
+from pubsub.grants.labels import label
+from pubsub.grants.publishing import HEADERS, Need, check_headers, needs_label, refusal
+from pubsub.grants.rights import CONSUME, READ, RESERVED, WRITE, Denied, grants_of, parse_grant
+from pubsub.interfaces import IRestriction
+from pubsub.router.restrictions import INBOX, is_forbidden_rename, without_domain
+
+if TYPE_CHECKING:
+    from pubsub.client.registration import RegisteredClient
+    from pubsub.interfaces import Permissions
+
+__all__ = ["Restriction", "shared_restriction"]
+
+_PLAIN_HEADERS = tuple(name for name, need in HEADERS.items() if need is Need.NOTHING)
+
+
+@implementer(IRestriction)
+class Restriction:
+    """The restriction of one user, which its connections share.
+
+    :param permissions: they contain a grant.
+    :param who: the user's account, kind of login, issuer and name.
+    :param is_mqtt: its clients have no inboxes, so they cannot make requests to JetStream.
+    """
+
+    __slots__ = ("_is_mqtt", "allowed", "denied", "grants", "inbox")
+
+    plain_headers: Sequence[bytes] = _PLAIN_HEADERS
+
+    def __init__(self, permissions: Permissions, who: Sequence[str], is_mqtt: bool = False) -> None:
+        grants = grants_of(permissions, who)
+        assert grants is not None
+        self.grants, self.inbox, self._is_mqtt = grants, grants.inbox, is_mqtt
+        self.allowed: Sequence[bytes] = tuple(self._patterns(permissions.publish_allow or ()))
+        words = tuple(word for entry in permissions.publish_deny for word in entry.split()[:1])
+        self.denied: Sequence[bytes] = subjects_of(permissions.publish_deny + words)
+
+    def _patterns(self, allow: Sequence[str]) -> Iterator[bytes]:
+        """Yield patterns for which :func:`needs_label` returns False, apart from the deny list."""
+        listed = (entry.encode() for entry in allow if entry.isprintable())
+        yield from (each for each in listed if not each.startswith(RESERVED))
+        for kind, stream, rest in filter(None, map(parse_grant, self.grants.entries)):
+            if kind == WRITE:
+                yield rest
+            elif kind == READ and not self._is_mqtt:
+                yield b"$JS.API.DIRECT.GET.%b.%b" % (stream, rest)
+            elif kind == CONSUME and not self._is_mqtt:
+                yield b"$JS.ACK.%b.%b.*.*.*.*.*" % (stream, rest)
+                yield b"$JS.API.CONSUMER.MSG.NEXT.%b.%b" % (stream, rest)
+
+    def admit(
+        self,
+        sender: Any,
+        written: bytes,
+        subject: bytes,
+        reply: bytes,
+        headers: bytes,
+        is_response: bool,
+    ) -> bool | tuple[bytes, bytes]:
+        """Decide about a message (IRestriction)."""
+        try:
+            if reply and not reply.startswith(INBOX):
+                raise Denied("the reply subject of a user with grants must begin with _INBOX.")
+            if subject != written:
+                if is_forbidden_rename(written, subject, True):
+                    raise Denied("no grant allows a request through a mapping")
+                if without_domain(subject) == written:
+                    # This is the mapping of ``default_js_domain``.
+                    subject = written
+            if self._is_mqtt and subject.startswith(RESERVED):
+                raise Denied("no grant allows this topic")
+            if is_response or not needs_label(self.grants, subject):
+                check_headers(self.grants, subject, reply, headers)
+                return True
+            # The label would replace Nats-Trace-Only, and another server would carry it out.
+            if b"Nats-Trace-Dest" in headers:
+                raise Denied("no grant allows a trace of this request")
+            return label(self.grants, subject, reply and self.inbox + reply, headers)
+        except Denied as denied:
+            self._deny(sender, written, reply, denied)
+            return False
+
+    def refuse(self, sender: Any, subject: bytes, reply: bytes, reason: str) -> None:
+        """Report a message that the router has refused (IRestriction)."""
+        self._deny(sender, subject, reply, Denied(reason))
+
+    def _deny(self, client: RegisteredClient, subject: bytes, reply: bytes, denied: Denied) -> None:
+        fault, link = GrantViolation(subject, str(denied)), client.link
+        headers, payload = refusal(subject, denied)
+        is_request = reply.startswith(INBOX) and not self._is_mqtt
+        if link is None or not is_request or (headers and not link.options.headers):
+            client.fault(fault)
+            return
+        if subject.startswith((b"$JS.", b"$KV.", b"$O.")):
+            client.log(*client.describe_fault(fault))
+            client.table.count(fault)
+        else:
+            # It may be a request to a service, whose client expects the usual error.
+            client.fault(fault)
+        client.context.router.publish(link.account, self.inbox + reply, b"", headers, payload)
+
+
+shared_restriction = lru_cache(maxsize=4096)(Restriction)

@@ -1,0 +1,207 @@
+# cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+"""The twin of :mod:`pubsub.router.python.restrictions`.
+
+A message that its subject and the names of its headers allow needs no Python call. Results are not
+cached, since keys and the subjects of acknowledgements hardly repeat. If in doubt, this code leaves
+the decision to the restriction.
+
+Except in :c:func:`forbids_rename`, each link must have the capability ``RESTRICTED``.
+"""
+
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
+from libc.string cimport memchr, memcmp, memcpy
+
+from pubsub.router.restrictions import HIDDEN, is_forbidden_rename
+
+from pubsub.router.native.index cimport primary_of
+from pubsub.router.native.literal_index cimport end_of_token
+from pubsub.router.native.permissions cimport AllowedReplies
+from pubsub.router.native.prefixes cimport prefix_length
+from pubsub.router.native.text cimport is_literal, starts_with
+from pubsub.router.native.turns cimport spend, spend_all
+from pubsub.router.native.types cimport (
+    IN_NODE, ON_BEHALF, RESTRICTED, Conn, Message, Node, Sub, TrieNode,
+)
+
+cdef extern from "strings.h" nogil:
+    int strncasecmp(const char* one, const char* other, size_t size)
+
+cdef enum:
+    # The restriction has its own limits for more headers of the server, and for longer blocks.
+    FEW_HEADERS = 16
+    SHORT_BLOCK = 16384
+
+cdef tuple hidden = HIDDEN
+
+
+cdef class NativeRestriction:
+    """The attributes of an ``IRestriction``, with checked types."""
+
+    def __cinit__(self, source):
+        self.source = source
+        self.inbox = bytes(source.inbox)
+        self.allowed = tuple(map(bytes, source.allowed))
+        self.denied = tuple(map(bytes, source.denied))
+        self.plain_headers = tuple(map(bytes, source.plain_headers))
+
+
+# --- labels -----------------------------------------------------------------------------
+
+cdef bint is_labelled(const char* p, int n) noexcept nogil:
+    if not starts_with(p, n, b"$JS.", 4):
+        return False
+    cdef int end = end_of_token(p, n, 4)
+    return starts_with(p + 3, n - 3, b".API.STREAM.GRANTED.", 20) or (
+        end > 4 and starts_with(p + end, n - end, b".API.STREAM.GRANTED.", 20)
+    )
+
+
+cdef bint forbids_rename(Conn* origin, Message* m, bytes subject) except -1:
+    """Whether a message must not get this subject: see ``is_forbidden_rename``."""
+    cdef bint is_restricted = origin != NULL and origin.capabilities & RESTRICTED
+    if is_restricted or is_labelled(m.subject, m.slen) or is_labelled(subject, <int>len(subject)):
+        old = m.subject[:m.slen]
+        return old != subject and is_forbidden_rename(old, subject, is_restricted)
+    return False
+
+
+# --- publishing -------------------------------------------------------------------------
+
+cdef bint matches(bytes pattern, const char* subject, int slen) noexcept:
+    """Whether a literal subject matches a pattern."""
+    cdef const char* p = PyBytes_AS_STRING(pattern)
+    cdef int n = <int>len(pattern)
+    cdef int at = 0, start = 0, stop, end
+    while at < n and start < slen:
+        stop, end = end_of_token(p, n, at), end_of_token(subject, slen, start)
+        if at == n - 1 and p[at] == c'>':
+            return True
+        if not (stop - at == 1 and p[at] == c'*') and (
+            stop - at != end - start or memcmp(p + at, subject + start, stop - at) != 0
+        ):
+            return False
+        at, start = stop + 1, end + 1
+    return at > n and start > slen
+
+
+cdef bint allows_subject(NativeRestriction self, const char* subject, int slen) noexcept:
+    cdef int i
+    if not is_literal(subject, slen):
+        return False
+    for i in range(slen):
+        if <unsigned char>subject[i] <= c' ':
+            return False
+    for pattern in self.denied:
+        if matches(<bytes>pattern, subject, slen):
+            return False
+    for pattern in self.allowed:
+        if (subject[0] != c'$' or PyBytes_AS_STRING(pattern)[0] == c'$') and matches(
+            <bytes>pattern, subject, slen
+        ):
+            return True
+    return False
+
+
+cdef inline bint begins(const char* p, Py_ssize_t n, bytes text) noexcept:
+    """Whether ``p`` begins with a text, in any letter case."""
+    return n >= len(text) and strncasecmp(p, PyBytes_AS_STRING(text), len(text)) == 0
+
+
+cdef bint allows_headers(NativeRestriction self, const char* at, int size) noexcept:
+    cdef const char* end = at + size
+    cdef int count = 0
+    while size <= SHORT_BLOCK and count <= FEW_HEADERS:
+        at = <const char*>memchr(at, c'\n', end - at)
+        if at == NULL:
+            return True
+        at += 1
+        if begins(at, end - at, b"nats-") or begins(at, end - at, b"pubsub-"):
+            count += 1
+            for name in self.plain_headers:
+                if begins(at, end - at - 1, <bytes>name) and at[len(<bytes>name)] == c':':
+                    break
+            else:
+                return False
+    return False
+
+
+cdef object judge(Conn* conn, Message* m, const char* written, int wlen):
+    """The result of ``IRestriction.admit``; ``written`` is the subject before the mappings."""
+    # an own reference: the handler may change the link's restriction
+    cdef NativeRestriction self = <NativeRestriction>conn.restriction
+    cdef int hdr = m.hdr if m.hdr > 0 else 0
+    cdef bint is_response = (
+        conn.allowed_replies != NULL and m.subject[0] != c'$'
+        and (<AllowedReplies>conn.allowed_replies).allowed(<bytes>m.subject[:m.slen])
+    )
+    if is_response:
+        m.gateway_flags |= ON_BEHALF
+    spend(conn.core, (len(self.allowed) + len(self.denied)) >> 2)
+    if (
+        (m.rlen == 0 or starts_with(m.reply, m.rlen, b"_INBOX.", 7))
+        and (m.subject[0] != c'$' or (wlen == m.slen and memcmp(written, m.subject, wlen) == 0))
+        and (is_response or allows_subject(self, m.subject, m.slen))
+        and (hdr == 0 or allows_headers(self, m.payload, hdr))
+    ):
+        return True
+    spend_all(conn.core)
+    return self.source.admit(
+        <object>conn.handler, <bytes>written[:wlen], <bytes>m.subject[:m.slen],
+        <bytes>m.reply[:m.rlen], <bytes>m.payload[:hdr], is_response,
+    )
+
+
+# --- inboxes ----------------------------------------------------------------------------
+
+cdef bytes in_namespace(Conn* conn, const char* subject, int slen):
+    """An inbox of the client with its prefix."""
+    cdef bytes inbox = (<NativeRestriction>conn.restriction).inbox
+    cdef bytes whole = PyBytes_FromStringAndSize(NULL, len(inbox) + slen)
+    memcpy(PyBytes_AS_STRING(whole), PyBytes_AS_STRING(inbox), len(inbox))
+    memcpy(PyBytes_AS_STRING(whole) + len(inbox), subject, slen)
+    return whole
+
+
+cdef int namespace_length(Conn* conn, const char* subject, int slen) noexcept:
+    """The length of the link's prefix if a subject has it, else 0."""
+    cdef bytes inbox = (<NativeRestriction>conn.restriction).inbox
+    cdef int n = <int>len(inbox)
+    return n if starts_with(subject, slen, PyBytes_AS_STRING(inbox), n) else 0
+
+
+cdef bint is_own_inbox(Sub* sub) noexcept:
+    """Whether the subject of an active subscription has the prefix of its link."""
+    cdef bytes inbox = (<NativeRestriction>sub.conn.restriction).inbox
+    cdef Node* node
+    cdef TrieNode* place
+    sub = primary_of(sub)
+    # A listener can publish while a subscription and its shadows are being removed.
+    if sub.conn == NULL:
+        return False
+    if sub.where == IN_NODE:
+        node = <Node*>sub.owner
+        return namespace_length(sub.conn, <char*>(node + 1), node.length) != 0
+    # The prefix has two tokens, and the root of the trie has none.
+    place = <TrieNode*>sub.owner
+    if place.parent == NULL or place.parent.parent == NULL:
+        return False
+    while place.parent.parent.parent != NULL:
+        place = place.parent
+    return (
+        place.parent.length == 6 and memcmp(place.parent + 1, b"_INBOX", 6) == 0
+        and place.length + 8 == len(inbox)
+        and memcmp(place + 1, PyBytes_AS_STRING(inbox) + 7, place.length) == 0
+    )
+
+
+cdef bint is_visible(Sub* sub, Message* m) noexcept:
+    """Whether an active subscription may receive a message."""
+    if is_own_inbox(sub):
+        return True
+    if m.subject[0] == c'_' or m.subject[0] == c'$':
+        for prefix in hidden:
+            if starts_with(m.subject, m.slen, PyBytes_AS_STRING(prefix), <int>len(<bytes>prefix)):
+                return False
+    # A consumer's delivery shows the stored subject, so only its reply subject identifies it.
+    cdef int start = prefix_length(m.reply, m.rlen)
+    return not starts_with(m.reply + start, m.rlen - start, b"$JS.", 4)

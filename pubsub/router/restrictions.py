@@ -1,0 +1,54 @@
+"""The subjects that both routers treat specially for users with grants.
+
+:class:`pubsub.interfaces.IRestrictableLink` states the rules.
+"""
+
+from __future__ import annotations
+
+import re
+
+__all__ = ["HIDDEN", "INBOX", "is_forbidden_rename", "is_labelled", "unlabelled", "without_domain"]
+
+INBOX = b"_INBOX."
+#: What a restricted link never receives outside its own inboxes: the answers for others, also with
+#: a suffix as in ``_INBOX_eu``, the traffic of JetStream, and the writes to buckets.
+HIDDEN = (
+    *(b"_INBOX", b"_R_.", b"_GR_.", b"$GR."),
+    *(b"$JS.", b"$JSC.", b"$NRG.", b"$GRANT.", b"$KV.", b"$O.", b"$OBJ."),
+)
+
+#: ``pubsub.grants.labels.LABELLED``, in any domain.
+_LABELLED = re.compile(rb"\$JS\.([^.]+\.)?API\.STREAM\.GRANTED\.")
+_DOMAIN = re.compile(rb"\$JS\.[^.]+\.API\.")
+
+
+def is_labelled(subject: bytes) -> bool:
+    """Whether servers send the requests of restricted users on a subject. No client may: its deny
+    list would not apply to the request."""
+    return _LABELLED.match(subject) is not None
+
+
+def unlabelled(subject: bytes) -> bytes:
+    """Return the subject that an ordinary user would have used for the same request."""
+    if (found := _LABELLED.match(subject)) is None:
+        return subject
+    rest = subject[found.end() :]
+    return b"$JS." + (found[1] + rest if found[1] and rest.startswith(b"API.") else rest)
+
+
+def without_domain(subject: bytes) -> bytes:
+    """Return the subject that a request for a domain has within that domain."""
+    if (found := _DOMAIN.match(subject)) is None:
+        return subject
+    rest = subject[found.end() :]
+    return rest if rest.startswith(b"$KV.") else b"$JS.API." + rest
+
+
+def is_forbidden_rename(old: bytes, new: bytes, is_restricted: bool) -> bool:
+    """Whether a mapping or an import would forge or remove a label, or make a request to JetStream
+    that no grant was checked for. Only the domain may change.
+
+    :param is_restricted: whether the publisher is.
+    """
+    is_guarded = is_restricted or is_labelled(old) or is_labelled(new)
+    return is_guarded and new.startswith(b"$JS.") and without_domain(old) != without_domain(new)
