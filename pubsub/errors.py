@@ -150,6 +150,7 @@ __all__ = [
     "UnknownOption",
     "UnknownProtocolOperation",
     "UnsupportedOption",
+    "UnusablePermissions",
     "UsageError",
     "UserAuthenticationExpired",
     "UserAuthenticationRevoked",

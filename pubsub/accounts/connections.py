@@ -21,6 +21,7 @@ from pubsub.errors import (
     MaximumAccountConnectionsExceeded,
     UserAuthenticationExpired,
 )
+from pubsub.grants.logins import permissions_fault
 from pubsub.interfaces import IAccountMember
 from pubsub.plugin_values import checked_refusal
 from pubsub.values.accounts import AccountOptions
@@ -97,6 +98,7 @@ class AccountMembers:
         else:
             # If the client is already in the account, the count includes it.
             fault = self._refusal(account, int(before == account.name))
+            fault = fault or permissions_fault(identity, account)
             if fault is None and before == account.name:
                 return None
         if before is not None:

@@ -65,8 +65,9 @@ class Users:
         return self._nkeys.get(key) or self._names.get(key)
 
     def entry_of(self, identity: Identity) -> UserOptions | None:
-        """Return the user of an identity. A plugin may use the same name in another account."""
-        user = self.find(identity.user)
+        """Return the user of an identity. A plugin may use the same name in another account, and
+        an OIDC provider in any."""
+        user = None if identity.login_kind == "oidc" else self.find(identity.user)
         return user if user is not None and user.account == identity.account else None
 
     def listen(self, listener: UserListener) -> None:

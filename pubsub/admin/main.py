@@ -1,5 +1,6 @@
 """``pubsub-admin``: lists, verifies and repairs the streams in a store directory, imports those of
-nats-server, forces new groups in a cluster, and moves streams between running systems."""
+nats-server, forces new groups in a cluster, moves streams between running systems, and shows the
+permissions of a user."""
 
 from __future__ import annotations
 
@@ -94,7 +95,7 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog=_PROGRAM,
         description="Inspect, repair or convert the streams of a stopped server, "
-        "or move streams between running systems.",
+        "move streams between running systems, or show a user's permissions.",
         epilog="Exit codes: 0 success, 1 the command failed, 2 invalid arguments, "
         "3 messages are corrupt or lost.",
     )
@@ -122,7 +123,25 @@ def _parser() -> argparse.ArgumentParser:
     add("force", _force, text)
     text = "Copy the streams and consumers of an account between running systems"
     _add_move(new("move", text))
+    _add_permissions(new("permissions", "Print what a configuration allows a user to do"))
     return parser
+
+
+def _add_permissions(command: argparse.ArgumentParser) -> None:
+    command.set_defaults(run=_permissions)
+    text = "server configuration file"
+    command.add_argument("-c", "--config", metavar="FILE", required=True, help=text)
+    add = command.add_mutually_exclusive_group(required=True).add_argument
+    add("user", metavar="USER", nargs="?", help="user name or public NKey")
+    add("--claims", metavar="FILE", help="JSON file with the claims of an OIDC token")
+
+
+def _permissions(options: argparse.Namespace) -> int:
+    # only this command needs the authenticators
+    from pubsub.admin.permissions import describe_permissions
+
+    sys.stdout.write(describe_permissions(options.config, options.user or "", options.claims or ""))
+    return 0
 
 
 def _add_offline(command: argparse.ArgumentParser, name: str) -> None:

@@ -60,17 +60,17 @@ def make_authenticators(
     """
     found = _by_name(plugins)
     search_installed = plugins is None
-    made = []
+    made: list[Made] = []
     named = set()
     for name, path, of_its_own, instance in _named(options):
         if instance is not None:
-            made.append(Made(name, _adapted(name, instance), False))
+            made.append(Made(name, _adapted(name, instance, made), False))
             continue
         named.add(name)
         with concerning("authorization", *path):
             authenticator = _create(_find(name, found, search_installed), name, of_its_own)
             if name not in BUILT_IN:
-                authenticator = _adapted(name, authenticator)
+                authenticator = _adapted(name, authenticator, made)
         made.append(Made(name, authenticator, name in BUILT_IN))
     rest = [plugin for name, plugin in found.items() if name in BUILT_IN - named]
     for plugin in sorted(rest, key=lambda plugin: (plugin.order, plugin.name)):
@@ -79,11 +79,15 @@ def make_authenticators(
     return made
 
 
-def _adapted(name: str, given: object) -> IAuthenticator:
+def _adapted(name: str, given: object, earlier: list[Made]) -> IAuthenticator:
     # imported here, since only plugins need it
     from pubsub.auth.foreign import ForeignAuthenticator
 
-    return given if isinstance(given, ForeignAuthenticator) else ForeignAuthenticator(name, given)
+    if not isinstance(given, ForeignAuthenticator):
+        given = ForeignAuthenticator(name, given)
+    # One plugin can be listed several times, each with its own directory of users.
+    given.issuer = f"{name}#{1 + sum(each.name == name for each in earlier)}"
+    return given
 
 
 def _by_name(plugins: Iterable[IAuthenticatorPlugin] | None) -> dict[str, IAuthenticatorPlugin]:

@@ -44,7 +44,8 @@ class ForeignAuthenticator:
     def __init__(
         self, name: str, given: object, run: Callable[[Any], Deferred[Any]] | None = None
     ) -> None:
-        self._name = name
+        #: tells its users from those of other plugins
+        self.issuer = name
         self._label = f"authenticator {name}"
         self._given = given
         self._run = run or self._run_in_loop
@@ -148,7 +149,7 @@ class ForeignAuthenticator:
         # An identity that has a kind is that of a later authenticator: see ``use_rest``.
         if identity.login_kind or not identity.user:
             return identity
-        issuer = f"{self._name} {identity.login_issuer}" if identity.login_issuer else self._name
+        issuer = f"{self.issuer} {identity.login_issuer}" if identity.login_issuer else self.issuer
         return replace(identity, login_kind="plugin", login_issuer=issuer)
 
 

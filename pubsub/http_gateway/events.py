@@ -85,6 +85,8 @@ class _Follower:
             raise HttpError(400, "the name of a stream has no dots")
         subject = call.parameters.get(b"subject")
         self._filter = b"" if subject is None else subject_of(subject, wildcards=True)
+        #: whether the consumer skips subjects; grants can give it a filter, too
+        self._is_filtered = False
         self._policy = call.parameters.get(b"deliver", b"all")
         if self._policy not in _POLICIES:
             raise HttpError(400, f"deliver must be one of {b', '.join(_POLICIES).decode()}")
@@ -237,7 +239,10 @@ class _Follower:
                 await self._call.send_events(reset % (self._last, self._last + 1))
                 return False
         self._pending, self._was_behind = int(info.get("num_pending", 0)), False
-        self._batch = min(_BATCH, info.get("config", {}).get("max_batch") or _BATCH)
+        made = info.get("config", {})
+        self._batch = min(_BATCH, made.get("max_batch") or _BATCH)
+        is_narrowed = made.get("filter_subjects") or made.get("filter_subject", ">") != ">"
+        self._is_filtered = bool(self._filter or is_narrowed)
         self._fruitless += bool(self._pending)
         if self._fruitless > _ATTEMPTS:
             raise HttpError(403, "the next message does not arrive: its subject may be denied")
@@ -272,6 +277,8 @@ class _Follower:
             elif status.startswith(b"408"):
                 # proxies close connections that stay silent
                 await self._call.send_events(b":\n\n")
+            elif status.startswith(b"403"):
+                raise HttpError(403, "the user may not pull from its consumer")
             else:
                 return
 
@@ -347,7 +354,7 @@ class _Follower:
         has_lost = pending + 1 < self._pending
         if sequence > self._last + 1:
             is_burst = pending and self._call.clock.seconds() > self._checked + _HEARTBEAT
-            if self._doubtful or not (self._filter or sequence <= self._history + 1):
+            if self._doubtful or not (self._is_filtered or sequence <= self._history + 1):
                 events.append(self._gap(sequence - 1))
             elif has_lost or self._was_behind or (is_burst and not events):
                 dropped = await self._dropped()

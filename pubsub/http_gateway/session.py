@@ -67,10 +67,10 @@ class InboxMessage(NamedTuple):
         return self.headers[9:12] if self.headers[8:9] == b" " else b""
 
     def check_available(self) -> None:
-        """Raise the error of a stream that is overloaded, or cannot read."""
-        if self.status in (b"429", b"500", b"503") and not self.payload:
+        """Raise the error of a stream that is overloaded or cannot read, or of a missing grant."""
+        if self.status in (b"403", b"429", b"500", b"503") and not self.payload:
             text = self.headers.splitlines()[0][13:].decode(errors="replace")
-            raise HttpError(429 if self.status == b"429" else 503, text)
+            raise HttpError(503 if self.status == b"500" else int(self.status), text)
 
     def fields(self) -> list[tuple[bytes, bytes]]:
         """Return the headers. The block may be any bytes; lines without a name are left out."""

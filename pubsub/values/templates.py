@@ -135,7 +135,7 @@ class TemplateValues(NamedTuple):
 
 
 def template_error(reason: str) -> AuthenticationFailed:
-    """Return a refusal whose reason is logged without ``debug``, since the credentials are valid."""
+    """Return a refusal whose reason is logged without ``debug``: the credentials are valid."""
     return AuthenticationFailed(reason, UnusablePermissions(reason))
 
 

@@ -79,7 +79,7 @@ class MqttAccount:
 
     def has_successor(self, client: MqttProtocol) -> bool:
         """Whether a later connection with the id of a client has overtaken it at the port."""
-        other = self._by_client_id.get(client.connect.client_id.encode())
+        other = self._by_client_id.get(client.session_id)
         return other is not None and is_overtaken(client.transport, other.client.transport)
 
     def add(self, session: ClientSession) -> None:

@@ -30,6 +30,8 @@ from pubsub.errors import (
     go_quote,
     quoted,
 )
+from pubsub.grants.publishing import check_headers
+from pubsub.grants.rights import Denied
 from pubsub.mqtt.clients import connect, subscriptions
 from pubsub.mqtt.clients.auth import EnhancedAuth
 from pubsub.mqtt.clients.repeats import Repeats
@@ -295,6 +297,13 @@ class MqttProtocol(ClientProtocol):
         session = ClientSession(self, account, request, will)
         account.takeovers.begin(session.client_id, lambda: self._request_session(session))
 
+    @property
+    def session_id(self) -> bytes:
+        """The client id in the account. Each restricted user has its own, since it must not read
+        or discard the queued messages of others."""
+        owner = "" if self.restriction is None else f"{self.restriction.grants.owner}:"
+        return (owner + self.connect.client_id).encode()
+
     def _request_session(self, session: ClientSession) -> None:
         if self.closed_state is not None:
             return
@@ -332,9 +341,23 @@ class MqttProtocol(ClientProtocol):
         if not self.may_publish(will.subject):
             return Reason.NOT_AUTHORIZED
         subject = self.context.accounts.mapped(link.account, will.subject)
+        if not self._is_granted(subject, will.headers):
+            return Reason.NOT_AUTHORIZED
         if hook is not None and not hook.publishing(link, subject, b"", will.headers, will.payload):
             return Reason.NOT_AUTHORIZED
         return Reason.SUCCESS
+
+    def _is_granted(self, subject: bytes, headers: bytes) -> bool:
+        """Whether the server may publish a will in its own name, to which no grants apply."""
+        if self.restriction is None:
+            return True
+        try:
+            self.restriction.grants.require_target(subject)
+            check_headers(self.restriction.grants, subject, b"", headers)
+        except Denied:
+            return False
+        # These would also act on the streams of the broker, which store copies.
+        return b"\nnats-" not in headers.lower()
 
     def accept(self, session: ClientSession, *, is_present: bool) -> None:
         """Send CONNACK, and let the router process messages."""
@@ -346,7 +369,7 @@ class MqttProtocol(ClientProtocol):
         if self.version == 5:
             session.inbox = session.account.create_inbox(session)
             largest = self.mqtt.max_packet
-            properties = connect.announced(request, options, session.client_id, largest)
+            properties = connect.announced(request, options, self.client_id.encode(), largest)
             if self._auth is not None:
                 properties |= self._auth.properties(self.identity.auth_data)
         elif options.ack_wait and not session.name:

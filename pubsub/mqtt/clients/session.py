@@ -100,7 +100,7 @@ class ClientSession:
         options = client.context.options.mqtt
         self.client, self.mqtt, self.cid = client, client.mqtt, client.cid
         self.account = account
-        self.client_id = client.connect.client_id.encode()
+        self.client_id = client.session_id
         self.will, self.is_bridge = will, request.is_bridge
         self.expiry = connect.limited_expiry(connect.requested_expiry(request), options)
         self.name = self.inbox = b""

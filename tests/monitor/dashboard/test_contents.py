@@ -43,6 +43,9 @@ accounts {
     { user: reader, password: $P, permissions { publish: $READ, subscribe: "_INBOX.>" } }
     { user: blind, password: $P, permissions { publish: "$JS.API.*.INFO.>" } }
     { user: keeper, password: $P, permissions { publish { deny: "$JS.API.STREAM.PURGE.*" } } }
+    { user: una, password: $P, permissions {
+        buckets { carts { write: "{{name()}}.>" } }, streams { PARTS { read: "PARTS.{{name()}}" } }
+    } }
     { user: narrow, password: $P, permissions {
         publish: ["$JS.API.STREAM.INFO.KV_own", "$JS.API.DIRECT.GET.KV_own"], subscribe: "mine.>"
     } }
@@ -638,6 +641,28 @@ def test_user_of_one_bucket_reads_it(page: Page, app: Application) -> None:
     for key in "/own":
         page.browser.press(key)
     page.lists("tbody .first", ["own"])
+
+
+def test_restricted_user_sees_only_what_it_is_granted(page: Page, app: Application) -> None:
+    app.stream("PARTS", "bob", "una", "bob", "una", "bob")
+    app.stream("UNGRANTED", "una")
+    carts = app(app.js.create_key_value(bucket="carts", history=3))
+    for name in ("una", "bob"):
+        app(carts.put(f"{name}.1", name.encode()))
+    page.log_in("una")
+    page.go("data")
+    page.lists("tbody .first", ["KV_carts", "PARTS"])
+    page.go("stream", stream="PARTS")
+    has_sequences(page, [2, 4])
+    page.begin("Purge")
+    page.fails("Purge", "permission denied")
+    page.go("keys", bucket="carts")
+    assert page.texts(".messages pre") == ["una"]
+    page.begin("Put a key", key="bob.1")
+    page.fails("Put", "missing grant")
+    page.begin("Put a key", key="una.2")
+    page.finish("Put")
+    assert app(carts.get("una.2")).revision == 3
 
 
 def test_user_sees_only_its_account(page: Page, app: Application) -> None:

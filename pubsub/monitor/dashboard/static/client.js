@@ -20,7 +20,7 @@ export function checkSubject(subject, { wildcards = false } = {}) {
   return subject;
 }
 
-export const isDenied = (error) => error.message.startsWith("Permissions Violation");
+export const isDenied = (error) => /^(Permissions Violation|permission denied)/.test(error.message);
 
 export class Client {
   // closed: called with the reason

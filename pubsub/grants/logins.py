@@ -1,0 +1,43 @@
+"""Checks that the permissions of a user can be applied as they are meant."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from pubsub.errors import AuthenticationFailed, UnusablePermissions, quoted
+from pubsub.grants.rights import is_restricted, parse_grant
+
+if TYPE_CHECKING:
+    from pubsub.values.accounts import AccountOptions
+    from pubsub.values.identity import Identity
+
+__all__ = ["permissions_fault"]
+
+
+def permissions_fault(
+    identity: Identity, account: AccountOptions | None
+) -> UnusablePermissions | None:
+    """Return the error with which a user is refused, ``None`` if it may connect."""
+    if reason := _reason(identity, account):
+        return UnusablePermissions(f"user {quoted(identity.user[:256])}: {reason}")
+    return None
+
+
+def _reason(identity: Identity, account: AccountOptions | None) -> str:
+    try:
+        permissions = identity.checked_permissions(account)
+    except AuthenticationFailed as error:
+        return str(error)
+    if permissions is None or not is_restricted(permissions):
+        return ""
+    if identity.owner is None:
+        # All such logins would share their inboxes and consumers.
+        return "grants need a verified user name"
+    allowed = permissions.publish_allow or ()
+    for entry in (*allowed, *permissions.publish_deny):
+        if entry.startswith("$GRANT.") and "{{" in entry:
+            return f"the placeholder in {entry[:256]!r} is not in a template"
+    for entry in allowed:
+        if entry.startswith("$GRANT.") and parse_grant(entry) is None:
+            return f"{entry[:256]!r} is not a valid grant"
+    return ""

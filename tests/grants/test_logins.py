@@ -1,0 +1,217 @@
+"""Grants with each kind of login, and over each protocol."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import nats
+import pytest
+from nats.errors import Error
+from nats.js.errors import APIError
+
+from pubsub.values.identity import Identity, Permissions
+from tests.http_gateway.caller import GATEWAY
+from tests.http_gateway.conftest import lab  # noqa: F401
+from tests.monitor.dashboard.page import Application
+from tests.mqtt.device import Device, LastWill, text
+from tests.server.auth_nsc import (
+    ACCOUNT_LIMITS,
+    USER_LIMITS,
+    Key,
+    Operator,
+    creds_file,
+    read_token,
+    token,
+    user_token,
+)
+
+GRANT = "$GRANT.WRITE.KV_carts.$KV.carts.ann.>"
+CONFIG = (
+    GATEWAY
+    + """
+websocket { listen: "127.0.0.1:-1", no_tls: true }
+mqtt { listen: "127.0.0.1:-1", js_api_timeout: 30s }
+OWN: { carts { write: "{{name()}}.>" } }
+authorization {
+  timeout: 60
+  default_permissions { buckets: $OWN }
+  users: [
+    { user: admin, password: secret, permissions {} }
+    { user: ann, password: secret }, { user: "ann.x", password: secret }
+    { user: wide, password: secret, permissions { buckets: $OWN, publish: ">", subscribe: ">" } }
+  ]
+  # more
+}
+"""
+)
+NOT_AUTHORIZED = 0x87
+
+
+class Shop:
+    """A server with the carts of ann and bob."""
+
+    def __init__(self, lab):  # noqa: F811
+        self.lab = lab
+
+    def start(self, config=CONFIG, login=None, **options):
+        self.lab.start(config, jetstream=True, **options)
+        self.admin = admin = self.app(**login or {"user": "admin", "password": "secret"})
+        carts = admin(admin.js.create_key_value(bucket="carts", direct=True))
+        for name in ("bob", "ann"):
+            admin(carts.put(f"{name}.1", name.encode()))
+        return self.lab
+
+    def app(self, url="", **login):
+        app = Application(url or self.lab.server.url, allow_reconnect=False, **login)
+        return self.lab.stack.enter_context(closing(app))
+
+    def refuses(self, **login):
+        with pytest.raises(Error, match="Authorization Violation"):
+            self.admin(nats.connect(self.lab.server.url, allow_reconnect=False, **login))
+
+    def device(self, user, client_id="", **fields):
+        device = self.lab.stack.enter_context(closing(Device(self.lab.server.mqtt_port, 5)))
+        return device.connect(client_id, user=user, password="secret", **fields)
+
+
+@pytest.fixture
+def shop(lab):  # noqa: F811
+    return Shop(lab)
+
+
+def check_separate(shop, *logins):
+    """Each login has ann's keys, but only its own consumers, also on a second connection."""
+    for number, login in enumerate(logins):
+        app = shop.app(**login)
+        assert not app.api("CONSUMER.NAMES.KV_carts")["consumers"]
+        app(app.js.add_consumer("KV_carts", durable_name=f"c{number}"))
+        assert shop.app(**login).api("CONSUMER.NAMES.KV_carts")["consumers"] == [f"c{number}"]
+        carts = app(app.js.key_value("carts"))
+        assert app(carts.keys()) == ["ann.1"]
+        with pytest.raises(APIError, match="missing grant"):
+            app(carts.get("bob.1"))
+
+
+def test_users_of_the_configuration_and_of_plugins(shop):
+    def plugin(secret):
+        ann = Identity("ann", permissions=Permissions(GRANT))
+        return lambda attempt: ann if attempt.connect.get("auth_token") == secret else None
+
+    server = shop.start(authenticators=[plugin("one"), plugin("two")]).server
+    listed = {"url": server.websocket_url, "user": "ann", "password": "secret"}
+    check_separate(shop, listed, {"token": "one"}, {"token": "two"})
+    shop.refuses(user="ann.x", password="secret")
+
+
+def test_users_of_a_callout(shop):
+    key = Key("A")
+    callout = f"auth_callout {{ issuer: {key.public}, auth_users: [admin, ann] }}"
+    service = shop.start(CONFIG.replace("# more", callout)).nats("admin", "$SYS.REQ.USER.AUTH")
+
+    def serve():
+        for name in ("ann", "ann", ""):
+            _, reply, _, payload = service.receive()
+            request = read_token(payload.decode())["nats"]
+            user = {"type": "user", "version": 2, "pub": {"allow": [GRANT]}}
+            common = {"sub": request["user_nkey"], "name": name}
+            jwt = token({**common, "aud": "$G", "nats": user}, key)
+            body = {"type": "authorization_response", "version": 2, "jwt": jwt}
+            answer = token({**common, "aud": request["server_id"]["id"], "nats": body}, key)
+            service.publish(reply, answer.encode())
+
+    with ThreadPoolExecutor() as pool:
+        served = pool.submit(serve)
+        check_separate(shop, {"user": "ann", "password": "secret"}, {"token": "t"})
+        shop.refuses(user="claimed", password="any")
+        served.result()
+
+
+def test_users_of_jwts_and_scoped_keys(shop, tmp_path):
+    operator, account, signer = Operator(), Key("A"), Key("A")
+
+    def login(key, **claims):
+        user = Key("U")
+        jwt = user_token(user, key, key is signer, issuer_account=account.public, **claims)
+        (tmp_path / user.public).write_text(creds_file(jwt, user.seed))
+        return {"user_credentials": str(tmp_path / user.public)}
+
+    template = {**USER_LIMITS, "pub": {"allow": [GRANT.replace("ann", "{{tag(cart)}}")]}}
+    scope = {"kind": "user_scope", "key": signer.public, "template": template}
+    limits = {**ACCOUNT_LIMITS, "disk_storage": -1, "mem_storage": -1}
+    jwt = operator.account(account, limits=limits, signing_keys=[scope])
+    shop.start(operator.config(jwt), login(account))
+    check_separate(shop, login(account, pub={"allow": [GRANT]}), login(signer, tags=["cart:ann"]))
+    shop.refuses(**login(signer, tags=["cart:*"]))
+
+
+def test_a_reload_closes_a_user_whose_template_has_no_value(shop):
+    config = CONFIG.replace("{ buckets: $OWN }", '{ publish: "a.b" }')
+    client = shop.start(config).nats("ann.x")
+    shop.lab.reload(config.replace("a.b", "a.{{name()}}"))
+    assert client.line() == b"-ERR 'Authorization Violation'\r\n"
+
+
+def test_http_gateway(shop):
+    call = shop.start().caller("ann")
+    events = shop.lab.caller("ann").follow("KV_carts/events")
+    assert call("GET kv/carts/ann.1").body == b"ann"
+    for line in (
+        *(f"{method} kv/carts/bob.1" for method in ("GET", "PUT", "DELETE")),
+        *(f"POST {verb}/$KV.carts.bob.1" for verb in ("publish", "store")),
+        "GET kv/other/ann.1",
+        "GET streams/KV_carts/events?subject=$KV.carts.bob.1",
+        "GET streams/OTHER/events",
+    ):
+        answer = shop.lab.caller("ann")(line)
+        assert answer.status == 403, (line, answer.body)
+        assert b"missing grant" in answer.body or "publish" in line
+    raw = call("POST request/$JS.API.DIRECT.GET.KV_carts.$KV.carts.bob.1")
+    assert (raw.headers["Nats-Status"], raw.body) == ("403", b"")
+    assert call("PUT kv/carts/ann.1", Nats_Header_Nats_Rollup="all").status == 403
+    assert shop.lab.caller("admin")("PUT kv/carts/bob.2").json() == {"revision": 3}
+    assert call("PUT kv/carts/ann.2", b"tea", If_None_Match="*").status == 200
+    # the messages of others are no gaps
+    assert [next(events)["data"].get("data") for _ in range(2)] == ["ann", "tea"]
+
+
+def test_mqtt_changes_nothing_outside_the_grants(shop):
+    shop.start()
+    rollup = b"\x26" + text("Nats-Rollup") + text("all")
+    for user, topic, properties in (
+        ("ann", "$KV/carts/bob/1", b""),
+        ("ann", "$KV/carts/ann/1", rollup),
+        ("wide", "$JS/API/STREAM/PURGE/KV_carts", b""),
+        ("wide", "$JS/API/STREAM/GRANTED/API/STREAM/PURGE/KV_carts", b""),
+        ("ann", "$JS/API/DIRECT/GET/KV_carts", b"\x08" + text("answers")),
+    ):
+        assert shop.device(user, will=LastWill(topic, properties=properties)).code == NOT_AUTHORIZED
+        assert shop.device(user).publish(topic, b"{}", properties=properties) == NOT_AUTHORIZED
+    ann = shop.device("ann", will=LastWill("$KV/carts/ann/gone"))
+    assert ann.publish("$KV/carts/ann/2") == 0
+    assert shop.admin.messages("KV_carts") == 3
+
+
+def test_mqtt_shows_nothing_outside_the_permissions(shop):
+    shop.start()
+    assert shop.device("ann").subscribe("#", "$KV/carts/#") == [NOT_AUTHORIZED] * 2
+    sender, wide = shop.device("admin"), shop.device("wide", "w", clean=False)
+    sender.publish("_INBOX/other", b"retained", retain=True)
+    assert wide.subscribe("#", "$JS/#", "$MQTT/#") == [1, NOT_AUTHORIZED, NOT_AUTHORIZED]
+    sender.publish("_INBOX/other", b"queued")
+    shop.admin(shop.admin.js.get_msg("KV_carts", 1))
+    sender.publish("open", b"open")
+    assert (wide.payloads(1), wide.unread()) == ([b"open"], 0)
+
+
+def test_mqtt_sessions_of_others_are_out_of_reach(shop):
+    shop.start()
+    for user in ("admin", "wide"):
+        device = shop.device(user, "same", clean=False)
+        device.subscribe(user)
+        device.leave()
+        shop.device("admin").publish(user, user.encode())
+    shop.device("ann", "same").leave()
+    for user in ("wide", "admin"):
+        device = shop.device(user, "same", clean=False)
+        assert (device.payloads(1), device.unread()) == ([user.encode()], 0)
