@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from pubsub.connection.table import ConnectionTable
-from pubsub.errors import AuthorizationViolation
+from pubsub.errors import AuthorizationViolation, GrantViolation
 from pubsub.transport.admission import AdmissionTotals
 
 if TYPE_CHECKING:
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pubsub.client.protocol import ClientProtocol  # noqa: F401  the base class names it
     from pubsub.connection.info import ConnectionInfo
     from pubsub.connection.interfaces import ServerContext
-    from pubsub.errors import ClientFault, ClosedState, GrantViolation
+    from pubsub.errors import ClientFault, ClosedState
     from pubsub.interfaces import SubscriptionInfo
 
 __all__ = ["ConnectionTotals", "Registry"]
