@@ -12,7 +12,8 @@ from pubsub.auth.users import UserList
 from pubsub.config.build import configure
 from pubsub.errors import AuthenticationFailed, UsageError
 from pubsub.grants.logins import permissions_fault
-from pubsub.grants.rights import bucket_subjects, grants_of
+from pubsub.grants.rights import RESERVED, bucket_subjects, grants_of
+from pubsub.router.restrictions import HIDDEN
 from pubsub.text_files import read_file
 from pubsub.values.identity import Identity, Permissions
 
@@ -77,8 +78,8 @@ def _rows(permissions: Permissions) -> Iterator[tuple[str, str]]:
     if grants := grants_of(permissions, ()):
         yield "restricted", "only grants give access to JetStream"
         yield from sorted(map(_grant_row, grants.entries))
-        publish = [each for each in publish or () if not each.startswith(("$GRANT.", "$JS."))]
-        others = (each for each in subscribe or () if not each.startswith(("_INBOX.", "$JS.")))
+        publish = [each for each in publish or () if not os.fsencode(each).startswith(RESERVED)]
+        others = (each for each in subscribe or () if not os.fsencode(each).startswith(HIDDEN))
         subscribe = ("its own inboxes", *others)
     for verb, allow, deny in (
         ("publish", publish, permissions.publish_deny),

@@ -219,8 +219,11 @@ class ClientProtocol(RegisteredClient):
             self.await_step(context.options.authorization.timeout)
         else:
             # The client may never send CONNECT, so it needs its identity now.
-            if context.accounts.register(self, ANONYMOUS) is None:
+            if (fault := context.accounts.register(self, ANONYMOUS)) is None:
                 self.identity = ANONYMOUS
+            elif isinstance(fault, AuthorizationViolation) and self.link is not None:
+                # The default permissions need a user, which omitting CONNECT must not avoid.
+                self.link.awaiting_connect = True
             if context.admission is not None and self.link is not None:
                 # or a client could avoid the hooks by omitting CONNECT
                 self.link.awaiting_connect = True

@@ -38,6 +38,7 @@ from pubsub.errors import (
     go_quote,
     quoted,
 )
+from pubsub.grants.logins import permissions_fault
 from pubsub.grants.rights import is_restricted
 from pubsub.interfaces import ANONYMOUS, GLOBAL_ACCOUNT, IAccountMember, Identity, Permissions
 from pubsub.router.subjects import has_wildcard
@@ -228,7 +229,10 @@ class RegisteredClient(Connection):
         if self.link is None:
             return
         old, new = self.restriction, self._new_restriction()
-        if (old and old.inbox) != (new and new.inbox):
+        account = self.context.accounts.find(self.identity.account)
+        if fault := permissions_fault(self.identity, account):
+            self.fault(fault)
+        elif (old and old.inbox) != (new and new.inbox):
             self.log(LogLevel.info, "Closing the connection, since its grants have changed")
             self.close(ClosedState.CLIENT_CLOSED)
         elif self.permissions() != self._applied:

@@ -4,17 +4,20 @@ from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from socket import create_connection
 
 import nats
 import pytest
 from nats.errors import Error
 from nats.js.errors import APIError
 
+from pubsub.values.accounts import AccountOptions
 from pubsub.values.identity import Identity, Permissions
 from tests.http_gateway.caller import GATEWAY
 from tests.http_gateway.conftest import lab  # noqa: F401
 from tests.monitor.dashboard.page import Application
 from tests.mqtt.device import Device, LastWill, text
+from tests.patience import PATIENCE
 from tests.server.auth_nsc import (
     ACCOUNT_LIMITS,
     USER_LIMITS,
@@ -71,7 +74,8 @@ class Shop:
             self.admin(nats.connect(self.lab.server.url, allow_reconnect=False, **login))
 
     def device(self, user, client_id="", **fields):
-        device = self.lab.stack.enter_context(closing(Device(self.lab.server.mqtt_port, 5)))
+        port = int(self.lab.server.mqtt_url.rpartition(":")[2])
+        device = self.lab.stack.enter_context(closing(Device(port, 5)))
         return device.connect(client_id, user=user, password="secret", **fields)
 
 
@@ -99,7 +103,7 @@ def test_users_of_the_configuration_and_of_plugins(shop):
         return lambda attempt: ann if attempt.connect.get("auth_token") == secret else None
 
     server = shop.start(authenticators=[plugin("one"), plugin("two")]).server
-    listed = {"url": server.websocket_url, "user": "ann", "password": "secret"}
+    listed = {"url": server.listeners["websocket"][0], "user": "ann", "password": "secret"}
     check_separate(shop, listed, {"token": "one"}, {"token": "two"})
     shop.refuses(user="ann.x", password="secret")
 
@@ -150,6 +154,16 @@ def test_a_reload_closes_a_user_whose_template_has_no_value(shop):
     client = shop.start(config).nats("ann.x")
     shop.lab.reload(config.replace("a.b", "a.{{name()}}"))
     assert client.line() == b"-ERR 'Authorization Violation'\r\n"
+
+
+def test_a_client_cannot_avoid_default_grants_by_omitting_connect(shop):
+    server = shop.lab.start("").server
+    account = AccountOptions("$G", default_permissions=Permissions(GRANT))
+    server.submit(lambda running: running.live.set_account(account)).result()
+    with create_connection(("127.0.0.1", server.port), PATIENCE) as client:
+        client.sendall(b"SUB > 1\r\nPING\r\n")
+        with client.makefile("rb") as lines:
+            assert [next(lines), next(lines)][1] == b"-ERR 'Authorization Violation'\r\n"
 
 
 def test_http_gateway(shop):
