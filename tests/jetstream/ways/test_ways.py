@@ -15,6 +15,7 @@ from pubsub.consensus import library
 from pubsub.testing.child import OWN_COMMAND
 from tests.interop.conftest import followed_server
 from tests.jetstream.ways.features import FEATURES
+from tests.jetstream.ways.restricted import use_grants
 from tests.jetstream.ways.topology import WAYS, running
 from tests.jetstream.ways.visit import Visit
 from tests.oracle.servers import Server
@@ -89,6 +90,15 @@ def test_all_features_work_together_while_somebody_looks(
             onlooker.client.flush()
     if failures := "".join(each.result() for each in uses):
         pytest.fail(failures, pytrace=False)
+
+
+@pytest.mark.parametrize("way", ["leader", "follower", "without-jetstream", "worker", "gateway"])
+def test_grants_apply(
+    servers: Mapping[str, Server], way: str, request: pytest.FixtureRequest
+) -> None:
+    if request.node.get_closest_marker("interop"):
+        pytest.skip("nats-server has no grants")
+    use_grants(servers, WAYS[way])
 
 
 @pytest.mark.parametrize("way", [each for each in WAYS if each != "leader"])

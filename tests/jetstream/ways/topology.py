@@ -21,6 +21,16 @@ from tests.ports import free_port
 
 EAST = ("e1", "e2", "e3")
 API = "$JS.API"
+#: A further user of the account A.
+RESTRICTED = {
+    "user": "restricted",
+    "password": "p",
+    "permissions": {
+        "streams": {"GRANTED": {"read": "data.granted.a", "consume": "shared"}},
+        "publish": ["data.granted.a", "sync.>"],
+        "subscribe": "to.sync.>",
+    },
+}
 
 
 class Way(NamedTuple):
@@ -50,7 +60,7 @@ WAYS = {
 }
 
 
-def _accounts() -> dict[str, Any]:
+def _accounts(has_grants: bool) -> dict[str, Any]:
     services = ["$JS.ACK.>", "$JS.FC.>", "$JS.SNAPSHOT.>", "$KV.>", "$O.>", "data.>", "sync.>"]
     streams = ["to.>", "$JS.EVENT.>"]
     exports = [{"service": each, "response": "stream"} for each in [f"{API}.>", *services]]
@@ -64,8 +74,9 @@ def _accounts() -> dict[str, Any]:
         "B": {"jetstream": True, "imports": imports},
         "SYS": {},
     }
+    more = {"A": [RESTRICTED]} if has_grants else {}
     return {
-        name: {"users": [{"user": name, "password": "p"}], **block}
+        name: {"users": [{"user": name, "password": "p"}, *more.get(name, ())], **block}
         for name, block in accounts.items()
     }
 
@@ -114,7 +125,7 @@ def running(
         for name, links in _links().items():
             (directory / name).mkdir()
             config = {"server_name": name, "http": "127.0.0.1:-1", **links}
-            config |= {"accounts": _accounts(), "system_account": "SYS"}
+            config |= {"accounts": _accounts(command == OWN_COMMAND), "system_account": "SYS"}
             # all features connect at once, also to servers that the sanitizers slow down
             config["authorization"] = {"timeout": 60}
             config["jetstream"] = {
