@@ -52,7 +52,7 @@ def _own(
     """An option that nats-server does not have."""
     return Option(f"jetstream.{name}", kind, description, (), default, secret=secret,
                   own=True, choices=choices, attribute=None,
-                  reloadable=name in LIMITS)  # fmt: skip
+                  reloadable=name.removeprefix("limits.") in LIMITS)  # fmt: skip
 
 
 def _missing(

@@ -1,1 +1,0 @@
-"""Tests of grants: permissions for streams, buckets and consumers."""

@@ -1,0 +1,112 @@
+"""Grants hold wherever the stream is, on simulated servers."""
+
+from __future__ import annotations
+
+import pytest
+
+from pubsub.jetstream.api import routing
+from pubsub.values.levels import LEVEL
+from tests.consensus.kit import needs_engine
+from tests.jetstream.clustered.test_topologies import _edit, _link_by_gateways, _start, _turn_off
+from tests.simulation.cluster import Cluster
+
+pytestmark = needs_engine
+
+_USER = """{user: a, password: secret,
+  permissions { streams { S { read: "S.a.>", consume: shared } } }}, {user: A,"""
+
+
+def _begin(cluster, **config):
+    for each in cluster:
+        _edit(each, r"\{user: A,", _USER)
+    _start(cluster)
+    admin = cluster.client("n1")
+    admin.stream(allow_direct=True, **config)
+    for subject in ("S.b.1", "S.a.1", "S.a.2", "S.a.3"):
+        admin.publish(subject, subject.encode())
+    admin.consumer("audit")
+    return admin
+
+
+def _payloads(messages):
+    return [each.payload for each in messages if each.payload]
+
+
+def _use(cluster, machine):
+    user, name, own = cluster.client(machine, "a"), machine.name, [b"S.a.1", b"S.a.2", b"S.a.3"]
+    assert user.request("STREAM.NAMES")["streams"] == ["S"]
+    assert user.request("STREAM.MSG.GET.S", {"seq": 1})["error"]["code"] == 403
+    for denied in (user.send("$JS.API.DIRECT.GET.S", b'{"seq":1}'), user.pull(name="audit")):
+        assert [each.headers[0][:12] for each in denied] == ["NATS/1.0 403"]
+    assert _payloads(user.send("$JS.API.DIRECT.GET.S", b'{"seq":1,"batch":9}')) == own
+    user.consumer(name)
+    first, second = user.pull({"batch": 2}, name)
+    assert [each.headers for each in user.send(first.reply)] == [[]]
+    user.connection.publish(second.reply)
+    assert user.request(f"CONSUMER.INFO.S.{name}")["ack_floor"]["consumer_seq"] == 2
+    pushed = user.listen(f"_INBOX.{name}")
+    user.consumer(f"push-{name}", deliver_subject=f"_INBOX.{name}")
+    cluster.advance(0.5)
+    assert _payloads(pushed) == own
+    assert _payloads(user.send("$JS.API.DIRECT.GET.S.S.a.1")) == own[:1]
+
+
+def test_followers_mirrors_and_changes_of_the_leader():
+    with Cluster(4, start=False) as cluster:
+        _turn_off(cluster["n4"])
+        admin = _begin(cluster, metadata={"pubsub.reads": "local"})
+        admin.stream("M", subjects=[], mirror={"name": "S"}, mirror_direct=True, allow_direct=True)
+        cluster.advance(2)
+        for each in cluster:
+            _use(cluster, each)
+        user, before, answers = cluster.client("n2", "a"), cluster.leader_of(), []
+        admin.begin("$JS.API.STREAM.LEADER.STEPDOWN.S")
+        for _ in range(50):
+            answers.append(user.begin("$JS.API.DIRECT.GET.S", b'{"seq":2}'))
+            cluster.advance(0.001)
+        cluster.advance(2)
+        assert cluster.leader_of() is not before
+        assert [*map(_payloads, answers)] == [[b"S.a.1"]] * 50
+        (dead := cluster.leader_of()).crash()
+        cluster.advance(10)
+        one, other = cluster.others(dead, "n4")
+        user = cluster.client(one, "a")
+        assert _payloads(user.pull(name="n1")) == [b"S.a.3"]
+        other.crash()
+        cluster.advance(30)
+        assert "config" in cluster.client(one).request("CONSUMER.INFO.S.audit")
+        assert user.refused("CONSUMER.INFO.S.audit") == 10008
+
+
+def test_gateways():
+    with Cluster(4, start=False) as cluster:
+        _link_by_gateways(cluster, "EEWP")
+        _turn_off(cluster["n4"])
+        _begin(cluster, num_replicas=2)
+        for name in ("n3", "n4"):
+            _use(cluster, cluster[name])
+
+
+@pytest.mark.parametrize("domain", ["", "hub"])
+def test_leaf_node(domain):
+    with Cluster(2, jetstream=domain and f"domain: {domain}", start=False) as cluster:
+        default = f'\ndefault_js_domain {{ A: "{domain}" }}\n'
+        for each in cluster:
+            each.config += f"leafnodes {{ host: {each.address}, port: 7422 }}"
+            each.config += "" if domain else default
+        leaf = cluster.add()
+        remote = '{url: "nats://A:secret@192.0.2.2:7422", account: A}'
+        _edit(leaf, r"cluster \{.*", f"leafnodes {{ remotes: [{remote}] }}{default}")
+        _turn_off(leaf)
+        _edit(leaf, "jetstream: enabled,", "")
+        _begin(cluster, num_replicas=2)
+        _use(cluster, leaf)
+
+
+def test_cluster_with_an_earlier_release_rejects_labelled_requests(monkeypatch):
+    monkeypatch.setattr(routing, "LEVEL_4", LEVEL + 1)
+    with Cluster(2, start=False) as cluster:
+        _begin(cluster, num_replicas=1)
+        for each in cluster:
+            error = cluster.client(each, "a").request("STREAM.INFO.S")["error"]
+            assert "until all servers are upgraded" in error["description"]

@@ -1,0 +1,165 @@
+"""Two servers differ only in what a user may not read. Whatever it sends, it gets the same from
+both, and changes nothing of others."""
+
+from __future__ import annotations
+
+import json
+from random import Random
+from typing import Any
+
+import pytest
+
+from pubsub.grants import publishing
+from pubsub.grants.requests import REQUESTS, Rule
+from pubsub.grants.rights import Grants
+from pubsub.jetstream.api.restriction import Restriction, _NarrowedGet
+from pubsub.jetstream.streams.direct import GetRequest
+from tests.grants.shop import User, shop
+from tests.jetstream.world import World, file_store
+from tests.router.recording import native_backend
+from tests.thorough import rounds
+
+_ENDS = ("a.1", "a.2", "a.>", "b.1", "c.1", "b.>", "*.1", "*.*", ">", "*.open", "a..1", ">.a")
+_ROWS = [row for row, rule in REQUESTS.items() for _ in range(1 if rule is Rule.NEVER else 4)]
+_ROWS += ["API.DIRECT.GET.S", "API.STREAM.MSG.GET.S", "API.STREAM.INFO.S"] * 8
+
+
+def _message(chance: Random) -> tuple[Any, ...]:
+    pick = chance.choice
+    stream = pick(("S", "S", "S", "S", "KV_B", "KV_B", "Q", "H", "*"))
+    name = pick(("mine", "more", "theirs", "audit", "workers"))
+    prefix = stream.replace("KV_", "$KV.")
+    one, two = (pick((f"{prefix}.{pick(_ENDS)}",) * 8 + (">", "")) for _ in range(2))
+    seq = chance.randrange(1, 8)
+    if chance.random() < 0.2:
+        return _publication(chance, stream, prefix, one)
+    row = pick(_ROWS)
+    tokens = {"S": stream, "C": name, "*": pick("12"), ">": one or "x"}
+    config = {
+        **pick(({}, {"filter_subject": one}, {"filter_subjects": [one, two]})),
+        **pick(({}, {"deliver_subject": "_INBOX.in.push"}, {"deliver_subject": "H.pushed"})),
+        **pick(({}, {}, {"durable_name": name}, {"name": name}, {"direct": True})),
+        **pick(({}, {}, {"deliver_policy": "last_per_subject"}, {"FILTER_SUBJECT": two})),
+        "ack_policy": pick(("none", "explicit", "explicit")),
+    }
+    gets: list[Any] = [b"", {"seq": seq}, {"last_by_subj": one}, {"next_by_subj": one, "seq": seq}]
+    gets += [{"seq": seq, "batch": pick((-1, 9))}, {"multi_last": [one, two]}]
+    gets += [{"start_time": "2020-01-01T00:00:00Z", "batch": pick((0, 9))}]
+    bodies: dict[Rule, list[Any]] = {
+        Rule.GET: gets,
+        Rule.DIRECT_GET: gets,
+        Rule.CREATE: [{"stream_name": stream, "config": config}],
+        Rule.STREAM: [{"subjects_filter": one, "deleted_details": True}],
+        Rule.STREAMS: [b"", {"subject": one}],
+        Rule.PURGE: [b"", {"filter": one}, {"filter": one, "keep": 1}, {"seq": seq}],
+        Rule.PULL: [b"", {"batch": 9, "no_wait": True}],
+        Rule.ACK: [b"", b"+NXT 5", b"+TERM", b"-NAK"],
+    }
+    body = pick(bodies.get(REQUESTS[row], [b"", b"", {"seq": seq}]))
+    if chance.random() < 0.1:
+        text = body if isinstance(body, bytes) else json.dumps(body).encode()
+        body = pick((text[:-1], text.upper(), b"x" + text, b"null", text + b" " * 70_000))
+    forged = ['Pubsub-Grants: ["z",["$GRANT.READ.S.>"],[]]'] * (chance.random() < 0.1)
+    return "$JS." + ".".join(tokens.get(each, each) for each in row.split(".")), body, *forged
+
+
+def _publication(chance: Random, stream: str, prefix: str, other: str) -> tuple[Any, ...]:
+    schedule, last = "Nats-Schedule: @at 2020-01-01T00:00:00Z", "Nats-Expected-Last-"
+    headers = chance.choice(
+        (
+            [],
+            ["Nats-Incr: 0"],
+            [f"Nats-Rollup:{chance.choice(('all', ' ALL', ' sub'))}", "Nats-Rollup: sub"],
+            [f"{last}Msg-Id: x"],
+            [f"{last}Subject-Sequence: 99", f"{last}Subject-Sequence-Subject: {other}"],
+            [schedule, f"Nats-Schedule-Target: {other}"],
+            [schedule, "Nats-Schedule-Target: S.a.2", f"Nats-Schedule-Source: {other}"],
+        )
+    )
+    if headers == ["Nats-Incr: 0"]:
+        return "N.1", b"", *headers
+    subject = chance.choice((f"{prefix}.a.1", f"{prefix}.a.1", other or "x"))
+    return subject, b"new", *headers, f"Nats-Expected-Stream: {stream}"
+
+
+def _of_others(world: World) -> object:
+    """The messages that the user may not remove or write, and the consumers of others."""
+    streams = world.jetstream.accounts["A"].streams
+    messages = [
+        (name, seq, subject)
+        for name, hosted in streams.items()
+        for seq in range(1, hosted.stream.store.last_seq + 1)
+        if (subject := hosted.stream.store.subject_of(seq))
+        and not subject.startswith((b"S.a.", b"$KV.B.a.", b"Q.jobs", b"N."))
+    ]
+    infos = [world.request(f"CONSUMER.INFO.S.{name}") for name in ("audit", "theirs")]
+    # The second delivery is pending. The first is a message of the user, which it may roll up.
+    return messages, [
+        (info["config"], info["delivered"]["consumer_seq"], info["ack_floor"]["consumer_seq"] < 2)
+        for info in infos
+        if "error" not in info
+    ]
+
+
+def _play(seed: int, other: str) -> list[Any]:
+    with pytest.MonkeyPatch.context() as patch:
+        names = Random(0)
+        patch.setattr("secrets.token_hex", lambda size: names.randbytes(size).hex())
+        chance, world = Random(seed), shop(other)
+        user, before = User(world), _of_others(world)
+        seen = [(sent, user.send(*sent)) for sent in (_message(chance) for _ in range(80))]
+        world.advance(2)
+        user.send("$JS.API.DIRECT.GET.S", {"seq": 1, "batch": 99})
+        assert _of_others(world) == before, "interference"
+        world.close()
+        return [*seen, user.got]
+
+
+def _check(seeds: int) -> None:
+    for seed in range(seeds):
+        for one, other in zip(_play(seed, "b"), _play(seed, "c"), strict=True):
+            assert one == other, f"interference with seed {seed}"
+
+
+@pytest.mark.parametrize("is_compiled", [False, True])
+def test_user_learns_and_changes_nothing_of_others(is_compiled, monkeypatch):
+    if is_compiled:
+        monkeypatch.setattr(World, "backend", native_backend())
+        monkeypatch.setattr(World, "files", staticmethod(file_store))
+    _check(rounds(15, 300))
+
+
+def _unchanged(*arguments: Any) -> Any:
+    return arguments[-1]
+
+
+_CHECKS = [
+    *((Restriction, name, _unchanged) for name in ("check_message", "check_consumer")),
+    *((Restriction, name, _unchanged) for name in ("purge", "config")),
+    *((Grants, name, _unchanged) for name in ("covers", "may_publish", "require_target")),
+    (Restriction, "narrow", lambda self, *filters: filters),
+    (_NarrowedGet, "selection", GetRequest.selection),
+]
+
+
+@pytest.mark.parametrize(("owner", "name", "stub"), _CHECKS, ids=[each[1] for each in _CHECKS])
+def test_property_fails_without_a_check(owner, name, stub, monkeypatch):
+    monkeypatch.setattr(owner, name, stub)
+    with pytest.raises(AssertionError, match="interference"):
+        _check(40)
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "rollup",
+        "incr",
+        "schedule-source",
+        "expected-last-msg-id",
+        "expected-last-subject-sequence-subject",
+    ],
+)
+def test_property_fails_without_the_rule_for_a_header(name, monkeypatch):
+    monkeypatch.setitem(publishing.HEADERS, f"nats-{name}".encode(), publishing.Need.NOTHING)
+    with pytest.raises(AssertionError, match="interference"):
+        _check(40)
