@@ -118,6 +118,10 @@ class Chromium:
         """Open a page."""
         self._call("Page.navigate", url=url)
 
+    def clear_cookies(self) -> None:
+        """End the sessions of all sites."""
+        self._call("Network.clearBrowserCookies")
+
     def send_headers(self, **headers: str) -> None:
         """Add headers to all requests."""
         self._call("Network.setExtraHTTPHeaders", headers=headers)

@@ -124,7 +124,8 @@ def test_python_backend_is_always_available() -> None:
 def test_built_in_authenticators_are_ordered_by_strictness() -> None:
     found = sorted((plugin.order, plugin.name) for plugin in getPlugins(IAuthenticatorPlugin))
     assert [name for _, name in found] == [
-        "callout", "jwt", "nkeys", "tlsmap", "users", "token", "userpass", "anonymous",
+        "callout", "jwt", "nkeys", "tlsmap", "oidc_issuers", "users", "token", "userpass",
+        "anonymous",
     ]  # fmt: skip
 
 

@@ -25,6 +25,9 @@ NOT_RUN: dict[str, dict[Part, str]] = {
     "docs/internals/fault-testing.rst": dict.fromkeys(range(2), _STAGE),
     "bench/README.rst": {2: _MEASUREMENT},
     "docs/topics/workers.rst": {0: _MEASUREMENT},
+    "docs/howto/security/oidc.rst": {
+        "npm install": "needs the registry; .ci/run installs the same versions for the session",
+    },
     "docs/howto/deploy.rst": {
         1: "needs docker and its registry; no test builds the image",
     },

@@ -22,6 +22,7 @@ import pytest
 from pubsub.consensus import library
 from tests.admin.stores import damage, fill
 from tests.admin.test_imports import write_stream
+from tests.auth.oidc.provider import packages
 from tests.docs import test_long_commands, test_special_commands
 from tests.docs.commands import NOT_RUN, OWN_TEST, PAGES, commands, for_session, lines
 from tests.docs.terminal import Terminal, need
@@ -171,6 +172,16 @@ def oidc_authenticator(blocks: list[str], start: Start) -> None:
         terminal.run("ACCESS_TOKEN=ann python client.py")
         terminal.run(test)
         terminal.see(" passed")
+
+
+@session("docs/howto/security/oidc.rst", slow=True)
+def shop(blocks: list[str], start: Start) -> None:
+    modules = packages() / "node_modules"
+    with start("shop", PYTHONUNBUFFERED="1") as terminal:
+        terminal.run(f"[ -e node_modules ] || ln -s {modules} .")
+        terminal.type(*blocks)
+        for text in "The provider is ready", READY, "Serving HTTP":
+            terminal.see(text)
 
 
 @session("docs/tutorial/index.rst")

@@ -13,6 +13,8 @@ __all__ = ["READERS"]
 
 
 def _oidc(row: Option, token: Token, settings: Settings, warn: Warn) -> None:
+    if token.replaces:
+        raise invalid(f"oidc would replace the block at {token.replaces}; write a list", token)
     blocks = token.value if isinstance(token.value, list) else [token]
     if not blocks:
         raise invalid("oidc is an empty list, which would require no login", token)
