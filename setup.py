@@ -82,8 +82,8 @@ LEVELS = {
     # other C for each message or subscription
     "-O2": {
         "router": """
-            batches deferred_free index interest literal_index mqtt_codec output subscribing trie
-            turns verbs
+            batches deferred_free index interest literal_index mqtt_codec output restrictions
+            subscribing trie turns verbs
         """,
         "jetstream": "answers chains headers index_tail intake log_tail subject_tree subjects",
     },

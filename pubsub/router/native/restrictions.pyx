@@ -67,21 +67,30 @@ cdef bint forbids_rename(Conn* origin, Message* m, bytes subject) except -1:
 
 # --- publishing -------------------------------------------------------------------------
 
-cdef bint matches(bytes pattern, const char* subject, int slen) noexcept:
+cdef inline bint matches(bytes pattern, const char* subject, int slen) noexcept:
     """Whether a literal subject matches a pattern."""
     cdef const char* p = PyBytes_AS_STRING(pattern)
-    cdef int n = <int>len(pattern)
-    cdef int at = 0, start = 0, stop, end
-    while at < n and start < slen:
-        stop, end = end_of_token(p, n, at), end_of_token(subject, slen, start)
-        if at == n - 1 and p[at] == c'>':
+    cdef const char* stop = p + len(pattern)
+    cdef const char* end = subject + slen
+    while p < stop:
+        # Both are at the beginning of a token.
+        if p[0] == c'>' and p + 1 == stop:
             return True
-        if not (stop - at == 1 and p[at] == c'*') and (
-            stop - at != end - start or memcmp(p + at, subject + start, stop - at) != 0
-        ):
-            return False
-        at, start = stop + 1, end + 1
-    return at > n and start > slen
+        if p[0] == c'*' and (p + 1 == stop or p[1] == c'.'):
+            p += 1
+            while subject < end and subject[0] != c'.':
+                subject += 1
+        else:
+            while subject < end and subject[0] != c'.':
+                if p == stop or p[0] != subject[0]:
+                    return False
+                p += 1
+                subject += 1
+        if subject == end or p == stop or p[0] != c'.':
+            return subject == end and p == stop
+        p += 1
+        subject += 1
+    return False
 
 
 cdef bint allows_subject(NativeRestriction self, const char* subject, int slen) noexcept:
