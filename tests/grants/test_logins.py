@@ -194,7 +194,7 @@ def test_mqtt_changes_nothing_outside_the_grants(shop):
     rollup = b"\x26" + text("Nats-Rollup") + text("all")
     for user, topic, properties in (
         ("ann", "$KV/carts/bob/1", b""),
-        ("ann", "$KV/carts/ann/1", rollup),
+        ("ann", "$KV/carts/ann/1", b"\x26" + text("Pubsub-Epochs") + text("1")),
         ("wide", "$JS/API/STREAM/PURGE/KV_carts", b""),
         ("wide", "$JS/API/STREAM/GRANTED/API/STREAM/PURGE/KV_carts", b""),
         ("ann", "$JS/API/DIRECT/GET/KV_carts", b"\x08" + text("answers")),
@@ -202,7 +202,8 @@ def test_mqtt_changes_nothing_outside_the_grants(shop):
         assert shop.device(user, will=LastWill(topic, properties=properties)).code == NOT_AUTHORIZED
         assert shop.device(user).publish(topic, b"{}", properties=properties) == NOT_AUTHORIZED
     ann = shop.device("ann", will=LastWill("$KV/carts/ann/gone"))
-    assert ann.publish("$KV/carts/ann/2") == 0
+    # this property does not become a header
+    assert ann.publish("$KV/carts/ann/2", properties=rollup) == 0
     assert shop.admin.messages("KV_carts") == 3
 
 
@@ -212,10 +213,19 @@ def test_mqtt_shows_nothing_outside_the_permissions(shop):
     sender, wide = shop.device("admin"), shop.device("wide", "w", clean=False)
     sender.publish("_INBOX/other", b"retained", retain=True)
     assert wide.subscribe("#", "$JS/#", "$MQTT/#") == [1, NOT_AUTHORIZED, NOT_AUTHORIZED]
-    sender.publish("_INBOX/other", b"queued")
+    listener = shop.lab.nats("wide", ">")
+    for topic in ("_INBOX/other", "_INBOX_eu/other", "$KV/carts/bob/2"):
+        sender.publish(topic, b"queued", retain=True)
     shop.admin(shop.admin.js.get_msg("KV_carts", 1))
     sender.publish("open", b"open")
     assert (wide.payloads(1), wide.unread()) == ([b"open"], 0)
+    # nor do the copies for the broker reach a NATS client
+    assert listener.receive()[0] == "open"
+    for member in (wide, sender):
+        assert member.subscribe("$share/g/+/shared") == [1]
+    for _ in range(4):
+        sender.publish("_INBOX/shared")
+    assert (sender.payloads(4), wide.unread()) == ([b"x"] * 4, 0)
 
 
 def test_mqtt_sessions_of_others_are_out_of_reach(shop):

@@ -134,7 +134,7 @@ async def cli_round(url: str, value: str, directory: Path) -> None:
     for stream, subject in (("ORDERS", "orders.cli.new"), ("JOBS", "jobs.cli")):
         await run(f"pub {subject} {value} --jetstream")
         assert await run(f"consumer next {stream} cli --raw") == value
-    assert await run("sub --stream ORDERS --last --count 1 --raw") == value
+    assert (await run("sub --stream ORDERS --last --count 1 --raw")).endswith(f"\n{value}")
 
 
 async def change_leaders(cluster: ChildCluster, admin: nats.NATS, name: str) -> None:

@@ -17,7 +17,7 @@ from twisted.internet.protocol import connectionDone
 from twisted.logger import LogLevel
 from zope.interface import implementer
 
-from pubsub.auth.permissions import predicates
+from pubsub.auth.permissions import Predicates, predicates
 from pubsub.client.authentication import authenticate
 from pubsub.client.protocol import ClientProtocol
 from pubsub.connection.kinds import MQTT, MQTT_WS
@@ -34,6 +34,7 @@ from pubsub.grants.publishing import check_headers
 from pubsub.grants.rights import Denied
 from pubsub.mqtt.clients import connect, subscriptions
 from pubsub.mqtt.clients.auth import EnhancedAuth
+from pubsub.mqtt.clients.hidden import mqtt_predicates
 from pubsub.mqtt.clients.repeats import Repeats
 from pubsub.mqtt.clients.session import ClientSession
 from pubsub.router.mqtt_interfaces import IMqttHandler
@@ -314,6 +315,9 @@ class MqttProtocol(ClientProtocol):
         self.session = session
         session.begin()
 
+    def _predicates(self) -> Predicates:
+        return mqtt_predicates(self.permissions())
+
     def may_publish(self, subject: bytes) -> bool:
         """Whether the permissions allow a will."""
         allows = predicates(self.permissions()).publish
@@ -356,8 +360,7 @@ class MqttProtocol(ClientProtocol):
             check_headers(self.restriction.grants, subject, b"", headers)
         except Denied:
             return False
-        # These would also act on the streams of the broker, which store copies.
-        return b"\nnats-" not in headers.lower()
+        return True
 
     def accept(self, session: ClientSession, *, is_present: bool) -> None:
         """Send CONNACK, and let the router process messages."""

@@ -21,6 +21,7 @@ from pubsub.errors import ClosedState
 from pubsub.mqtt.channel import PATIENCE, WILL_WAIT, Attach
 from pubsub.mqtt.clients import connect, subscriptions
 from pubsub.mqtt.clients.deliveries import Deliveries
+from pubsub.mqtt.clients.hidden import HIDDEN_SUBJECTS
 from pubsub.mqtt.encoding import pack_ids, unpack_ids
 from pubsub.mqtt.publisher import EVERYWHERE
 from pubsub.transport.admission import SESSION_PLACES, free_place, take_place
@@ -183,6 +184,8 @@ class ClientSession:
         """Tell the store which messages of shared subscriptions it has to give to others."""
         permissions = self.client.permissions()
         denied = permissions.subscribe_deny if permissions is not None else ()
+        if self.client.restriction is not None:
+            denied += HIDDEN_SUBJECTS
         is_needed = (denied or has_changed) and any(each.queue for each in self.filters)
         if is_needed and self.account.channel.knows_denied:
             self.send("denied", denied)
