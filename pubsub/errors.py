@@ -39,6 +39,7 @@
         ├── MaximumControlLineExceeded  closes
         ├── MaximumPayloadViolation     closes
         ├── AuthorizationViolation      closes
+        │   ├── UnusablePermissions     closes
         │   ├── ProxyNotTrusted         closes
         │   ├── ProxyRequired           closes
         │   └── SigningKeyChanged       closes, silently
@@ -64,6 +65,7 @@
         ├── MaximumSubscriptionsExceeded
         ├── LeafPayloadViolation
         ├── PublishPermissionViolation
+        │   ├── GrantViolation
         │   └── TracePermissionViolation
         ├── ReplyPermissionViolation
         ├── SubscriptionPermissionViolation

@@ -44,6 +44,7 @@ def test_secrets_are_redacted_and_other_values_shown() -> None:
         "default_permissions": None,
         "proxy_required": False,
         "auth_callout": None,
+        "oidc": [],
     }
     assert seen["tls"]["key_file"] == "k"
     assert seen["tls"]["pinned_certs"] == ["a" * 64, "b" * 64]

@@ -200,7 +200,7 @@ def test_reloadable_options_are_those_of_nats_server() -> None:
         allowed_algorithms resolver_pinned_accounts default_sentinel operator tls.cert_file
         tls.key_file tls.ca_file tls.verify tls.insecure tls.timeout tls.handshake_first
         tls.pinned_certs tls.cipher_suites tls.curve_preferences tls.min_version tls.certs
-        tls.ocsp_peer ocsp ocsp_cache feature_flags
+        tls.ocsp_peer ocsp ocsp_cache feature_flags authorization.oidc
         """.split()  # noqa: SIM905
     )
 

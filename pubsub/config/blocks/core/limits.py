@@ -42,7 +42,7 @@ ROWS = (
         "max_connect_line",
         K.SIZE,
         "Maximum length of CONNECT; by default 64 KiB with operators, auth callout, OIDC, "
-        "authenticator plugins or post-quantum keys, otherwise max_control_line",
+        "auth plugins or post-quantum keys, else max_control_line",
         unit="bytes",
         minimum=0,
         maximum=_INT32,
