@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pubsub.jetstream.api import routing
+from pubsub.jetstream.api import labelled, routing
 from pubsub.values.levels import LEVEL
 from tests.consensus.kit import needs_engine
 from tests.jetstream.clustered.test_topologies import _edit, _link_by_gateways, _start, _turn_off
@@ -43,6 +43,9 @@ def _use(cluster, machine):
     first, second = user.pull({"batch": 2}, name)
     assert [each.headers for each in user.send(first.reply)] == [[]]
     user.connection.publish(second.reply)
+    if not machine.server.jetstream:
+        # Each of its requests enters the cluster at any server, and can overtake the last one.
+        cluster.advance(0.1)
     assert user.request(f"CONSUMER.INFO.S.{name}")["ack_floor"]["consumer_seq"] == 2
     pushed = user.listen(f"_INBOX.{name}")
     user.consumer(f"push-{name}", deliver_subject=f"_INBOX.{name}")
@@ -78,13 +81,17 @@ def test_followers_mirrors_and_changes_of_the_leader():
         assert user.refused("CONSUMER.INFO.S.audit") == 10008
 
 
-def test_gateways():
+def test_gateways(monkeypatch):
     with Cluster(4, start=False) as cluster:
         _link_by_gateways(cluster, "EEWP")
         _turn_off(cluster["n4"])
         _begin(cluster, num_replicas=2)
         for name in ("n3", "n4"):
             _use(cluster, cluster[name])
+        # The label of an imported request cannot send the answer to any other subject.
+        monkeypatch.setattr(labelled, "get_header", lambda *_: b"S.b.2")
+        (answer,) = cluster.client("n4", "a").send("$JS.API.DIRECT.GET.S", b'{"seq":2}')
+        assert answer.headers == ["NATS/1.0 503"]
 
 
 @pytest.mark.parametrize("domain", ["", "hub"])
@@ -110,3 +117,20 @@ def test_cluster_with_an_earlier_release_rejects_labelled_requests(monkeypatch):
         for each in cluster:
             error = cluster.client(each, "a").request("STREAM.INFO.S")["error"]
             assert "until all servers are upgraded" in error["description"]
+
+
+def test_wildcard_in_a_subject_does_not_pass_for_a_granted_token():
+    with Cluster(2, start=False) as cluster:
+        for each in cluster:
+            permissions = 'streams { S { read: "S.*" } }, publish: "S.*"'
+            user = f"{{user: w, password: secret, permissions {{ {permissions} }} }}"
+            _edit(each, r"users: \[", f"users: [{user}, ")
+        admin, user = (
+            _begin(cluster, num_replicas=1, allow_rollup_hdrs=True),
+            cluster.client("n1", "w"),
+        )
+        assert user.send("$JS.API.DIRECT.GET.S.S.>")[0].headers == [
+            "NATS/1.0 404 Message Not Found"
+        ]
+        assert user.publish("S.>", b"", "Nats-Rollup: sub")["error"]["code"] == 403
+        assert admin.request("STREAM.INFO.S")["state"]["messages"] == 4

@@ -118,6 +118,7 @@ def test_side_effects_within_the_grants_work(user):
     user.send("S.a.plan", b"", "Nats-Schedule: @every 1s", "Nats-Expected-Stream: S", *headers)
     user.world.advance(2)
     assert user.send("$JS.API.DIRECT.GET.S.S.a.copy")[0].payload == b"open"
+    assert "permission to publish to S.b.1" in str(user.send("S.b.1"))
     assert "WRITE.KV_B.$KV.B.b" in str(user.send("$KV.B.b"))
     assert "WRITE.KV_B.$KV.B.>" in str(user.send("$KV.B.a.1", b"", "Nats-Rollup: all"))
     assert user.request("STREAM.PURGE.KV_B", {"filter": "$KV.B.a.1"})["purged"] == 1
