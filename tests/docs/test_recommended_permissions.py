@@ -100,7 +100,7 @@ ROWS = {
         "SUB orders.new, SUB orders.new others, SUB _INBOX.>, PUB orders.new, PUB _INBOX.a",
     ),
     "eu": Row(
-        PERMISSIONS, 3, "SUB _INBOX_eu.a, PUB $JS.API.CONSUMER.INFO.ORDERS.eu",
+        PERMISSIONS, 4, "SUB _INBOX_eu.a, PUB $JS.API.CONSUMER.INFO.ORDERS.eu",
         "PUB orders.eu.a, SUB orders.us.a, SUB _INBOX.>, PUB $JS.API.STREAM.MSG.GET.ORDERS,"
         "PUB $JS.API.DIRECT.GET.ORDERS, PUB $JS.API.CONSUMER.CREATE.ORDERS.eu,"
         "PUB $JS.API.CONSUMER.CREATE.ORDERS.eu.orders.>, PUB $JS.API.CONSUMER.INFO.ORDERS.billing",
@@ -137,6 +137,8 @@ ROWS = {
         "PUB $JS.lima.API.CONSUMER.CREATE.OUTBOX, SUB $JS.lima.API.CONSUMER.CREATE.OUTBOX",
     ),
 }  # fmt: skip
+#: The sets with grants. Their denials are responses, which need the streams.
+GRANTS = {"ann": (PERMISSIONS, 3), "customer": ("examples/shop/server.conf", 0)}
 
 
 class User(Connection):
@@ -188,6 +190,7 @@ def test_each_set_has_a_row() -> None:
         paths += [it for it in (ROOT / "examples").rglob(f"*.{suffix}") if "tests" not in it.parts]
     found = {each: path for path in paths for each in sets_in(str(path))}
     tested = {row.permissions for row in ROWS.values()}
+    tested |= {sets_in(path)[number] for path, number in GRANTS.values()}
     assert {path: each for each, path in found.items() if each not in tested} == {}
 
 
@@ -256,3 +259,23 @@ def test_fleet_copies_both_ways_with_its_permissions(tmp_path: Path, flags: str)
         streams = (at_hub, "READINGS"), (at_site, "COMMANDS"), (at_site, "OUTBOX")
         wait_for(lambda: [messages(*each) for each in streams] == [count, count, 0], "the copies")
         assert "Violation" not in started.log
+
+
+@pytest.mark.parametrize("name", GRANTS)
+def test_grants_open_only_the_data_of_their_user(tmp_path: Path, name: str) -> None:
+    path, number = GRANTS[name]
+    config = f"""
+    streams {{ ORDERS {{ subjects: ["orders.>"], consumers {{ billing {{}} }} }} }}
+    buckets {{ carts {{}}, settings {{}} }}
+    authorization {{
+      users: [{{ user: {name}, password: p, permissions {{ {sets_in(path)[number]} }} }}]
+    }}"""
+    get = "$JS.API.STREAM.MSG.GET.ORDERS"
+    with Server(tmp_path, config, jetstream=True) as server, closing(User(server, name)) as user:
+        assert user.ask(f"orders.{name}.new")["seq"] == user.ask(f"$KV.carts.{name}.a")["seq"] == 1
+        assert user.ask(get, {"last_by_subj": f"orders.{name}.new"})["message"]["seq"] == 1
+        assert user.ask(get, {"last_by_subj": "orders.bob.new"})["error"]["code"] == 403
+        assert not user.may("SUB orders.>")
+        denied = {"orders.bob.new", "$KV.carts.bob.a", *re.findall(r"PUB ([^,]+)", NEVER)}
+        for subject in sorted(denied - {"$JS.API.CONSUMER.CREATE.ORDERS"}):
+            assert "permission denied" in repr(user.request(subject)), subject
