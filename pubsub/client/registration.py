@@ -159,8 +159,8 @@ class RegisteredClient(Connection):
         from pubsub.client.restriction import shared_restriction
 
         # The account refuses a login that has grants but no owner.
-        who = identity.account, *(identity.owner or ())
-        return shared_restriction(permissions, who, self.connection_type in _MQTT)
+        login = identity.account, *(identity.owner or ())
+        return shared_restriction(permissions, login, self.connection_type in _MQTT)
 
     def _restrict(self, restriction: Restriction | None) -> None:
         if restriction is not self.restriction:

@@ -12,7 +12,7 @@ from pubsub.auth.permissions import subjects_of
 from pubsub.errors import GrantViolation
 from pubsub.grants.labels import label
 from pubsub.grants.publishing import HEADERS, Need, check_headers, needs_label, refusal
-from pubsub.grants.rights import CONSUME, READ, RESERVED, WRITE, Denied, grants_of, parse_grant
+from pubsub.grants.rights import CONSUME, READ, RESERVED, WRITE, NotGranted, grants_of, parse_grant
 from pubsub.interfaces import IRestriction
 from pubsub.router.restrictions import INBOX, is_forbidden_rename, without_domain
 
@@ -30,7 +30,7 @@ class Restriction:
     """The restriction of one user, which its connections share.
 
     :param permissions: they contain a grant.
-    :param who: the user's account, kind of login, issuer and name.
+    :param login: the user's account, kind of login, issuer and name.
     :param is_mqtt: its clients have no inboxes, so they cannot make requests to JetStream.
     """
 
@@ -38,8 +38,10 @@ class Restriction:
 
     plain_headers: Sequence[bytes] = _PLAIN_HEADERS
 
-    def __init__(self, permissions: Permissions, who: Sequence[str], is_mqtt: bool = False) -> None:
-        grants = grants_of(permissions, who)
+    def __init__(
+        self, permissions: Permissions, login: Sequence[str], is_mqtt: bool = False
+    ) -> None:
+        grants = grants_of(permissions, login)
         assert grants is not None
         self.grants, self.inbox, self._is_mqtt = grants, grants.inbox, is_mqtt
         self.allowed: Sequence[bytes] = tuple(self._patterns(permissions.publish_allow or ()))
@@ -71,31 +73,33 @@ class Restriction:
         """Decide about a message (IRestriction)."""
         try:
             if reply and not reply.startswith(INBOX):
-                raise Denied("the reply subject of a user with grants must begin with _INBOX.")
+                raise NotGranted("the reply subject of a user with grants must begin with _INBOX.")
             if subject != written:
                 if is_forbidden_rename(written, subject, True):
-                    raise Denied("no grant allows a request through a mapping")
+                    raise NotGranted("no grant allows a request through a mapping")
                 if without_domain(subject) == written:
                     # This is the mapping of ``default_js_domain``.
                     subject = written
             if self._is_mqtt and subject.startswith(RESERVED):
-                raise Denied("no grant allows this topic")
+                raise NotGranted("no grant allows this topic")
             if is_response or not needs_label(self.grants, subject):
                 check_headers(self.grants, subject, reply, headers)
                 return True
             # The label would replace Nats-Trace-Only, and another server would carry it out.
             if b"Nats-Trace-Dest" in headers:
-                raise Denied("no grant allows a trace of this request")
+                raise NotGranted("no grant allows a trace of this request")
             return label(self.grants, subject, reply and self.inbox + reply, headers)
-        except Denied as denied:
+        except NotGranted as denied:
             self._deny(sender, written, reply, denied)
             return False
 
     def refuse(self, sender: Any, subject: bytes, reply: bytes, reason: str) -> None:
         """Report a message that the router has refused (IRestriction)."""
-        self._deny(sender, subject, reply, Denied(reason))
+        self._deny(sender, subject, reply, NotGranted(reason))
 
-    def _deny(self, client: RegisteredClient, subject: bytes, reply: bytes, denied: Denied) -> None:
+    def _deny(
+        self, client: RegisteredClient, subject: bytes, reply: bytes, denied: NotGranted
+    ) -> None:
         fault, link = GrantViolation(subject, str(denied)), client.link
         headers, payload = refusal(subject, denied)
         is_request = reply.startswith(INBOX) and not self._is_mqtt

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from pubsub.grants.requests import Rule
-from pubsub.grants.rights import CONSUME, INBOX, READ, Denied, Grants, missing
+from pubsub.grants.rights import CONSUME, INBOX, READ, Grants, NotGranted, missing
 
 __all__ = [
     "CHECKED",
@@ -80,16 +80,16 @@ class Existing(NamedTuple):
 
 
 def check_use(grants: Grants, rule: Rule, stream: StreamFacts, consumer: Existing) -> None:
-    """Raise :class:`Denied` unless a rule allows a request about an existing consumer."""
+    """Raise :class:`NotGranted` unless a rule allows a request about an existing consumer."""
     name, owner = consumer.name.encode(), consumer.metadata.get(OWNER)
     if owner == grants.owner:
         if rule is not Rule.DELETE:
             _check_retention(stream, name)
             _check_filters(grants, stream, consumer)
     elif owner is not None:
-        raise Denied(f"consumer {consumer.name} belongs to another user")
+        raise NotGranted(f"consumer {consumer.name} belongs to another user")
     elif rule in (Rule.DELETE, Rule.MANAGE):
-        raise Denied(f"no grant allows this for the shared consumer {consumer.name}")
+        raise NotGranted(f"no grant allows this for the shared consumer {consumer.name}")
     else:
         grants.require(CONSUME, stream.name, name)
         if rule is Rule.CREATE:
@@ -102,12 +102,12 @@ def confine(
     """Return the fields to replace in a requested configuration.
 
     :param config: without the fields that are not set.
-    :raises Denied: the user may not create this consumer, or update the existing one.
+    :raises NotGranted: the user may not create this consumer, or update the existing one.
     """
     if unknown := config.keys() - FREE - CHECKED:
-        raise Denied(f"no grant allows the consumer field {min(unknown)}")
+        raise NotGranted(f"no grant allows the consumer field {min(unknown)}")
     if config.get("ack_policy") not in ("none", "all", "explicit"):
-        raise Denied("no grant allows this ack policy")
+        raise NotGranted("no grant allows this ack policy")
     name = (config.get("durable_name") or config.get("name", "")).encode()
     if existing is not None:
         check_use(grants, Rule.CREATE, stream, existing)
@@ -115,12 +115,12 @@ def confine(
     elif is_own := name not in grants.granted(CONSUME, stream.name):
         _check_retention(stream, name)
         if 0 < stream.most_owned <= stream.owned:
-            raise Denied(f"max_consumers_per_user ({stream.most_owned}) is reached")
+            raise NotGranted(f"max_consumers_per_user ({stream.most_owned}) is reached")
     changes = _narrowed(grants, stream, config)
     changes["metadata"] = _metadata(grants, config.get("metadata", {}), existing)
     if deliver := config.get("deliver_subject"):
         if not deliver.startswith(INBOX.decode()):
-            raise Denied("the deliver subject must begin with _INBOX.")
+            raise NotGranted("the deliver subject must begin with _INBOX.")
         changes["deliver_subject"] = grants.inbox.decode() + deliver
     if is_own:
         changes["metadata"][OWNER] = grants.owner
@@ -173,5 +173,5 @@ def _metadata(
         if METADATA.get(key):
             grants.require_target(value.encode())
         elif key.startswith(_SERVERS_KEYS) and key not in METADATA and before.get(key) != value:
-            raise Denied(f"no grant allows the metadata {key}")
+            raise NotGranted(f"no grant allows the metadata {key}")
     return kept

@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 from functools import lru_cache
 
-from pubsub.grants.rights import Denied, Grants
+from pubsub.grants.rights import Grants, NotGranted
 from pubsub.wire.headers import get_header
 
 __all__ = ["LABEL", "LABELLED", "REPLY", "label", "original_subject", "read_label"]
@@ -46,7 +46,7 @@ def original_subject(subject: bytes) -> bytes:
 def read_label(headers: bytes) -> Grants:
     """Return the grants of a labelled request.
 
-    :raises Denied: it has no label that this release understands.
+    :raises NotGranted: it has no label that this release understands.
     """
     text = get_header(headers, LABEL) or b""
     return _parse(text) if len(text) <= _SHORT else _parse.__wrapped__(text)
@@ -61,4 +61,4 @@ def _parse(text: bytes) -> Grants:
     match fields:
         case [str(owner), list(allow), list(deny)] if owner and {*map(type, allow + deny)} == {str}:
             return Grants(owner, allow, deny)
-    raise Denied("the request has no valid label")
+    raise NotGranted("the request has no valid label")

@@ -8,7 +8,7 @@ import re
 from collections.abc import Mapping
 
 from pubsub.grants.requests import RELAYED, Rule, admit, classify
-from pubsub.grants.rights import CONSUME, READ, WRITE, Denied, Grants, bucket_subjects, missing
+from pubsub.grants.rights import CONSUME, READ, WRITE, Grants, NotGranted, bucket_subjects, missing
 from pubsub.router.subjects import is_valid
 from pubsub.wire.headers import build_headers, get_header
 
@@ -71,16 +71,16 @@ _MOST_HEADERS, _LONGEST = 32, 65_535
 def needs_label(grants: Grants, subject: bytes) -> bool:
     """Whether the stream's server has to decide; otherwise the subject is allowed as it is.
 
-    :raises Denied: it is not allowed.
+    :raises NotGranted: it is not allowed.
     """
     if not subject.startswith(b"$JS."):
         if grants.may_publish(subject):
             return False
         if (bucket := _bucket_of(subject)) and not grants.covers(WRITE, bucket, subject):
             raise missing(WRITE, bucket, subject)
-        raise Denied(f"missing permission to publish to {subject.decode(errors='replace')}")
+        raise NotGranted(f"missing permission to publish to {subject.decode(errors='replace')}")
     if not is_valid(subject):
-        raise Denied("the subject is invalid")
+        raise NotGranted("the subject is invalid")
     rule, stream, consumer, rest = admit(grants, subject)
     if rule is Rule.DIRECT_GET and rest:
         return not grants.covers(READ, stream, rest)
@@ -93,11 +93,11 @@ def needs_label(grants: Grants, subject: bytes) -> bool:
 def check_headers(grants: Grants, subject: bytes, reply: bytes, headers: bytes) -> None:
     """Check the side effects of a message that gets no label.
 
-    :raises Denied: the user lacks the rights for one.
+    :raises NotGranted: the user lacks the rights for one.
     """
     for number, found in enumerate(_HEADER.finditer(headers)):
         if number >= _MOST_HEADERS or len(headers) > _LONGEST:
-            raise Denied("too many headers")
+            raise NotGranted("too many headers")
         need = HEADERS.get(found[1].lower(), Need.NEVER)
         if need is Need.NOTHING:
             continue
@@ -108,19 +108,19 @@ def check_headers(grants: Grants, subject: bytes, reply: bytes, headers: bytes) 
             # This server does not know which stream will store the message.
             stream = get_header(headers, b"Nats-Expected-Stream") or _bucket_of(subject)
             if not stream:
-                raise Denied(f"{name} needs the header Nats-Expected-Stream, and a read grant")
+                raise NotGranted(f"{name} needs the header Nats-Expected-Stream, and a read grant")
             grants.require(READ, stream, value if need is Need.SOURCE else b">")
         elif need is Need.ROLLUP and value == b"sub":
             continue
         elif need is Need.ROLLUP and (bucket := _bucket_of(subject)):
             grants.require_removal(bucket, bucket_subjects(bucket))
         elif need is not Need.NO_ANSWER:
-            raise Denied(f"no grant allows the header {name}")
+            raise NotGranted(f"no grant allows the header {name}")
         elif reply or b"Nats-Batch-" in headers:
-            raise Denied(f"no grant allows {name} with a reply subject, or in a batch")
+            raise NotGranted(f"no grant allows {name} with a reply subject, or in a batch")
 
 
-def refusal(subject: bytes, denied: Denied) -> tuple[bytes, bytes]:
+def refusal(subject: bytes, denied: NotGranted) -> tuple[bytes, bytes]:
     """Return the headers and the payload of the answer that clients take for an error."""
     rule = classify(subject).rule
     if rule in RELAYED:

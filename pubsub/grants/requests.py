@@ -5,12 +5,12 @@ from __future__ import annotations
 import enum
 import re
 from collections.abc import Mapping
-from functools import cache
+from functools import cache, lru_cache
 from typing import NamedTuple
 
-from pubsub.grants.rights import CONSUME, READ, WRITE, Denied, Grants, missing
+from pubsub.grants.rights import CONSUME, READ, WRITE, Grants, NotGranted, missing
 
-__all__ = ["FIELDS", "RELAYED", "REQUESTS", "Request", "Rule", "admit", "classify"]
+__all__ = ["FIELDS", "RELAYED", "REQUESTS", "RequestSubject", "Rule", "admit", "classify"]
 
 
 class Rule(enum.Enum):
@@ -112,10 +112,12 @@ FIELDS: Mapping[Rule, tuple[str, ...]] = {
     Rule.MANAGE: ("pause_until", "group", "seq"),
 }
 
+#: The bytes up to which a subject is cached.
+_SHORT = 256
 _TOKENS = {"S": "(?P<S>[^.]+)", "C": "(?P<C>[^.]+)", "*": "[^.]+", ">": "(?P<rest>.+)"}
 
 
-class Request(NamedTuple):
+class RequestSubject(NamedTuple):
     """What the subject of a request says."""
 
     rule: Rule
@@ -134,25 +136,30 @@ def _patterns() -> list[tuple[re.Pattern[bytes], Rule]]:
     return [(compiled(row), rule) for row, rule in REQUESTS.items()]
 
 
-def classify(subject: bytes) -> Request:
+def classify(subject: bytes) -> RequestSubject:
     """Look a subject up in the table."""
+    return _classify(subject) if len(subject) <= _SHORT else _classify.__wrapped__(subject)
+
+
+@lru_cache(maxsize=1024)
+def _classify(subject: bytes) -> RequestSubject:
     for pattern, rule in _patterns():
         if found := pattern.fullmatch(subject):
             name = found.groupdict().get
-            return Request(rule, name("S", b""), name("C", b""), name("rest", b""))
-    return Request(Rule.NEVER)
+            return RequestSubject(rule, name("S", b""), name("C", b""), name("rest", b""))
+    return RequestSubject(Rule.NEVER)
 
 
-def admit(grants: Grants, subject: bytes) -> Request:
+def admit(grants: Grants, subject: bytes) -> RequestSubject:
     """Check a request as far as its subject allows. Both servers do.
 
-    :raises Denied: no body and no state of the stream could make it an allowed one.
+    :raises NotGranted: no body and no state of the stream could make it an allowed one.
     """
     rule, stream, consumer, _ = request = classify(subject)
     if rule is Rule.NEVER:
-        raise Denied(f"no grant allows {subject.decode(errors='replace')}")
+        raise NotGranted(f"no grant allows {subject.decode(errors='replace')}")
     if grants.denies(subject):
-        raise Denied(f"the deny list covers {subject.decode(errors='replace')}")
+        raise NotGranted(f"the deny list covers {subject.decode(errors='replace')}")
     if consumer and not grants.granted(READ, stream):
         grants.require(CONSUME, stream, consumer)
     elif stream and not grants.sees(stream):

@@ -25,7 +25,7 @@ __all__ = [
     "READ",
     "RESERVED",
     "WRITE",
-    "Denied",
+    "NotGranted",
     "Grants",
     "bucket_subjects",
     "grants_of",
@@ -47,7 +47,7 @@ _MOST_PAIRS = 4096
 _LONGEST = 300
 
 
-class Denied(Exception):
+class NotGranted(Exception):
     """A restricted user may not do this. The text is one line, for the user and for the log."""
 
     def __init__(self, reason: str) -> None:
@@ -55,10 +55,10 @@ class Denied(Exception):
         super().__init__(f"permission denied: {shown}")
 
 
-def missing(kind: bytes, stream: bytes, rest: bytes) -> Denied:
+def missing(kind: bytes, stream: bytes, rest: bytes) -> NotGranted:
     """Return the denial that names a grant."""
     grant = b".".join((kind, stream, rest)).decode(errors="replace")
-    return Denied(f"missing grant {_PREFIX}{grant}")
+    return NotGranted(f"missing grant {_PREFIX}{grant}")
 
 
 def is_restricted(permissions: Permissions | None) -> bool:
@@ -67,14 +67,14 @@ def is_restricted(permissions: Permissions | None) -> bool:
     return any(entry.startswith(_PREFIX) for entry in allow or ())
 
 
-def grants_of(permissions: Permissions | None, who: Sequence[str]) -> Grants | None:
+def grants_of(permissions: Permissions | None, login: Sequence[str]) -> Grants | None:
     """Return the grants of a user; ``None`` if it is not restricted.
 
-    :param who: what tells it from all other users: the kind of login, the issuer and the name.
+    :param login: what tells it from all other users: the kind of login, the issuer and the name.
     """
     if permissions is None or not is_restricted(permissions):
         return None
-    return Grants(_digest([*who]), permissions.publish_allow or (), permissions.publish_deny)
+    return Grants(_digest([*login]), permissions.publish_allow or (), permissions.publish_deny)
 
 
 def bucket_subjects(stream: bytes) -> bytes:
@@ -154,20 +154,20 @@ class Grants:
         return pattern in granted or any(is_subset(pattern, each) for each in granted)
 
     def require(self, kind: bytes, stream: bytes, pattern: bytes) -> None:
-        """Raise :class:`Denied` unless one grant covers a pattern."""
+        """Raise :class:`NotGranted` unless one grant covers a pattern."""
         if not self.covers(kind, stream, pattern):
             raise missing(kind, stream, pattern)
 
     def require_message(self, stream: bytes, subject: bytes) -> None:
-        """Raise :class:`Denied`, without the subject, unless the user may read a stored message."""
+        """Raise :class:`NotGranted`, without the subject, unless the user may read a message."""
         if not any(matches(subject, each) for each in self.granted(READ, stream)):
             raise missing(READ, stream, b"<subject of the message>")
 
     def require_removal(self, stream: bytes, pattern: bytes) -> None:
-        """Raise :class:`Denied` unless the user may write all keys that a pattern matches."""
+        """Raise :class:`NotGranted` unless the user may write all keys that a pattern matches."""
         self.require(WRITE, stream, pattern)
         if any(overlaps(pattern, each) for each in self._denied):
-            raise Denied(f"the deny list covers a part of {pattern.decode(errors='replace')}")
+            raise NotGranted(f"the deny list covers a part of {pattern.decode(errors='replace')}")
 
     def denies(self, subject: bytes) -> bool:
         """Whether the deny list covers a subject."""
@@ -181,28 +181,30 @@ class Grants:
         return any(matches(subject, each) for each in self._allowed)
 
     def require_target(self, subject: bytes) -> None:
-        """Raise :class:`Denied` unless the server may publish on a subject for the user."""
+        """Raise :class:`NotGranted` unless the server may publish on a subject for the user."""
         if subject.startswith(_NO_TARGETS) or not self.may_publish(subject):
-            raise Denied(f"missing permission to publish to {subject.decode(errors='replace')}")
+            raise NotGranted(f"missing permission to publish to {subject.decode(errors='replace')}")
 
     def narrow(self, stream: bytes, filters: Sequence[str]) -> tuple[str, ...]:
         """Return the readable part of some filters, of which none means all subjects.
 
-        :raises Denied: nothing is left. So the result is never empty.
+        :raises NotGranted: nothing is left. So the result is never empty.
         """
         granted = self.granted(READ, stream)
         if b">" in granted:
             return tuple(filters) or (">",)
         if len(filters) * max(len(granted), 1) > _MOST_PAIRS:
-            raise Denied("too many filters")
+            raise NotGranted("too many filters")
         wanted = [_encode(each) or b">" for each in filters] or [b">"]
+        if len(wanted) == 1 and self.covers(READ, stream, wanted[0]):
+            return tuple(filters)
         parts = dict.fromkeys(_intersection(one, other) for one in wanted for other in granted)
         parts.pop(b"", None)
         if not parts:
             raise missing(READ, stream, wanted[0])
         wide = [each for each in parts if not is_publishable(each)]
         if len(parts) * len(wide) > _MOST_PAIRS:
-            raise Denied("too many filters")
+            raise NotGranted("too many filters")
         return tuple(
             part.decode(errors="replace")
             for part in parts

@@ -8,7 +8,7 @@ from typing import Any
 
 from pubsub.grants.labels import label
 from pubsub.grants.publishing import check_headers, needs_label, refusal
-from pubsub.grants.rights import Denied, Grants
+from pubsub.grants.rights import Grants, NotGranted
 from pubsub.jetstream.limits import ServerLimits
 from tests.jetstream.world import Received, World
 
@@ -37,7 +37,7 @@ class User:
                 target, block = label(self.grants, target, reply, block)
             else:
                 check_headers(self.grants, target, reply, block)
-        except Denied as denied:
+        except NotGranted as denied:
             (block, payload), target, reply = refusal(target, denied), reply, b""
         self.world.client().publish(target, payload, reply, block)
         self.world.advance()

@@ -12,7 +12,7 @@ import pytest
 from pubsub.grants import publishing
 from pubsub.grants.requests import REQUESTS, Rule
 from pubsub.grants.rights import Grants
-from pubsub.jetstream.api.restriction import Restriction, _NarrowedGet
+from pubsub.jetstream.api.restriction import RequestRestriction, _NarrowedGet
 from pubsub.jetstream.streams.direct import GetRequest
 from tests.grants.shop import User, shop
 from tests.jetstream.world import World, file_store
@@ -134,10 +134,10 @@ def _unchanged(*arguments: Any) -> Any:
 
 
 _CHECKS = [
-    *((Restriction, name, _unchanged) for name in ("check_message", "check_consumer")),
-    *((Restriction, name, _unchanged) for name in ("purge", "config")),
+    *((RequestRestriction, name, _unchanged) for name in ("check_message", "check_consumer")),
+    *((RequestRestriction, name, _unchanged) for name in ("purge", "config")),
     *((Grants, name, _unchanged) for name in ("covers", "may_publish", "require_target")),
-    (Restriction, "narrow", lambda self, *filters: filters),
+    (RequestRestriction, "narrow", lambda self, *filters: filters),
     (_NarrowedGet, "selection", GetRequest.selection),
 ]
 

@@ -10,7 +10,7 @@ from pubsub.grants.consumers import OWNER, shown
 from pubsub.grants.labels import LABELLED
 from pubsub.grants.publishing import check_headers, needs_label
 from pubsub.grants.requests import FIELDS, REQUESTS, Rule
-from pubsub.grants.rights import Denied, Grants, grants_of
+from pubsub.grants.rights import Grants, NotGranted, grants_of
 from pubsub.router.subjects import is_valid, matches
 from pubsub.values.identity import Permissions
 from tests.grants.shop import ALLOW, User, shop
@@ -34,7 +34,7 @@ def test_narrowing_is_the_intersection():
         for wanted in patterns:
             try:
                 parts = grants.narrow(b"S", [wanted])
-            except Denied:
+            except NotGranted:
                 parts = ()
             expected = matched[wanted] & (matched[granted] | matched["b.*"])
             assert {each for part in parts for each in matched[part]} == expected
@@ -61,9 +61,9 @@ def test_no_permission_opens_what_no_grant_allows():
     never = [f"$JS.{row}" for row, rule in REQUESTS.items() if rule is Rule.NEVER]
     more = ["$JS.hub.API.INFO", "$JS.API.NEW", "$MQTT.pub.a", f"{LABELLED.decode()}API.INFO"]
     for subject in (*never, *more, "$JS.API.DIRECT.GET.S.a..b", "a.*"):
-        with pytest.raises(Denied):
+        with pytest.raises(NotGranted):
             needs_label(grants, subject.encode())
-    with pytest.raises(Denied):
+    with pytest.raises(NotGranted):
         grants.require_target(b"_INBOX.other")
     assert needs_label(grants, b"$JS.ACK.hub.hash.S.C.1.1.1.1.0")
     for subject in (b"ACK.S.C.1.1.1.1.0", b"API.CONSUMER.MSG.NEXT.S.C", b"API.DIRECT.GET.S.a"):
@@ -109,7 +109,7 @@ def test_denied_request_gets_the_reason(user, api, body, reason):
     ],
 )
 def test_denied_header_gets_the_reason(header, reason):
-    with pytest.raises(Denied, match=reason):
+    with pytest.raises(NotGranted, match=reason):
         check_headers(Grants("a", ALLOW, ()), b"S.a.1", b"", f"NATS/1.0\r\n{header}".encode())
 
 

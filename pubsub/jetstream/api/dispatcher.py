@@ -14,7 +14,7 @@ from twisted.python.failure import Failure
 
 from pubsub.gojson import InvalidJson, go_json, omit_empty
 from pubsub.grants.labels import LABELLED, original_subject
-from pubsub.grants.rights import Denied
+from pubsub.grants.rights import NotGranted
 from pubsub.jetstream import errors
 from pubsub.jetstream.api import account as account_api
 from pubsub.jetstream.api import backups, cluster, consumers, streams
@@ -282,7 +282,7 @@ class Dispatcher:
             )
 
         def refuse(failure: Failure) -> dict[str, Any] | None:
-            if isinstance(failure.value, Denied):
+            if isinstance(failure.value, NotGranted):
                 return self._refuse(report(request, failure.value), request)
             failure.trap(ApiError, StoreFailed)
             return self._refuse(cast("ApiError | StoreFailed", failure.value), request)

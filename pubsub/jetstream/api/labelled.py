@@ -16,13 +16,13 @@ from twisted.logger import Logger
 from pubsub.grants.labels import REPLY, original_subject, read_label
 from pubsub.grants.publishing import CODE, ERR_CODE, refusal
 from pubsub.grants.requests import RELAYED, Rule, admit, classify
-from pubsub.grants.rights import Denied
+from pubsub.grants.rights import NotGranted
 from pubsub.jetstream import errors
 from pubsub.jetstream.api.requests import ApiRequest, Row
-from pubsub.jetstream.api.restriction import Restriction
+from pubsub.jetstream.api.restriction import RequestRestriction
 from pubsub.jetstream.consumers.config import ACK_FLOW_CONTROL, ACK_NONE
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.streams.direct import Refused, read_get
+from pubsub.jetstream.streams.direct import GetRefused, read_get
 from pubsub.router.subjects import is_publishable
 from pubsub.wire.headers import get_header
 
@@ -45,18 +45,18 @@ _log = Logger()
 def restrict(request: ApiRequest) -> None:
     """Give a labelled request its restriction, which its handler applies.
 
-    :raises Denied: the subject rules the request out.
+    :raises NotGranted: the subject rules the request out.
     """
     grants = read_label(request.headers)
     admitted = admit(grants, original_subject(request.message.subject))
-    request.restriction = Restriction(grants, admitted)
+    request.restriction = RequestRestriction(grants, admitted)
 
 
-def report(request: ApiRequest, denied: Denied) -> ApiError:
+def report(request: ApiRequest, denied: NotGranted) -> ApiError:
     """Count and log a denial; return the error for the answer."""
     account = request.account
     account.denied += 1
-    if account.faults.admits((account.name, Denied)):
+    if account.faults.admits((account.name, NotGranted)):
         _log.warn(
             "Request of user {user!r} in account {account}: {reason}",
             user=request.describe_requester().get("user", ""),
@@ -81,7 +81,7 @@ def _relay(request: ApiRequest, has_waited: bool = False) -> Steps[Any]:
         # The system account would return only one answer, and no ack subject.
         reply = get_header(request.headers, REPLY) or b""
         if not (reply.startswith(restriction.grants.inbox) and is_publishable(reply)):
-            raise Denied("the reply subject is no inbox of the user")
+            raise NotGranted("the reply subject is no inbox of the user")
         if not has_waited and not account.client.has_interest(reply):
             again = hosted.stream.context.work.run_request
             return deferLater(account.clock, _INTEREST, again, _relay, request, True)
@@ -90,10 +90,10 @@ def _relay(request: ApiRequest, has_waited: bool = False) -> Steps[Any]:
             yield from _get(request, restriction, reply)
         else:
             yield from _to_consumer(request, restriction.rule, subject, reply) or ()
-    except Denied as denied:
+    except NotGranted as denied:
         report(request, denied)
         headers = refusal(subject, denied)[0]
-    except Refused as refused:
+    except GetRefused as refused:
         headers = refused.headers
     else:
         return None
@@ -102,7 +102,7 @@ def _relay(request: ApiRequest, has_waited: bool = False) -> Steps[Any]:
     return None
 
 
-def _get(request: ApiRequest, restriction: Restriction, reply: bytes) -> Steps[None]:
+def _get(request: ApiRequest, restriction: RequestRestriction, reply: bytes) -> Steps[None]:
     if not request.stream().stream.config.allow_direct:
         raise ApiError(errors.BAD_REQUEST)
     body = yield from read_get(restriction.rest.decode(errors="replace"), request.payload)
@@ -111,11 +111,11 @@ def _get(request: ApiRequest, restriction: Restriction, reply: bytes) -> Steps[N
     request.stream().answer_get(narrowed, reply)
 
 
-def _check_result(request: ApiRequest, restriction: Restriction, subject: bytes) -> None:
+def _check_result(request: ApiRequest, restriction: RequestRestriction, subject: bytes) -> None:
     try:
         restriction.check_message(subject)
-    except Denied as denied:
-        raise Refused(CODE, report(request, denied).text) from None
+    except NotGranted as denied:
+        raise GetRefused(CODE, report(request, denied).text) from None
 
 
 def _to_consumer(

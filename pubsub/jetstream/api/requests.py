@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
     from pubsub.interfaces import InternalMessage
-    from pubsub.jetstream.api.restriction import Restriction
+    from pubsub.jetstream.api.restriction import RequestRestriction
     from pubsub.jetstream.consumers.consumer import Consumer
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.jetstream.lifecycle.host import HostedStream
@@ -126,7 +126,7 @@ class ApiRequest:
     :ivar restriction: the grants of a restricted user, which the handler has to apply.
     """
 
-    restriction: Restriction | None = None
+    restriction: RequestRestriction | None = None
 
     def __init__(
         self, row: Row, account: JetStreamAccount, names: Sequence[str], message: InternalMessage
@@ -245,7 +245,7 @@ class ApiRequest:
         """The consumer whose name is the second one in the subject.
 
         :raises ApiError: there is no such consumer.
-        :raises Denied: the user may not use it for this request.
+        :raises NotGranted: the user may not use it for this request.
         """
         consumer = self.stream().consumers.get(self.names[1])
         if consumer is None:

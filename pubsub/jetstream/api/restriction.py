@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from pubsub.grants.consumers import Existing, StreamFacts, check_use, confine
-from pubsub.grants.requests import FIELDS, Request
-from pubsub.grants.rights import CONSUME, Denied, Grants, bucket_subjects
+from pubsub.grants.requests import FIELDS, RequestSubject
+from pubsub.grants.rights import CONSUME, Grants, NotGranted, bucket_subjects
 from pubsub.jetstream.filters import SubjectFilter, make_filter
 from pubsub.jetstream.streams.config import LIMITS
 from pubsub.jetstream.streams.direct import GetRequest
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.steps import Steps
 
-__all__ = ["Restriction"]
+__all__ = ["RequestRestriction"]
 
 
 class _NarrowedGet(GetRequest):
@@ -35,10 +35,10 @@ class _NarrowedGet(GetRequest):
         self.require(subject)
 
 
-class Restriction:
-    """The grants for a request that its subject has admitted. The methods raise ``Denied``."""
+class RequestRestriction:
+    """The grants for a request that its subject has admitted. The methods raise ``NotGranted``."""
 
-    def __init__(self, grants: Grants, admitted: Request) -> None:
+    def __init__(self, grants: Grants, admitted: RequestSubject) -> None:
         self.grants = grants
         self.rule, self.stream, self.consumer, self.rest = admitted
 
@@ -47,7 +47,7 @@ class Restriction:
         known = FIELDS.get(self.rule, ())
         for name, value in vars(body).items():
             if value and name not in known:
-                raise Denied(f"no grant allows the field {name}")
+                raise NotGranted(f"no grant allows the field {name}")
 
     def narrow(self, *filters: str) -> tuple[str, ...]:
         """Return the readable part of some filters."""
@@ -89,7 +89,7 @@ class Restriction:
             yield
             try:
                 self.check_consumer(hosted, hosted.consumers[name])
-            except (Denied, KeyError):
+            except (NotGranted, KeyError):
                 continue
             usable.append(name)
         return usable

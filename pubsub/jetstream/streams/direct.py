@@ -6,6 +6,8 @@ of key-value stores read with these requests.
 A request reads the latest changes, and its answers wait until these are durable. It does not see a
 part of a change: it waits for purges and rollups, and selects its messages within one step.
 After it has waited for the disk, it selects them again.
+
+This is one file because all kinds of gets share that waiting and repeating.
 """
 
 from __future__ import annotations
@@ -48,7 +50,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.view import StreamView
     from pubsub.steps import Steps
 
-__all__ = ["DirectGet", "GetRequest", "Refused", "get_subjects", "queue_group", "read_get"]
+__all__ = ["DirectGet", "GetRequest", "GetRefused", "get_subjects", "queue_group", "read_get"]
 
 #: The gets, and about their bytes, above which no more answers are loaded until a commit has ended.
 _FEW_BEHIND, _MOST_BEHIND = 32, 32 * 1024 * 1024
@@ -133,7 +135,7 @@ def queue_group(domain: str) -> bytes:
     return b"_sys_.%b" % domain.encode() if domain else b"_sys_"
 
 
-class Refused(Exception):
+class GetRefused(Exception):
     """A get is answered with a status."""
 
     def __init__(self, code: int, text: str) -> None:
@@ -334,7 +336,7 @@ class DirectGet:
                     yield from self._wait_for_removals(request.last_by_subj.encode())
                 if has_failed or stream.closed:
                     return
-        except Refused as refused:
+        except GetRefused as refused:
             answers.append((b"", refused.headers))
         except StoreFailed as error:
             answers.append((b"", status(500, str(error))))
@@ -359,7 +361,7 @@ class DirectGet:
         else:
             message = yield from self._one(request)
             if message is None:
-                raise Refused(404, "Message Not Found")
+                raise GetRefused(404, "Message Not Found")
             request.check_result(message.subject)
             headers = b"" if request.no_hdr else place_headers(self._name, message)
             yield message.payload, headers
@@ -409,7 +411,7 @@ class DirectGet:
                 # it can take many searches to find the next message
                 yield None
         if not (page.last or left):
-            raise Refused(404, "Message Not Found")
+            raise GetRefused(404, "Message Not Found")
         if store.last_seq != last_seq:
             page.left = yield from count(store, selected, max(page.last + 1, start))
         yield page.end()
@@ -471,7 +473,7 @@ class DirectGet:
     ) -> Steps[Iterable[bytes]]:
         """The subjects that match one of the patterns, which ``selected`` consists of.
 
-        :raises Refused: too many of them have a message up to the sequence ``limit``.
+        :raises GetRefused: too many of them have a message up to the sequence ``limit``.
         """
         literals: dict[bytes, None] = {}
         for number, pattern in enumerate(map(str.encode, patterns), 1):
@@ -488,7 +490,7 @@ class DirectGet:
             if state.first <= limit:
                 found.append(subject)
             if len(found) > _MOST_SUBJECTS:
-                raise Refused(413, "Too Many Results")
+                raise GetRefused(413, "Too Many Results")
 
         yield from each_subject(self._stream.store, selected, add)
         return found
@@ -510,7 +512,7 @@ class DirectGet:
             if not last:
                 del lasts[subject]
             if len(lasts) > _MOST_SUBJECTS:
-                raise Refused(413, "Too Many Results")
+                raise GetRefused(413, "Too Many Results")
 
         start, together = store.last_seq, _MANY if limit > store.last_seq else _FEW
         subjects = yield from self._subjects(patterns, selected, limit)
@@ -557,7 +559,7 @@ class DirectGet:
         found = [seq for seq in lasts if seq >= request.seq]
         limit = store.last_seq if limit == _NO_LIMIT else limit
         if not lasts:
-            raise Refused(404, "No Results")
+            raise GetRefused(404, "No Results")
         wanted = request.batch if request.batch > 0 else len(found)
         page = self._page(request, wanted, len(found), plain=False)
         yield from self._load(page, found)
@@ -581,22 +583,22 @@ def _read_simple(body: bytes) -> tuple[bytes, int]:
 def read_get(subject: str, body: bytes) -> Steps[GetRequest]:
     """Parse a request.
 
-    :raises Refused: the request is invalid.
+    :raises GetRefused: the request is invalid.
     """
     if not body and not subject:
-        raise Refused(408, "Empty Request")
+        raise GetRefused(408, "Empty Request")
     try:
         request = yield from read_payload(
             body or b"null", lambda value: GetRequest.from_json(value, unknown=lambda name: None)
         )
         if subject:
             if not request.is_empty or request.batch or request.up_to_seq or request.up_to_time:
-                raise Refused(408, "Bad Request")
+                raise GetRefused(408, "Bad Request")
             return GetRequest.from_json({"last_by_subj": subject, "no_hdr": request.no_hdr})
     except (InvalidJson, InvalidField):
-        raise Refused(408, "Malformed Request") from None
+        raise GetRefused(408, "Malformed Request") from None
     if request.is_empty:
-        raise Refused(408, "Empty Request")
+        raise GetRefused(408, "Empty Request")
     if request.is_contradictory:
-        raise Refused(408, "Bad Request")
+        raise GetRefused(408, "Bad Request")
     return request

@@ -31,7 +31,7 @@ from pubsub.errors import (
     quoted,
 )
 from pubsub.grants.publishing import check_headers
-from pubsub.grants.rights import Denied
+from pubsub.grants.rights import NotGranted
 from pubsub.mqtt.clients import connect, subscriptions
 from pubsub.mqtt.clients.auth import EnhancedAuth
 from pubsub.mqtt.clients.hidden import mqtt_predicates
@@ -358,7 +358,7 @@ class MqttProtocol(ClientProtocol):
         try:
             self.restriction.grants.require_target(subject)
             check_headers(self.restriction.grants, subject, b"", headers)
-        except Denied:
+        except NotGranted:
             return False
         return True
 
