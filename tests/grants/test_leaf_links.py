@@ -18,8 +18,11 @@ _USERS = [{"user": "A", "password": "p"}, RESTRICTED]
 
 @pytest.mark.parametrize("domain", ["", "hub"])
 def test_grants_apply_through_a_leaf_node_but_not_to_its_link(tmp_path, domain):
+    configs = {}
+
     def server(name, **config):
         (tmp_path / name).mkdir()
+        configs[name] = config
         config |= {"authorization": {"users": _USERS}, "http": "127.0.0.1:-1"}
         return Server(tmp_path / name, json.dumps(config, indent=1))
 
@@ -42,3 +45,7 @@ def test_grants_apply_through_a_leaf_node_but_not_to_its_link(tmp_path, domain):
             lines.readline()
             link.sendall(b'CONNECT {"user":"restricted","pass":"p","name":"other"}\r\n')
             assert lines.readline() == b"-ERR 'Authorization Violation'\r\n"
+        users = [{**RESTRICTED, "user": "A"}]
+        hub.reload(json.dumps(configs["hub"] | {"authorization": {"users": users}}, indent=1))
+        wait_for(lambda: not hub.page("leafz")["leafnodes"], "the end of the link")
+        assert "'A' has grants" in hub.log
