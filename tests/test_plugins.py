@@ -222,4 +222,5 @@ def test_twistd_help_names_the_server_without_loading_it() -> None:
         "pubsub.values.links",
         "pubsub.values.places",
         "pubsub.values.services",
+        "pubsub.values.templates",
     }

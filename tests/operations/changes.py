@@ -85,7 +85,8 @@ def paths(config: Any, prefix: str = "") -> Iterator[str]:
             yield from paths(entry, prefix)
     elif isinstance(config, dict):
         for key, value in config.items():
-            path = prefix + ("*" if prefix == "accounts." else key)
+            is_name = prefix.endswith(("permissions.streams.", "permissions.buckets."))
+            path = prefix + ("*" if is_name or prefix == "accounts." else key)
             yield path
             yield from paths(value, f"{path}.")
 
@@ -183,7 +184,13 @@ _RULES = {
     "publish": {"allow": [">"], "deny": ["secret.>"]},
     "subscribe": {"allow": [">"], "deny": ["secret.>"]},
 }
-_PERMISSIONS = {**_RULES, "allow_responses": {"max": 2, "expires": "1m"}}
+_PERMISSIONS = {
+    "streams": {"S": {"read": "s.{{name()}}", "consume": "c"}},
+    "buckets": {"b": {"read": ">", "write": "{{name()}}"}},
+    "objects": {"o": "read"},
+    **_RULES,
+    "allow_responses": {"max": 2, "expires": "1m"},
+}
 _OTHER_USERS = Named(
     full={
         **users("other")["other"],

@@ -114,7 +114,7 @@ ROWS = (
     _stream("max_outstanding_catchup", K.SIZE, _TUNING),
     _stream("max_buffered_size", K.SIZE,
             "Bytes that a stream queues for a slow disk or slow replicas before it rejects "
-            "messages; also limits the total that a server buffers during leader handovers",
+            "messages; also the total buffered during leader handovers",
             default=128 * 1024 * 1024),
     _stream("max_buffered_msgs", K.INTEGER, _TUNING),
     _stream("request_queue_limit", K.INTEGER, _TUNING),
