@@ -125,6 +125,7 @@ def _start(stack: contextlib.ExitStack, users: int, server: Server) -> RunningSe
     admin, usual = _Client(running.port, "admin"), {"storage": "memory", "allow_direct": True}
     with admin.socket:
         bucket = {"name": "KV_B", "subjects": ["$KV.B.>"], "max_msgs_per_subject": 1}
+        bucket["max_consumers"] = users
         for stream in bucket, {"name": "JOBS", "subjects": ["job"]}:
             admin.create(f"STREAM.CREATE.{stream['name']}", {**stream, **usual})
         _ROWS["put"](admin)()

@@ -565,6 +565,14 @@ cdef inline bint may_be_reserved(char first) noexcept nogil:
     return first == c'_' or first == c'$'
 
 
+cdef inline bint may_be_refused(Conn* conn, Message* m) noexcept nogil:
+    """Whether a message needs :c:func:`is_refused`."""
+    return (
+        may_be_reserved(m.subject[0]) or (m.rlen and may_be_reserved(m.reply[0]))
+        or conn.publish_check != NULL or conn.core.hook != NULL or conn.capabilities & RESTRICTED
+    )
+
+
 cdef inline void count_message(Conn* conn, Account* account, Message* m) noexcept:
     conn.in_msgs += 1
     conn.in_bytes += m.size
@@ -588,7 +596,7 @@ cdef int publish(Conn* conn, Message* m, bint answer) except -1:
     cdef bytes edited = None
     cdef char digits[48]
     cdef int delivered
-    cdef uint64_t h
+    cdef uint64_t h = conn.line_hash
     cdef const char* written = m.subject
     cdef int wlen = m.slen
     count_message(conn, account, m)
@@ -596,9 +604,7 @@ cdef int publish(Conn* conn, Message* m, bint answer) except -1:
         subject = map_subject(conn, m)
         m.subject = subject
         m.slen = <int>len(subject)
-    if answer and subject is None:
-        h = conn.line_hash
-    else:
+    if not answer or subject is not None:
         h = hash_bytes(m.subject, m.slen, &conn.core.hash_key)
     # An empty payload is not worth a line, in either direction.
     if conn.trace and m.size:
@@ -614,10 +620,7 @@ cdef int publish(Conn* conn, Message* m, bint answer) except -1:
         confined = admit_restricted(conn, m, written, wlen, &h, digits)
         if confined is None:
             return 0
-    elif (
-        may_be_reserved(m.subject[0]) or (m.rlen and may_be_reserved(m.reply[0]))
-        or conn.publish_check != NULL or conn.core.hook != NULL or conn.capabilities & RESTRICTED
-    ):
+    elif may_be_refused(conn, m):
         if is_refused(conn, m, h):
             return 0
         if not conn.capabilities & COUNTED and has_prefix(m.reply, m.rlen):
