@@ -222,10 +222,12 @@ def test_mqtt_shows_nothing_outside_the_permissions(shop):
     # nor do the copies for the broker reach a NATS client
     assert listener.receive()[0] == "open"
     for member in (wide, sender):
-        assert member.subscribe("$share/g/+/shared") == [1]
-    for _ in range(4):
-        sender.publish("_INBOX/shared")
-    assert (sender.payloads(4), wide.unread()) == ([b"x"] * 4, 0)
+        assert member.subscribe("$share/g/+/shared", "$share/g/+") == [1, 1]
+    for topic in ("_INBOX/shared", "_INBOX_eu/shared", "_INBOX_eu"):
+        for qos in (0, 1):
+            for _ in range(8):
+                sender.publish(topic, qos=qos)
+            assert (sender.payloads(8), wide.unread()) == ([b"x"] * 8, 0)
 
 
 def test_mqtt_sessions_of_others_are_out_of_reach(shop):

@@ -34,9 +34,9 @@ from pubsub.grants.publishing import check_headers
 from pubsub.grants.rights import NotGranted
 from pubsub.mqtt.clients import connect, subscriptions
 from pubsub.mqtt.clients.auth import EnhancedAuth
-from pubsub.mqtt.clients.hidden import mqtt_predicates
 from pubsub.mqtt.clients.repeats import Repeats
 from pubsub.mqtt.clients.session import ClientSession
+from pubsub.mqtt.hidden import mqtt_predicates
 from pubsub.router.mqtt_interfaces import IMqttHandler
 from pubsub.transport.tcp import read_to_end
 from pubsub.values.connection_type import ConnectionType

@@ -21,8 +21,8 @@ from pubsub.errors import ClosedState
 from pubsub.mqtt.channel import PATIENCE, WILL_WAIT, Attach
 from pubsub.mqtt.clients import connect, subscriptions
 from pubsub.mqtt.clients.deliveries import Deliveries
-from pubsub.mqtt.clients.hidden import HIDDEN_SUBJECTS
 from pubsub.mqtt.encoding import pack_ids, unpack_ids
+from pubsub.mqtt.hidden import HIDDEN_SUBJECTS
 from pubsub.mqtt.publisher import EVERYWHERE
 from pubsub.transport.admission import SESSION_PLACES, free_place, take_place
 from pubsub.transport.tcp import peer_state

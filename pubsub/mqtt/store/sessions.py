@@ -33,11 +33,12 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger
 
-from pubsub.auth.permissions import predicates, subjects_of
+from pubsub.auth.permissions import subjects_of
 from pubsub.config.options import MqttOptions
 from pubsub.connection.deadlines import Deadlines
 from pubsub.mqtt.channel import BY_FILTERS, FOREVER, SILENCE, Attach, WillMessage
 from pubsub.mqtt.encoding import pack_ids, unpack_ids, unpack_texts
+from pubsub.mqtt.hidden import member_predicates
 from pubsub.mqtt.names import LONGEST_QUEUED
 from pubsub.mqtt.publisher import EVERYWHERE
 from pubsub.mqtt.store.expiries import Expiries
@@ -57,7 +58,6 @@ from pubsub.mqtt.store.wills import Wills
 from pubsub.router.subjects import is_publishable, is_valid, overlaps
 from pubsub.steps import for_each
 from pubsub.values.digests import short_hash
-from pubsub.values.identity import Permissions
 from pubsub.values.levels import LEVEL_4
 from pubsub.wire.mqtt.headers import qos_of
 from pubsub.wire.mqtt.packets import RETAIN
@@ -515,7 +515,7 @@ class SessionStore:
 
     def _restrict(self, attachment: Attachment, group: Group) -> None:
         group.restricted.pop(attachment.session, None)
-        may_read = predicates(Permissions(subscribe_deny=attachment.denied)).deliver
+        may_read = member_predicates(attachment.denied).deliver
         wanted, denied = Filter(*group.key).subjects, subjects_of(attachment.denied)
         if may_read is not None and any(overlaps(a, b) for a in wanted for b in denied):
             group.restricted[attachment.session] = may_read
