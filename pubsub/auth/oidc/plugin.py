@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from twisted.logger import Logger
 from zope.interface import implementer
 
+from pubsub.config.blocks.oidc.namesakes import template_overlaps
 from pubsub.config.options import Options
 from pubsub.errors import InvalidOption, NotConfigured
 from pubsub.extensions import advice_for_extra
@@ -20,6 +22,8 @@ class OidcPlugin:
     name = "oidc_issuers"
     order = 27
 
+    _log = Logger()
+
     def create(self, options: Options) -> IAuthenticator:
         """Create the authenticator. It contacts no provider yet.
 
@@ -32,4 +36,7 @@ class OidcPlugin:
             from pubsub.auth.oidc.authenticator import OidcAuthenticator
         except ImportError as error:
             raise InvalidOption(f"oidc needs PyJWT: {advice_for_extra('oidc')}") from error
+        for issuer in options.authorization.oidc:
+            for overlap in template_overlaps(issuer, options):
+                self._log.warn("oidc: {text}", text=overlap.text)
         return OidcAuthenticator(options.authorization.oidc)

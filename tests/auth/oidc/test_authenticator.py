@@ -11,6 +11,7 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
+from twisted.logger import capturedLogs
 from zope.interface.verify import verifyObject
 
 from pubsub.auth.oidc.claims import identity_from_claims
@@ -303,6 +304,43 @@ def test_invalid_configuration_is_rejected_with_its_line(text: str, complaint: s
     with pytest.raises(ConfigError, match=complaint) as raised:
         options_of(text)
     assert raised.value.line
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "more", "outcome"),
+    [
+        ("@.>", "@.>", "", "error"),
+        ("@.>", "staff.@.>", "", "error"),
+        ("@.*", "staff-{{claim(sub)}}.a", "", "error"),
+        ("a.@", "a.@", "name_claim: email", "warning"),
+        ("{{claim(team)}}", "{{claim(team)}}", "", "warning"),
+        ("listed.@", "staff.@", "", "warning"),
+        ("a.@", "a.@", "account: B", ""),
+        ("shop.@.>", "staff.@.>", "", ""),
+        ("shop-@.>", "staff-@.>", "", ""),
+        ("shop.@", ">", "", ""),
+    ],
+)
+def test_namesakes_from_different_sources_are_reported(first, second, more, outcome) -> None:
+    text = f"""accounts {{ B {{}} }}
+    authorization {{
+      users: [{{ user: ann, password: p }}]
+      default_permissions {{ buckets {{ b {{ read: "listed.@" }} }} }}
+      oidc: [
+        {{ issuer: "{ISSUER}", audience: a
+           permissions {{ buckets {{ b {{ write: "{first}" }} }} }} }}
+        {{ issuer: "{ISSUER}/2", audience: a, roles_claim: groups
+           roles {{ r {{ buckets {{ b {{ read: "{second}" }} }} }} }}
+           {more} }}
+      ]
+    }}""".replace("@", "{{name()}}")
+    if outcome == "error":
+        with pytest.raises(ConfigError, match="can get the same subjects"):
+            options_of(text)
+        return
+    with capturedLogs() as events:
+        OidcPlugin().create(options_of(text))
+    assert ["same subjects" in each["text"] for each in events] == [True] * bool(outcome)
 
 
 def test_missing_extra_is_named(monkeypatch: pytest.MonkeyPatch) -> None:

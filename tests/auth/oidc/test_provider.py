@@ -224,7 +224,8 @@ def test_reload_adds_issuers_to_all_workers(provider, secure, tmp_path) -> None:
     """The second issuer lacks its ``ca_file``."""
     with ChildServer(tmp_path, 'workers: 2, http: "127.0.0.1:-1"') as server:
         with client(server) as anonymous:
-            server.reload("workers: 2\n" + config(block(provider), block(secure)))
+            second = block(secure).replace('"to.', '"staff.')
+            server.reload("workers: 2\n" + config(block(provider), second))
             assert "Authorization Violation" in anonymous.read_until("-ERR")
         token = provider.token(padding="x" * 9000)
         assert {refusal(server, token) for _ in range(16)} == {""}

@@ -8,6 +8,7 @@ from ipaddress import ip_address
 from urllib.parse import urlsplit
 
 from pubsub.config.blocks.authorization.options import OidcOptions
+from pubsub.config.blocks.oidc.namesakes import template_overlaps
 from pubsub.config.options import Options
 from pubsub.config.places import Places
 from pubsub.values.identity import GLOBAL_ACCOUNT
@@ -70,3 +71,4 @@ def _complaints(issuer: OidcOptions, options: Options) -> Iterator[str]:
         yield "permissions or roles are required, or no token would be accepted"
     if issuer.ca_file and not issuer.issuer.startswith("https://"):
         yield "ca_file needs an https:// issuer"
+    yield from (each.text for each in template_overlaps(issuer, options) if each.is_unsafe)
