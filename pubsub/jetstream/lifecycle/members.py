@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.usage import AccountUsage
     from pubsub.steps import Slices, Steps
 
-__all__ = ["CatalogMembers"]
+__all__ = ["PATIENCE", "CatalogMembers"]
 
 #: Seconds to wait for the answers of the other servers.
 PATIENCE = 2.0

@@ -8,6 +8,7 @@ from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING, Any
 
 from pubsub.jetstream.lifecycle.local import own_infos
+from pubsub.jetstream.lifecycle.members import PATIENCE
 
 if TYPE_CHECKING:
     from pubsub.jetstream.claims import SubjectClaims
@@ -51,13 +52,18 @@ class SharedCatalog(ABC):
     def infos(self, names: Sequence[str]) -> Steps[StreamInfos]:
         """Describe streams, those of other servers as they answer."""
         account = self._account
-        infos: dict[str, Any] = {**(yield from own_infos(account, names))}
-        distant = [name for name in names if name not in infos]
-        if distant:
-            for info in (yield from self._members.request([account.name], distant)):
-                infos[info["config"]["name"]] = info
-        found = [infos[name] for name in names if name in infos]
-        return found, [name for name in names if name not in infos]
+        infos: dict[str, Any] = {}
+        missing, end = names, account.clock.seconds() + PATIENCE
+        # A stream may move to a server that has answered, from one that has not.
+        for _ in range(2):
+            infos |= yield from own_infos(account, missing)
+            if distant := [name for name in missing if name not in infos]:
+                for info in (yield from self._members.request([account.name], distant)):
+                    infos[info["config"]["name"]] = info
+            missing = [name for name in distant if name not in infos]
+            if not missing or account.clock.seconds() >= end:
+                break
+        return [infos[name] for name in names if name in infos], [*missing]
 
     def totals(self) -> Steps[dict[str, int]]:
         """Return the sums for the streams of all servers."""

@@ -14,6 +14,7 @@ from pubsub.cluster.routes.markers import RouteMarkers
 from pubsub.consensus.group import RaftGroup
 from pubsub.jetstream.consumers.pull import PullRequests
 from pubsub.jetstream.disk_watch import DiskWatch
+from pubsub.jetstream.lifecycle.members import CatalogMembers
 from pubsub.jetstream.replicas import handover
 from pubsub.jetstream.replicas.tap import Tap
 from pubsub.jetstream.store.proposals import Proposals
@@ -356,3 +357,24 @@ def test_a_pull_keeps_its_expiry_its_heartbeats_and_its_count():
         world.cluster.advance(end - world.cluster.scheduler.now)
         assert [each.headers[0].split()[1] for each in got[1:]] == ["100", "100", "408"]
         assert "Nats-Pending-Messages: 4" in got[-1].headers
+
+
+@pytest.mark.parametrize("requester", [0, 1])
+def test_a_list_has_a_stream_that_moves_to_a_server_that_has_answered(monkeypatch, requester):
+    with Cluster(3) as cluster:
+        cluster.client().stream()
+        leader, answer = cluster.leader_of(), CatalogMembers._answer
+        others = cluster.others(leader)
+
+        def answer_late(members, *given):
+            if members._accounts["A"].server_name == leader.name:
+                yield deferLater(members._clock, 1)
+            yield from answer(members, *given)
+
+        monkeypatch.setattr(CatalogMembers, "_answer", answer_late)
+        client = cluster.client(others[requester])
+        answers = client.begin("$JS.API.STREAM.LIST", b"")
+        cluster.advance(0.1)
+        client.request("STREAM.LEADER.STEPDOWN.S", {"placement": {"preferred": others[0].name}})
+        cluster.until(lambda: answers)
+        assert [each["config"]["name"] for each in answers[0].json["streams"]] == ["S"]
