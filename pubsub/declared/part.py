@@ -189,7 +189,8 @@ class DeclaredStreams(ServerPart):
                         self._has_catalog = True
                     await self._settle_stream(stream)
                 except _Refused as error:
-                    if self._has_catalog and error.code in _UNSERVED:
+                    # A rolling upgrade goes on to the next server only when this one is healthy.
+                    if (self._has_catalog and error.code in _UNSERVED) or _TOO_EARLY in str(error):
                         error.condition = STREAM_UNAVAILABLE
                     if error.condition is STREAM_UNAVAILABLE:
                         self._warn(" > ".join(key), f"waits for other servers: {error}")

@@ -115,8 +115,10 @@ def _other_metadata(config: StreamConfig) -> Mapping[str, str]:
 
 
 def _changed_fields(old: StreamConfig, new: StreamConfig) -> Iterator[str]:
+    # Any update takes ``mirror_direct`` from the origin, whatever the client has sent.
+    skipped = ("metadata", "mirror_direct")
     for name in old.__dataclass_fields__:
-        if name != "metadata" and getattr(old, name, None) != getattr(new, name, None):
+        if name not in skipped and getattr(old, name, None) != getattr(new, name, None):
             yield name
     if _other_metadata(old) != _other_metadata(new):
         yield "other metadata"

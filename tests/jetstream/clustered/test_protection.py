@@ -7,6 +7,7 @@ import pytest
 
 from pubsub.values.levels import LEVEL_3, LEVEL_4
 from tests.consensus.kit import needs_engine
+from tests.monitor.clustered.pages import get
 from tests.monitor.clustered.test_probes import reload, warnings
 from tests.simulation.cluster import Cluster
 
@@ -136,6 +137,15 @@ def test_the_rollup_of_an_origin_does_not_empty_a_protected_copy(cluster):
     assert [info(client, name)["state"]["messages"] for name in "PU"] == [4, 1]
 
 
+def test_the_protection_of_a_mirror_ends_although_its_origin_has_changed(cluster):
+    client = cluster.client()
+    origin = client.stream("O", num_replicas=1)["config"]
+    client.stream(num_replicas=1, subjects=[], mirror={"name": "O"}, metadata=ON)
+    assert not error(client.request("STREAM.UPDATE.O", origin | {"allow_direct": True}))
+    assert not error(update(metadata=OFF)(client))
+    assert info(client)["config"]["mirror_direct"]
+
+
 def test_one_protected_stream_keeps_all_streams_of_its_account(cluster):
     client, operator = create(cluster), cluster.client("n1", "SYS")
     client.stream("A", num_replicas=1)
@@ -191,10 +201,18 @@ def test_protection_waits_until_all_servers_know_it():
         set_level(LEVEL_3)
         for request in update(metadata=ON), api("STREAM.CREATE.T", name="T", metadata=ON):
             assert "until all servers are upgraded" in error(request(client))
-        first.config += "streams { S { account: A, protected: true } }"
+        first.config += """streams {
+            S { account: A, protected: true }
+            T { account: A, protected: true }
+            U { account: A, consumers { c { metadata { "pubsub.retry_delays": "1s" } } } }
+        }"""
         reload(first)
         cluster.advance(1)
-        assert warnings(first) == {("change_rejected", "S")}
+        assert get(first, "/healthz")[0] == 200, "a rolling upgrade waits for this"
+        waiting = {("stream_unavailable", name) for name in "TU"}
+        assert warnings(first) == {("change_rejected", "S"), *waiting}
         set_level(LEVEL_4)
         cluster.advance(3)
         assert (warnings(first), client.refused("STREAM.DELETE.S")) == (set(), 10050)
+        assert client.refused("STREAM.DELETE.T") == 10050
+        assert client.request("CONSUMER.INFO.U.c")["num_waiting_retry"] == 0
