@@ -111,7 +111,7 @@ class PendingAck(NamedTuple):
     #: the consumer sequence of the first delivery
     consumer_seq: int
     #: When the wait for the acknowledgement began, in nanoseconds since 1970. A NAK or a report of
-    #: progress moves it, also into the future.
+    #: progress moves it, also into the future. Store it exactly: its last digits can mark a retry.
     time: int
 
 

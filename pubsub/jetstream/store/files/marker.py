@@ -10,7 +10,8 @@ the CRC-32 of these lines. Earlier versions of the server refuse later formats:
 5. may have the marks of keys among pending messages, see ``consumers/key_progress.py``;
 6. may have times that go back, with a record of where they do, see ``streams/timeline.py``;
 7. may have epochs, which an earlier release would not keep up to date, see ``streams/epochs.py``;
-   and streams whose deletion or move is only marked, see ``directories``.
+   streams whose deletion or move is only marked, see ``directories``; and pending messages whose
+   time says that they wait for a retry, see ``consumers/retries.py``.
 
 Version 0.2.0 wrote the records of format 6 in format 5. A member of a cluster does so with those of
 both formats, so that it can be downgraded: the catalog keeps out the releases that ignore them.
