@@ -289,7 +289,7 @@ class IRestriction(Interface):
         sender: Any, written: bytes, subject: bytes, reply: bytes, headers: bytes, is_response: bool
     ) -> bool | tuple[bytes, bytes]:
         """Return True to publish a message, False if it was refused and reported, or the subject
-        and the header block of a labelled request. Hooks get the message as it was before.
+        and the header block that it gets instead. Hooks get the message as it was before.
 
         :param sender: the handler of the link.
         :param written: the subject before the mappings.

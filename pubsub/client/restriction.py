@@ -10,6 +10,7 @@ from zope.interface import implementer
 
 from pubsub.auth.permissions import subjects_of
 from pubsub.errors import GrantViolation
+from pubsub.grants.batches import with_own_batch_id
 from pubsub.grants.labels import label
 from pubsub.grants.publishing import HEADERS, Need, check_headers, needs_label, refusal
 from pubsub.grants.rights import CONSUME, READ, RESERVED, WRITE, NotGranted, grants_of, parse_grant
@@ -83,8 +84,9 @@ class Restriction:
             if self._is_mqtt and subject.startswith(RESERVED):
                 raise NotGranted("no grant allows this topic")
             if is_response or not needs_label(self.grants, subject):
-                check_headers(self.grants, subject, reply, headers)
-                return True
+                check_headers(self.grants, subject, reply, headers, is_mqtt=self._is_mqtt)
+                own = with_own_batch_id(self.inbox, headers)
+                return True if own == headers else (subject, own)
             # The label would replace Nats-Trace-Only, and another server would carry it out.
             if b"Nats-Trace-Dest" in headers:
                 raise NotGranted("no grant allows a trace of this request")

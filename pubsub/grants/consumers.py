@@ -30,7 +30,7 @@ OWNER = "_pubsub.owner"
 FREE = frozenset(
     (
         *("description", "deliver_policy", "opt_start_seq", "opt_start_time", "replay_policy"),
-        *("ack_wait", "max_deliver", "backoff", "rate_limit_bps", "max_waiting", "max_ack_pending"),
+        *("ack_wait", "backoff", "rate_limit_bps", "max_waiting", "max_ack_pending"),
         *("flow_control", "headers_only", "max_batch", "max_expires", "max_bytes", "deliver_group"),
         *("idle_heartbeat", "num_replicas", "mem_storage", "pause_until"),
         *("priority_groups", "priority_policy", "priority_timeout"),
@@ -40,14 +40,15 @@ FREE = frozenset(
 CHECKED = frozenset(
     (
         *("name", "durable_name", "filter_subject", "filter_subjects", "deliver_subject"),
-        *("ack_policy", "inactive_threshold", "metadata"),
+        *("ack_policy", "inactive_threshold", "max_deliver", "metadata"),
     )
 )
 #: Denied, like any field without a row. The first two escape limits; the third publishes metrics.
 FORBIDDEN = frozenset(("direct", "sourcing", "sample_freq"))
+_DEAD_LETTERS = "pubsub.dead_letter_subject"
 #: The keys in metadata that configure the server, and whether it publishes to their values.
 METADATA: Mapping[str, bool] = {
-    "pubsub.dead_letter_subject": True,
+    _DEAD_LETTERS: True,
     # This acknowledges a message, which the user could do itself.
     "pubsub.dead_letter_move": False,
     "pubsub.retry_delays": False,
@@ -86,6 +87,8 @@ def check_use(grants: Grants, rule: Rule, stream: StreamFacts, consumer: Existin
         if rule is not Rule.DELETE:
             _check_retention(stream, name)
             _check_filters(grants, stream, consumer)
+        if rule in (Rule.PULL, Rule.ACK) and (target := consumer.metadata.get(_DEAD_LETTERS)):
+            grants.require_target(target.encode())
     elif owner is not None:
         raise NotGranted(f"consumer {consumer.name} belongs to another user")
     elif rule in (Rule.DELETE, Rule.MANAGE):
@@ -118,6 +121,7 @@ def confine(
             raise NotGranted(f"max_consumers_per_user ({stream.most_owned}) is reached")
     changes = _narrowed(grants, stream, config)
     changes["metadata"] = _metadata(grants, config.get("metadata", {}), existing)
+    _check_dead_letters(config, existing, is_own)
     if deliver := config.get("deliver_subject"):
         if not deliver.startswith(INBOX.decode()):
             raise NotGranted("the deliver subject must begin with _INBOX.")
@@ -139,6 +143,16 @@ def shown(grants: Grants, info: Mapping[str, Any]) -> dict[str, Any]:
         # The text quotes the answer of another stream, or of any subscriber.
         seen["dead_letters"] = {**seen["dead_letters"], "error": "see the log of the server"}
     return seen
+
+
+def _check_dead_letters(config: Mapping[str, Any], existing: Existing | None, is_own: bool) -> None:
+    """Allow only the dead letters that end with the user's rights: those that follow a labelled
+    ``+TERM``. Others would go on copying messages to a subject of its choice."""
+    target = config.get("metadata", {}).get(_DEAD_LETTERS)
+    if is_own and target and config.get("max_deliver", 0) > 0:
+        raise NotGranted(f"no grant allows {_DEAD_LETTERS} with max_deliver on an own consumer")
+    if not is_own and target != (existing.metadata.get(_DEAD_LETTERS) if existing else None):
+        raise NotGranted(f"no grant allows changing {_DEAD_LETTERS} of a shared consumer")
 
 
 def _check_retention(stream: StreamFacts, name: bytes) -> None:

@@ -13,7 +13,7 @@ from functools import lru_cache
 from pubsub.grants.rights import Grants, NotGranted
 from pubsub.wire.headers import get_header
 
-__all__ = ["LABEL", "LABELLED", "REPLY", "label", "original_subject", "read_label"]
+__all__ = ["LABEL", "LABELLED", "REPLY", "label", "label_get", "original_subject", "read_label"]
 
 #: Replaces ``$JS.`` in the subject. No client may publish below it.
 LABELLED = b"$JS.API.STREAM.GRANTED."
@@ -36,6 +36,13 @@ def label(grants: Grants, subject: bytes, reply: bytes, headers: bytes) -> tuple
         if (value := get_header(headers, name)) is not None:
             block += b"%b: %b\r\n" % (name, value.translate(None, b"\r\n"))
     return LABELLED + subject.removeprefix(b"$JS."), block + b"\r\n"
+
+
+def label_get(subject: bytes, reply: bytes) -> tuple[bytes, bytes]:
+    """The same for a direct get of one subject, which the client's server has allowed without a
+    label. With one, only the leader of the stream answers it."""
+    wanted = subject.removeprefix(b"$JS.API.DIRECT.GET.").decode(errors="replace")
+    return label(Grants("mirror", [f"$GRANT.READ.{wanted}"], ()), subject, reply, b"")
 
 
 def original_subject(subject: bytes) -> bytes:

@@ -30,8 +30,12 @@ class Need(enum.Enum):
     SOURCE = enum.auto()
     #: The user may read the whole stream: the error shows a header of the last message.
     WHOLE_STREAM = enum.auto()
-    #: Unless the value is ``sub``, the user may write the whole bucket.
+    #: A write grant covers the subject; unless the value is ``sub``, the whole bucket.
     ROLLUP = enum.auto()
+    #: It fires once, since no revocation could stop it, and replaces no message.
+    SCHEDULE = enum.auto()
+    #: The caller applies :mod:`pubsub.grants.batches`.
+    OWN_ID = enum.auto()
     #: The message gets no acknowledgement, which would show the total of a counter.
     NO_ANSWER = enum.auto()
 
@@ -40,16 +44,20 @@ _NAMES = {
     Need.NOTHING: b"""
         Nats-Msg-Id Nats-TTL Nats-Required-Api-Level Nats-Pin-Id Nats-Trace-Only
         Nats-Expected-Stream Nats-Expected-Last-Sequence Nats-Expected-Last-Subject-Sequence
-        Nats-Batch-Id Nats-Batch-Sequence Nats-Batch-Commit
-        Nats-Schedule Nats-Schedule-Next Nats-Schedule-Rollup Nats-Schedule-TTL
+        Nats-Batch-Sequence Nats-Batch-Commit
+        Nats-Schedule-Next Nats-Schedule-TTL
         Nats-Schedule-Time-Zone Nats-Service-Error Nats-Service-Error-Code
         Pubsub-User Pubsub-Account Pubsub-Client-Id Pubsub-Stream-Extent""",
     Need.TARGET: b"Nats-Schedule-Target Nats-Scheduler Nats-Trace-Dest",
-    Need.SOURCE: b"Nats-Schedule-Source Nats-Expected-Last-Subject-Sequence-Subject",
+    Need.SOURCE: b"Nats-Expected-Last-Subject-Sequence-Subject",
     Need.WHOLE_STREAM: b"Nats-Expected-Last-Msg-Id",
     Need.ROLLUP: b"Nats-Rollup",
+    Need.SCHEDULE: b"Nats-Schedule",
+    Need.OWN_ID: b"Nats-Batch-Id",
     Need.NO_ANSWER: b"Nats-Incr",
+    # A schedule would read its source, and roll up its target, after a revocation.
     Need.NEVER: b"""
+        Nats-Schedule-Source Nats-Schedule-Rollup
         Nats-Stream Nats-Subject Nats-Sequence Nats-Time-Stamp Nats-Last-Sequence Nats-Num-Pending
         Nats-UpTo-Sequence Nats-Msg-Size Nats-Marker-Reason Nats-Counter-Sources Nats-Stream-Source
         Nats-Stream-Identity Nats-Consumer-Stalled Nats-Last-Consumer Nats-Last-Stream
@@ -64,6 +72,8 @@ HEADERS: Mapping[bytes, Need] = {
 }
 #: This finds more than any server takes for a header, and each of several with the same name.
 _HEADER = re.compile(rb"(?is)\n((?:nats|pubsub)-[^:\r\n]*):?(?=(.*?)(?:\r\n|\Z))")
+#: Every reader finds the same headers in this, also after an import has removed invalid parts.
+_WELL_FORMED = re.compile(rb"NATS/1\.0\r\n(?:[!-9;-~]+:[^\r\n]*\r\n)*\r\n")
 #: Bounds for the time of a check: the number of such headers, and the bytes of a block with any.
 _MOST_HEADERS, _LONGEST = 32, 65_535
 
@@ -90,11 +100,14 @@ def needs_label(grants: Grants, subject: bytes) -> bool:
     return True
 
 
-def check_headers(grants: Grants, subject: bytes, reply: bytes, headers: bytes) -> None:
+def check_headers(
+    grants: Grants, subject: bytes, reply: bytes, headers: bytes, *, is_mqtt: bool = False
+) -> None:
     """Check the side effects of a message that gets no label.
 
     :raises NotGranted: the user lacks the rights for one.
     """
+    is_well_formed = False
     for number, found in enumerate(_HEADER.finditer(headers)):
         if number >= _MOST_HEADERS or len(headers) > _LONGEST:
             raise NotGranted("too many headers")
@@ -102,22 +115,41 @@ def check_headers(grants: Grants, subject: bytes, reply: bytes, headers: bytes) 
         if need is Need.NOTHING:
             continue
         name, value = found[1].decode(errors="replace"), found[2].strip()
+        if not (is_well_formed := is_well_formed or bool(_WELL_FORMED.fullmatch(headers))):
+            raise NotGranted(f"no grant allows {name} in a malformed header block")
         if need is Need.TARGET:
             grants.require_target(value)
         elif need in (Need.SOURCE, Need.WHOLE_STREAM):
-            # This server does not know which stream will store the message.
-            stream = get_header(headers, b"Nats-Expected-Stream") or _bucket_of(subject)
-            if not stream:
-                raise NotGranted(f"{name} needs the header Nats-Expected-Stream, and a read grant")
+            stream = _expected_stream(name, headers)
             grants.require(READ, stream, value if need is Need.SOURCE else b">")
-        elif need is Need.ROLLUP and value == b"sub":
-            continue
         elif need is Need.ROLLUP and (bucket := _bucket_of(subject)):
-            grants.require_removal(bucket, bucket_subjects(bucket))
+            grants.require_removal(bucket, subject if value == b"sub" else bucket_subjects(bucket))
+            if value != b"sub" and _expected_stream(name, headers) != bucket:
+                raise NotGranted(f"no grant allows {name} outside of a bucket")
+        elif need is Need.SCHEDULE:
+            _check_schedule(value, headers)
+        elif need is Need.OWN_ID and not is_mqtt:
+            continue
         elif need is not Need.NO_ANSWER:
             raise NotGranted(f"no grant allows the header {name}")
         elif reply or b"Nats-Batch-" in headers:
             raise NotGranted(f"no grant allows {name} with a reply subject, or in a batch")
+
+
+def _expected_stream(name: str, headers: bytes) -> bytes:
+    """Return the only stream that will accept a message. The subject does not tell: any stream can
+    capture it, even one below ``$KV``."""
+    if stream := get_header(headers, b"Nats-Expected-Stream"):
+        return stream
+    raise NotGranted(f"{name} needs the header Nats-Expected-Stream, and a grant for that stream")
+
+
+def _check_schedule(pattern: bytes, headers: bytes) -> None:
+    if not pattern.startswith(b"@at "):
+        raise NotGranted("no grant allows a schedule that repeats")
+    last = b"Nats-Expected-Last-Subject-Sequence"
+    if get_header(headers, last) != b"0" or get_header(headers, last + b"-Subject"):
+        raise NotGranted(f"a schedule replaces its subject's messages: it needs {last.decode()}: 0")
 
 
 def refusal(subject: bytes, denied: NotGranted) -> tuple[bytes, bytes]:

@@ -7,7 +7,15 @@ from __future__ import annotations
 
 import re
 
-__all__ = ["HIDDEN", "INBOX", "is_forbidden_rename", "is_labelled", "unlabelled", "without_domain"]
+__all__ = [
+    "HIDDEN",
+    "INBOX",
+    "is_forbidden_rename",
+    "is_labelled",
+    "namespace_of",
+    "unlabelled",
+    "without_domain",
+]
 
 INBOX = b"_INBOX."
 #: What a restricted link never receives outside its own inboxes: the answers for others, also with
@@ -20,6 +28,14 @@ HIDDEN = (
 #: ``pubsub.grants.labels.LABELLED``, in any domain.
 _LABELLED = re.compile(rb"\$JS\.([^.]+\.)?API\.STREAM\.GRANTED\.")
 _DOMAIN = re.compile(rb"\$JS\.[^.]+\.API\.")
+#: Only the router writes a second ``_INBOX`` after an id. Gateways put their prefixes before it.
+_NAMESPACE = re.compile(rb"(_INBOX\.[0-9a-f]{32}\.)_INBOX\.")
+
+
+def namespace_of(reply: bytes) -> bytes:
+    """Return ``_INBOX.<id>.`` if a reply subject is that of a restricted user, else ``b""``. That
+    is how other servers recognize its messages that have no label."""
+    return found[1] if (found := _NAMESPACE.search(reply)) else b""
 
 
 def is_labelled(subject: bytes) -> bool:

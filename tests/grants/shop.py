@@ -6,6 +6,7 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
+from pubsub.grants.consumers import OWNER
 from pubsub.grants.labels import label
 from pubsub.grants.publishing import check_headers, needs_label, refusal
 from pubsub.grants.rights import Grants, NotGranted
@@ -72,7 +73,8 @@ def shop(other: str = "b") -> World:
             world.publish(f"{prefix}.{other}.{number}", secret.encode(), f"Nats-Msg-Id: {secret}")
     world.consumer("workers", "Q", filter_subject="Q.jobs")
     world.consumer("audit", ack_wait=10**15)
-    User(world, "z", ["$GRANT.READ.S.>"]).create("theirs", ack_wait=10**15)
-    for name in ("audit", "theirs"):
-        assert len(world.pull({"batch": 2}, name)) == 2
+    owner = User(world, "z", ["$GRANT.READ.S.>"])
+    owner.create("theirs", ack_wait=10**15, metadata={OWNER: "z"})
+    assert len(owner.send("$JS.API.CONSUMER.MSG.NEXT.S.theirs", {"batch": 2})) == 2
+    assert len(world.pull({"batch": 2}, "audit")) == 2
     return world

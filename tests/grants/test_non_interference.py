@@ -79,6 +79,8 @@ def _publication(chance: Random, stream: str, prefix: str, other: str) -> tuple[
     if headers == ["Nats-Incr: 0"]:
         return "N.1", b"", *headers
     subject = chance.choice((f"{prefix}.a.1", f"{prefix}.a.1", other or "x"))
+    if schedule in headers:
+        subject, headers = f"{prefix}.a.plan", [*headers, f"{last}Subject-Sequence: 0"]
     return subject, b"new", *headers, f"Nats-Expected-Stream: {stream}"
 
 

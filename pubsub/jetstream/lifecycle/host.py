@@ -13,6 +13,9 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import deferLater
 
 from pubsub.grants.consumers import OWNER
+from pubsub.grants.labels import label_get
+from pubsub.grants.publishing import refusal
+from pubsub.grants.rights import NotGranted
 from pubsub.jetstream import errors
 from pubsub.jetstream.compiled import compiled_acks
 from pubsub.jetstream.consumers.config import ACK_EXPLICIT, ACK_FLOW_CONTROL, ACK_NONE, ALL
@@ -28,8 +31,10 @@ from pubsub.jetstream.streams.config import WORK_QUEUE
 from pubsub.jetstream.streams.direct import DirectGet, GetRequest, get_subjects, queue_group
 from pubsub.jetstream.streams.headers import REQUIRED_API_LEVEL, read_number
 from pubsub.router.internal import Entrance
+from pubsub.router.restrictions import namespace_of
 from pubsub.router.subjects import is_subset, overlaps
 from pubsub.steps import complete, for_each
+from pubsub.values.jetstream import WITHHELD
 from pubsub.values.links import TURN
 from pubsub.wire.headers import get_header
 
@@ -275,7 +280,8 @@ class HostedStream:
         client, subjects = cast("InternalClient", self._client), get_subjects(name)
         is_near = self._is_near and name == self.stream.name
         subscribe = client.subscribe_near if is_near else client.subscribe
-        answer = partial(self._get, len(subjects[0]) + 1)
+        get = self._get if name == self.stream.name else self._get_for_origin
+        answer = partial(get, len(subjects[0]) + 1)
         sids += [subscribe(each, answer, b"" if alone else self._group) for each in subjects]
 
     def _caught_up(self) -> None:
@@ -300,6 +306,15 @@ class HostedStream:
         self._direct.answer(
             message.subject[start:], message.reply, message.payload, message.headers
         )
+
+    def _get_for_origin(self, start: int, message: InternalMessage) -> None:
+        mirror, reply = self.stream.config.mirror, message.reply
+        if mirror is not None and mirror.subject_transforms and namespace_of(reply):
+            # Grants name the subjects of the origin, which can be those of other messages here.
+            subject, headers = label_get(message.subject, reply)
+            self._client.publish(subject, message.payload, reply, headers)
+        else:
+            self._get(start, message)
 
     def answer_get(self, request: GetRequest, reply: bytes) -> None:
         """Answer a direct get that has not come through a subscription of the stream."""
@@ -417,7 +432,10 @@ class HostedStream:
     def subscribe_consumer(self, consumer: Consumer) -> None:
         """Receive the messages for a consumer."""
         pulls = f"$JS.API.CONSUMER.MSG.NEXT.{self.stream.name}.{consumer.name}".encode()
-        sids = {self._inbox.subscribe_pulls(pulls, partial(self._pull, consumer)): pulls}
+        if OWNER in consumer.config.metadata:
+            sids = {self._inbox.subscribe(pulls, partial(self._unlabelled, consumer)): pulls}
+        else:
+            sids = {self._inbox.subscribe_pulls(pulls, partial(self._pull, consumer)): pulls}
         sids |= self._subscribe_answers(consumer, is_long=True)
         self._sids[consumer.name] = sids | self._subscribe_answers(consumer, is_long=False)
 
@@ -427,6 +445,8 @@ class HostedStream:
         if consumer.config.ack_policy not in (ACK_NONE, ACK_FLOW_CONTROL):
             head, acknowledge = consumer.answers.acks[is_long], partial(_acknowledge, consumer)
             acks = compiled_acks(consumer, self.stream.context, acknowledge, len(head))
+            if OWNER in consumer.config.metadata:
+                acks = partial(self._unlabelled, consumer)
             # later versions may add tokens to the long form
             subject = head + (_LONG if is_long else _SHORT)
             sids[self._inbox.subscribe(subject, acks)] = subject
@@ -434,6 +454,18 @@ class HostedStream:
             subject = consumer.answers.controls[is_long] + b"*"
             sids[self._inbox.subscribe(subject, partial(_flow_control, consumer))] = subject
         return sids
+
+    def _unlabelled(self, consumer: Consumer, message: InternalMessage) -> Steps[None] | None:
+        """Refuse a pull or an acknowledgement for an own consumer. Those of its owner have a label,
+        and another user may have a consume grant for the same name."""
+        if message.payload == WITHHELD and message.subject.startswith(consumer.answers.acks):
+            # The owner's server reports this, and the message stays pending.
+            return _acknowledge(consumer, message)
+        self.stream.context.account.denied += 1
+        if message.reply:
+            denied = NotGranted(f"consumer {consumer.name} is a user's own, not a shared one")
+            self._client.publish(message.reply, b"", headers=refusal(message.subject, denied)[0])
+        return None
 
     def _pull(self, consumer: Consumer, message: InternalMessage, is_followed: bool) -> bool:
         level = get_header(message.headers, REQUIRED_API_LEVEL) if message.headers else None

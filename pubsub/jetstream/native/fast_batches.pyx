@@ -11,6 +11,9 @@ from libc.string cimport memcmp
 
 from pubsub.jetstream.native.open_batches cimport OpenBatchFields
 
+cdef extern from "string.h" nogil:
+    void* memmem(const void* text, size_t size, const void* wanted, size_t wanted_size)
+
 cdef enum:
     # the number of digits that always fits into 64 bits
     DIGITS = 18
@@ -57,6 +60,10 @@ cdef class FastTail(OpenBatchFields):
             start = last_dot(reply, end)
             if start == NULL:
                 return False
+        # The ids of a restricted user get its namespace, which ends with a second ``_INBOX``.
+        cdef const char* inbox = <const char*>memmem(reply, length, b"_INBOX.", 7)
+        if inbox != NULL and memmem(inbox, reply + length - inbox, b"._INBOX.", 8) != NULL:
+            return False
         self.select(start + 1, end - start - 1)
         return self.batch is not None and number == self.last + 1 and number < self.due
 

@@ -15,6 +15,7 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from pubsub.grants.batches import plain_batch_id
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError, Problem
 from pubsub.jetstream.limits import API_LEVEL
@@ -59,7 +60,7 @@ def render_ack(head: bytes, batch_id: bytes, count: int) -> bytes:
 
     :param head: the start of the acknowledgement, with the sequence of the last message.
     """
-    name = json.dumps(batch_id.decode(errors="replace"), ensure_ascii=False)
+    name = json.dumps(plain_batch_id(batch_id).decode(errors="replace"), ensure_ascii=False)
     return b'%b,"batch":%b,"count":%d}' % (head, name.encode(), count)
 
 
@@ -143,7 +144,7 @@ class AtomicBatches(BatchTable[_Batch]):
         check_max_msg_size(headers, payload, config)
         if not config.allow_atomic:
             raise ApiError(errors.ATOMIC_PUBLISH_DISABLED)
-        if len(given[h.BATCH_ID]) > LONGEST_ID:
+        if len(plain_batch_id(given[h.BATCH_ID])) > LONGEST_ID:
             raise ApiError(errors.ATOMIC_PUBLISH_INVALID_BATCH_ID)
         number = h.read_number(given.get(h.BATCH_SEQUENCE, b""))
         if number >= h.NOT_A_NUMBER:

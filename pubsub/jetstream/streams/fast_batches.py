@@ -16,6 +16,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.gojson import go_json
+from pubsub.grants.batches import plain_batch_id
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.limits import API_LEVEL
@@ -24,6 +25,7 @@ from pubsub.jetstream.streams.batches import render_ack
 from pubsub.jetstream.streams.checks import Duplicate, check_max_msg_size, check_sealed
 from pubsub.jetstream.streams.open_batches import LONGEST_ID, BatchTable, OpenBatch
 from pubsub.router.requester_info import read_requester
+from pubsub.router.restrictions import namespace_of
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
@@ -82,6 +84,7 @@ def read_reply(reply: bytes) -> FastReply | None:
     if (kind == _START and count > 1) or (kind in (_APPEND, _END) and count == 1):
         return None
     wanted = min(int(flow), _MOST_FLOW) if flow.isdigit() and len(flow) < 19 else 0
+    batch_id = namespace_of(reply) + batch_id
     return FastReply(batch_id, wanted or _DEFAULT_FLOW, gap == b"ok", count, kind)
 
 
@@ -184,7 +187,7 @@ class FastBatches(BatchTable[_Batch]):
             raise ApiError(errors.BATCH_PUBLISH_DISABLED)
         if info is None:
             raise ApiError(errors.BATCH_PUBLISH_INVALID_PATTERN)
-        if len(info.batch_id) > LONGEST_ID:
+        if len(plain_batch_id(info.batch_id)) > LONGEST_ID:
             raise ApiError(errors.BATCH_PUBLISH_INVALID_BATCH_ID)
 
     def _begin(self, first: FastReply, now: int) -> _Batch:

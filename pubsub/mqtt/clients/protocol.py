@@ -357,7 +357,7 @@ class MqttProtocol(ClientProtocol):
             return True
         try:
             self.restriction.grants.require_target(subject)
-            check_headers(self.restriction.grants, subject, b"", headers)
+            check_headers(self.restriction.grants, subject, b"", headers, is_mqtt=True)
         except NotGranted:
             return False
         return True

@@ -10,6 +10,7 @@ cdef class NativeRestriction:
     cdef tuple plain_headers
 
 cdef bint is_labelled(const char* p, int n) noexcept nogil
+cdef bint is_from_restricted(Conn* origin, Message* m) noexcept
 cdef bint forbids_rename(Conn* origin, Message* m, bytes subject) except -1
 cdef object judge(Conn* conn, Message* m, const char* written, int wlen)
 cdef bytes in_namespace(Conn* conn, const char* subject, int slen)

@@ -5,7 +5,7 @@ A message that its subject and the names of its headers allow needs no Python ca
 cached, since keys and the subjects of acknowledgements hardly repeat. If in doubt, this code leaves
 the decision to the restriction.
 
-Except in :c:func:`forbids_rename`, each link must have the capability ``RESTRICTED``.
+Except for an ``origin``, each link must have the capability ``RESTRICTED``.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
@@ -20,7 +20,7 @@ from pubsub.router.native.prefixes cimport prefix_length
 from pubsub.router.native.text cimport is_literal, starts_with
 from pubsub.router.native.turns cimport spend, spend_all
 from pubsub.router.native.types cimport (
-    IN_NODE, ON_BEHALF, RESTRICTED, Conn, Message, Node, Sub, TrieNode,
+    IN_NODE, MQTT, ON_BEHALF, RESTRICTED, Conn, Message, Node, Sub, TrieNode,
 )
 
 cdef extern from "strings.h" nogil:
@@ -56,9 +56,27 @@ cdef bint is_labelled(const char* p, int n) noexcept nogil:
     )
 
 
+cdef bint is_from_restricted(Conn* origin, Message* m) noexcept:
+    """Whether a message is from a restricted user of this server, or a request of one elsewhere."""
+    cdef int start, i
+    cdef const char* p
+    if origin != NULL and origin.capabilities & RESTRICTED:
+        return True
+    # This is ``namespace_of``: "_INBOX.", 32 digits and "._INBOX." have 47 bytes.
+    for start in range(m.rlen - 46):
+        p = m.reply + start
+        if memcmp(p + 39, b"._INBOX.", 8) == 0 and memcmp(p, b"_INBOX.", 7) == 0:
+            for i in range(7, 39):
+                if not (c'0' <= p[i] <= c'9' or c'a' <= p[i] <= c'f'):
+                    break
+            else:
+                return True
+    return False
+
+
 cdef bint forbids_rename(Conn* origin, Message* m, bytes subject) except -1:
     """Whether a message must not get this subject: see ``is_forbidden_rename``."""
-    cdef bint is_restricted = origin != NULL and origin.capabilities & RESTRICTED
+    cdef bint is_restricted = is_from_restricted(origin, m)
     if is_restricted or is_labelled(m.subject, m.slen) or is_labelled(subject, <int>len(subject)):
         old = m.subject[:m.slen]
         return old != subject and is_forbidden_rename(old, subject, is_restricted)
@@ -143,7 +161,8 @@ cdef object judge(Conn* conn, Message* m, const char* written, int wlen):
         conn.allowed_replies != NULL and m.subject[0] != c'$'
         and (<AllowedReplies>conn.allowed_replies).allowed(<bytes>m.subject[:m.slen])
     )
-    if is_response:
+    # The reply subject of an MQTT client does not show other servers that it is restricted.
+    if is_response or conn.capabilities & MQTT:
         m.gateway_flags |= ON_BEHALF
     spend(conn.core, (len(self.allowed) + len(self.denied)) >> 2)
     if (

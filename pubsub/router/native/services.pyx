@@ -31,6 +31,7 @@ from pubsub.router.native.output cimport monotonic, release_block
 from pubsub.router.native.pending_requests cimport abandon, add_pending, pop_pending
 from pubsub.router.native.prefixes cimport import_reply
 from pubsub.router.native.random_choice cimport random_word
+from pubsub.router.native.restrictions cimport is_from_restricted
 from pubsub.router.native.text cimport starts_with
 from pubsub.router.native.types cimport (
     ANSWERS, ENCODED_ACK, ON_BEHALF, PARSED, SUPERCLUSTER, Account, Block, Conn, Core, Message, Sub,
@@ -222,7 +223,8 @@ cdef int send_request(
     request.answer = False
     request.any_queue = True
     request.gateway_flags = m.gateway_flags & ENCODED_ACK
-    if is_on_behalf(origin, m):
+    # The new reply subject no longer shows that the user is restricted.
+    if is_on_behalf(origin, m) or is_from_restricted(origin, m):
         request.gateway_flags |= ON_BEHALF
     if subject is not None:
         request.subject = subject

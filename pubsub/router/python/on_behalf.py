@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 from pubsub.router.on_behalf import is_api_request, is_control, is_own_request, with_mark
 from pubsub.router.python.message import Message
 from pubsub.router.python.prefixes import gateway_prefix_of
-from pubsub.router.restrictions import is_forbidden_rename
+from pubsub.router.restrictions import is_forbidden_rename, namespace_of
 from pubsub.values.links import COUNTED
 
 if TYPE_CHECKING:
     from pubsub.router.python.account import Account
     from pubsub.router.python.state import Link, Router
 
-__all__ = ["drops_forged_reply", "drops_renamed", "is_on_behalf", "marked"]
+__all__ = ["drops_forged_reply", "drops_renamed", "is_from_restricted", "is_on_behalf", "marked"]
 
 
 def _bare(subject: bytes) -> bytes:
@@ -47,6 +47,11 @@ def is_on_behalf(publisher: Link | None, message: Message, payload: bytes) -> bo
     return not is_control(message.subject)
 
 
+def is_from_restricted(publisher: Link | None, message: Message) -> bool:
+    """Whether a message is from a restricted user of this server, or a request of one elsewhere."""
+    return bool((publisher is not None and publisher.restriction) or namespace_of(message.reply))
+
+
 def marked(message: Message, payload: bytes) -> tuple[Message, bytes]:
     """A message for another server, with the mark if that server would take it for a request.
 
@@ -76,10 +81,9 @@ def drops_renamed(
     subject: bytes,
 ) -> bool:
     """Whether a message is dropped instead of getting ``subject`` from an import or a mapping."""
-    is_restricted = publisher is not None and publisher.restriction is not None
     if not is_control(subject) or not (
         is_on_behalf(publisher, message, payload)
-        or is_forbidden_rename(message.subject, subject, is_restricted)
+        or is_forbidden_rename(message.subject, subject, is_from_restricted(publisher, message))
     ):
         return False
     router.long_lines.report_request(home.name, message.subject, subject, router.monotonic())

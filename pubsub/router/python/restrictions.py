@@ -26,11 +26,11 @@ def judge(
 ) -> _Verdict:
     """Return the result of ``IRestriction.admit``."""
     subject, replies = message.subject, link.allowed_replies
-    message.on_behalf = replies is not None and subject[:1] != b"$" and replies.allow(subject)
+    is_response = replies is not None and subject[:1] != b"$" and replies.allow(subject)
+    # The reply subject of an MQTT client does not show other servers that it is restricted.
+    message.on_behalf = is_response or link.mqtt is not None
     headers = payload[: message.header_size]
-    return restriction.admit(
-        link.handler, written, subject, message.reply, headers, message.on_behalf
-    )
+    return restriction.admit(link.handler, written, subject, message.reply, headers, is_response)
 
 
 def confine(

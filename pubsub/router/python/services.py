@@ -33,7 +33,7 @@ from pubsub.router.python.index import CONSENSUS
 from pubsub.router.python.mapping import Mapping
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import continued_trace, untraced, without_trace
-from pubsub.router.python.on_behalf import drops_renamed, is_on_behalf
+from pubsub.router.python.on_behalf import drops_renamed, is_from_restricted, is_on_behalf
 from pubsub.router.python.pending_requests import abandon, add_pending, pop_pending
 from pubsub.router.python.prefixes import imported_reply
 from pubsub.router.python.reach import MAX_HOPS
@@ -120,6 +120,8 @@ class ImportedService(Forwarder):
             )
         request = message.through_import(subject, reply, route.export)
         request.on_behalf = is_on_behalf(publisher, message, payload)
+        # The new reply subject no longer shows that the user is restricted.
+        request.on_behalf |= is_from_restricted(publisher, message)
         if not message.via:
             # The first import is that of the requester: later ones must not disclose more.
             request.share = route.share
