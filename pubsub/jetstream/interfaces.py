@@ -176,6 +176,7 @@ class IStreamAccount(Interface):
     namesakes = Attribute("Namesakes: whether other domains may have consumers of the same names")
     subscribers = Attribute("Subscribers: tells those of consumers from catch-all subscriptions")
     limits = Attribute("JetStreamLimits")
+    denied = Attribute("int: the requests that grants have denied")
     slices = Attribute("Slices: runs long work in steps")
     server_limits = Attribute("ServerLimits")
     max_pending = Attribute("int: the unsent bytes above which this server disconnects a client")
