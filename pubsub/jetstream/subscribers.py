@@ -41,7 +41,10 @@ def is_catch_all(pattern: bytes) -> bool:
     subjects that begin with ``$``."""
     first, _, rest = pattern.partition(b".")
     if first.startswith(_INBOXES):
-        return rest.partition(b".")[0] in _WILDCARDS
+        second, _, rest = rest.partition(b".")
+        # The router has put ``_INBOX.<id>.`` before the inboxes of a user with grants.
+        inner = rest.split(b".", 2)[:2]
+        return second in _WILDCARDS or (inner[0] == b"_INBOX" and inner[-1] in _WILDCARDS)
     return first in _WILDCARDS or (first[:1] == b"$" and has_wildcard(rest))
 
 

@@ -108,6 +108,11 @@ def test_users_of_the_configuration_and_of_plugins(shop):
     shop.refuses(user="ann.x", password="secret")
 
 
+def test_a_subscription_to_all_own_inboxes_starts_no_consumer(shop):
+    shop.start().nats("ann", "_INBOX.>")
+    check_separate(shop, {"user": "ann", "password": "secret"})
+
+
 def test_users_of_a_callout(shop):
     key = Key("A")
     callout = f"auth_callout {{ issuer: {key.public}, auth_users: [admin, ann] }}"

@@ -25,6 +25,7 @@ _SUBJECTS = [
     ("d.x", "*.x", "d.x"),
     ("_INBOX.a", "_INBOX.*", "_INBOX.a"),
     ("_INBOX.a.b", "_INBOX.>", "_INBOX.a.*"),
+    ("_INBOX.id._INBOX.a.b", "_INBOX.id._INBOX.>", "_INBOX.id._INBOX.a.*"),
     ("$D.a.b", "$D.a.*", "$D.a.b"),
 ]
 Subscribe = Callable[[str, int], None]
