@@ -293,7 +293,8 @@ class RegisteredClient(Connection):
             self.context.clock.callLater(0, self._report_withheld, self.link.account, ack)
 
     def _report_withheld(self, account: str, ack: bytes) -> None:
-        self.context.router.publish(account, ack, b"", b"", WITHHELD)
+        subject, headers = self.restriction.label_report(ack) if self.restriction else (ack, b"")
+        self.context.router.publish(account, subject, b"", headers, WITHHELD)
         self.context.router.flush()
 
     def _check_subscriptions(self) -> None:

@@ -95,6 +95,10 @@ class Restriction:
             self._deny(sender, written, reply, denied)
             return False
 
+    def label_report(self, ack: bytes) -> tuple[bytes, bytes]:
+        """Return the subject and headers for what the server tells a consumer about this user."""
+        return label(self.grants, ack, b"", b"")
+
     def refuse(self, sender: Any, subject: bytes, reply: bytes, reason: str) -> None:
         """Report a message that the router has refused (IRestriction)."""
         self._deny(sender, subject, reply, NotGranted(reason))

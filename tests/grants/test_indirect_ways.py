@@ -49,7 +49,7 @@ def test_consume_grant_does_not_open_an_own_consumer_of_that_name():
     pull = "$JS.API.CONSUMER.MSG.NEXT.S.mine"
     ack = owner.send(pull)[0].reply
     assert [each.headers[0][:12] for each in worker.send(pull)] == ["NATS/1.0 403"]
-    for body in (b"", b"+NXT", b"+TERM"):
+    for body in (b"", b"+NXT", b"+TERM", b"-WITHHELD"):
         assert [each.headers[0][:12] for each in worker.send(ack, body)] == ["NATS/1.0 503"]
         world.client().publish(ack.encode(), body)
     world.advance()
@@ -203,3 +203,20 @@ def test_wildcard_subscription_neither_shows_nor_takes_deliveries(group):
         assert {each.subject for got in seen for each in got} == {"S.b.1"}
         assert not [each for got in seen for each in got if each.reply.startswith("$JS")]
         assert len(pushed) == 20
+
+
+@needs_engine
+def test_the_owners_server_reports_what_a_deny_list_withholds():
+    with Cluster(3, start=False) as cluster:
+        denying = """{user: d, password: secret, permissions {
+            streams { S { read: "S.a.>" } }, subscribe { allow: "S.>", deny: "S.a.1" }
+        }}, {user: A,"""
+        for each in cluster:
+            _edit(each, r"\{user: A,", denying)
+        _begin(cluster)
+        client = cluster.client(cluster.others(cluster.leader_of())[0], "d")
+        client.listen("S.>")
+        pushed = client.listen("_INBOX.d")
+        client.consumer("own", deliver_subject="_INBOX.d", max_ack_pending=1)
+        cluster.advance(1)
+        assert _payloads(pushed) == [b"S.a.2"]

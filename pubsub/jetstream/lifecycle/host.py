@@ -34,7 +34,6 @@ from pubsub.router.internal import Entrance
 from pubsub.router.restrictions import namespace_of
 from pubsub.router.subjects import is_subset, overlaps
 from pubsub.steps import complete, for_each
-from pubsub.values.jetstream import WITHHELD
 from pubsub.values.links import TURN
 from pubsub.wire.headers import get_header
 
@@ -455,17 +454,13 @@ class HostedStream:
             sids[self._inbox.subscribe(subject, partial(_flow_control, consumer))] = subject
         return sids
 
-    def _unlabelled(self, consumer: Consumer, message: InternalMessage) -> Steps[None] | None:
+    def _unlabelled(self, consumer: Consumer, message: InternalMessage) -> None:
         """Refuse a pull or an acknowledgement for an own consumer. Those of its owner have a label,
         and another user may have a consume grant for the same name."""
-        if message.payload == WITHHELD and message.subject.startswith(consumer.answers.acks):
-            # The owner's server reports this, and the message stays pending.
-            return _acknowledge(consumer, message)
         self.stream.context.account.denied += 1
         if message.reply:
             denied = NotGranted(f"consumer {consumer.name} is a user's own, not a shared one")
             self._client.publish(message.reply, b"", headers=refusal(message.subject, denied)[0])
-        return None
 
     def _pull(self, consumer: Consumer, message: InternalMessage, is_followed: bool) -> bool:
         level = get_header(message.headers, REQUIRED_API_LEVEL) if message.headers else None
