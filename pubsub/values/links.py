@@ -68,6 +68,8 @@ SERVER = 32
 SUPERCLUSTER = 64
 #: The client speaks MQTT. No kind has this bit: ``IMqttRouter.mqtt_link`` adds it.
 MQTT = 128
+#: Reserved: the compiled router sets this for the links of restricted users.
+RESTRICTED = 256
 
 #: The longest subject in caches, which count only entries. An MQTT topic can be 50 times as long.
 LONGEST_CACHED = 4096

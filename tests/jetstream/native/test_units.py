@@ -109,4 +109,5 @@ def test_numbers_are_those_of_python() -> None:
     found = _numbers("intake")
     assert found.pop("MAX_SUBJECT") == 2**16 - 1
     del found["AHEAD"], found["REMEMBERED"], found["TOGETHER"], found["KEPT"], found["REPLACED"]
+    del found["COUNTERS"], found["SHORT_TTL"]
     assert found == {"LARGEST": headers.LARGEST, "MAX_HEADERS": headers.MAX_HEADERS}
