@@ -31,6 +31,7 @@ QUICK = (
     "cluster/routes/test_propagation.py",
     "declared/test_streams.py",
     "embedding/test_objects.py",
+    "grants/test_templates.py",
     "hooks/test_chain.py",
     "http_gateway/test_calls.py",
     "jetstream/backups/test_formats.py",

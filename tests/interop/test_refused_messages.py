@@ -121,7 +121,7 @@ def test_empty_subject_in_multi_last_matches_nothing(login, patterns, first):
 
 def test_recipe_of_the_manual_limits_a_user_to_one_filter(start, tmp_path):
     page = (Path(__file__).parents[2] / "docs/howto/security/permissions.rst").read_text()
-    recipe = page.partition(":class: config")[2].partition("Its clients")[0]
+    recipe = page.partition("Its clients")[0].rpartition(":class: config")[2]
     users = recipe.replace("users: [", "users: [{user: all, password: s3cr3t}, ")
 
     async def read(url):

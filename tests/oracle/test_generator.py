@@ -44,6 +44,7 @@ _BODIES = {
 }
 #: what no generated message contains, by reason
 _NOT_SENT = {
+    "the server sets it for a user with grants": "_NarrowedGet.patterns _NarrowedGet.require",
     "the action ``restore`` sends what the server has answered to a snapshot request": (
         "_RestoreRequest.config _RestoreRequest.state"
     ),

@@ -46,8 +46,6 @@ cdef enum:
     AHEAD = 16
     # The number of ordinary messages after which the clock is read.
     TOGETHER = 256
-    # the maximum number of subjects of which the conversion or the interest is remembered
-    REMEMBERED = 100000
     # the maximum size of a buffer that each stream keeps
     KEPT = 65536
     # The most messages that an ordinary rollup replaces. A bucket keeps at most 64 for a key.
@@ -57,6 +55,8 @@ cdef enum:
     # A TTL of up to this many characters is parsed in microseconds.
     SHORT_TTL = 12
 
+# the maximum number of subjects of which the conversion or the interest is remembered
+REMEMBERED = 100_000
 # Any increment of ``Wishes`` can be added to a total up to this one without an overflow.
 cdef int64_t LARGEST_TOTAL = 8_000_000_000_000_000_000
 cdef bytes ROLLUP_END = b"Nats-Rollup: sub\r\n\r\n"

@@ -122,7 +122,9 @@ SPELLINGS = {
 }
 WITHOUT_ROW = {
     "makes a kind of login": "users user password nkey account jwt issuer issuer_key subject"
-    " issuer_account audience public_key signing_keys long_keys authorization proxy_key auth_data",
+    " issuer_account audience public_key signing_keys long_keys authorization proxy_key auth_data"
+    " login_kind login_issuer",
+    "is a grant, which tests/grants covers for each login and protocol": "objects",
     "restricts nothing": "name name_tag tags id version description info_url token buckets"
     " msg_trace trace cluster_traffic is_user_unverified",
     "decides whether a JWT is valid, whoever connects": "wildcard_exports strict unverified"

@@ -165,7 +165,12 @@ def test_all_servers_reach_what_is_created(cluster: Cluster, waits: bool) -> Non
 
 
 @pytest.mark.slow
-def test_a_burst_of_creations_is_answered_however_long_it_takes(cluster: Cluster) -> None:
+def test_a_burst_of_creations_is_answered_however_long_it_takes(
+    request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # With fewer at a time, a small burst outlasts the time limit of a request.
+    monkeypatch.setattr("pubsub.jetstream.replicas.assignments._CREATIONS", 8)
+    cluster: Cluster = request.getfixturevalue("cluster")
     cluster.network.latency = 0.1
     sent = [ask(cluster.client(), f"STREAM.CREATE.S{n}", config(f"S{n}")) for n in range(40)]
     began = cluster.scheduler.now

@@ -108,6 +108,6 @@ def test_numbers_are_those_of_python() -> None:
         assert getattr(batches, f"_{name}") == value
     found = _numbers("intake")
     assert found.pop("MAX_SUBJECT") == 2**16 - 1
-    del found["AHEAD"], found["REMEMBERED"], found["TOGETHER"], found["KEPT"], found["REPLACED"]
+    del found["AHEAD"], found["TOGETHER"], found["KEPT"], found["REPLACED"]
     del found["COUNTERS"], found["SHORT_TTL"]
     assert found == {"LARGEST": headers.LARGEST, "MAX_HEADERS": headers.MAX_HEADERS}

@@ -362,19 +362,19 @@ def test_dead_letter_has_its_reason_and_is_sent_again_once(page: Page, app: Appl
 
 
 def test_tables_show_retries_dead_letters_and_a_full_stream(page: Page, app: Application) -> None:
-    app.stream("FULL", "a", "b", max_msgs=2, discard="new")
+    app.stream("STUCK", "a", "b", max_msgs=2, discard="new")
     metadata = {"pubsub.retry_delays": "1h", "pubsub.dead_letter_subject": "nowhere"}
-    app(app.js.add_consumer("FULL", durable_name="c", metadata=metadata))
+    app(app.js.add_consumer("STUCK", durable_name="c", metadata=metadata))
     for answer in b"-NAK", b"+TERM":
-        job = app(app.client.request("$JS.API.CONSUMER.MSG.NEXT.FULL.c", old_style=True))
+        job = app(app.client.request("$JS.API.CONSUMER.MSG.NEXT.STUCK.c", old_style=True))
         app(app.client.request(job.reply, answer))
-    page.go("streams", search="FULL")
+    page.go("streams", search="STUCK")
     page.shows("tr.alarm", "Full (max_msgs), rejects publishes")
-    page.go("consumers", account="SHOP", stream="FULL")
+    page.go("consumers", account="SHOP", stream="STUCK")
     page.shows("tr.alarm", "0 · 1 lost")
-    page.go("consumer", stream="FULL", consumer="c")
+    page.go("consumer", stream="STUCK", consumer="c")
     page.shows("main", "Waiting for a retry")
-    app(app.js.delete_stream("FULL"))
+    app(app.js.delete_stream("STUCK"))
 
 
 def test_dead_letter_is_sent_only_to_its_stream(page: Page, app: Application) -> None:

@@ -132,7 +132,7 @@ def test_stopped_dashboard_has_no_timers(busy: FakeServer, dashboard: Dashboard)
 
 def test_library_is_the_documented_version() -> None:
     found = (STATIC / "uplot" / "uPlot.iife.min.js").read_text()
-    text = (ROOT / "docs" / "topics" / "dashboard.rst").read_text()
+    text = (ROOT / "CONTRIBUTING.md").read_text()
     (version,) = re.findall(r"npm pack uplot@(\S+)", text)
     assert f"(v{version})" in found
 

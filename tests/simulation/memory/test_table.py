@@ -69,6 +69,7 @@ def _run(row: Row, size: int = 3, storage: str = "memory") -> None:
             cluster.patch.setattr(rollover, "SMALLEST_SEGMENT", 1024)
         if COMPILED:
             cluster.patch.setattr("pubsub.mqtt.native.runs.CACHED", 4)
+            cluster.patch.setattr("pubsub.jetstream.native.intake.REMEMBERED", 4)
         if size == 1:
             cluster["n1"].config = cluster["n1"].config.replace("cluster {", "# cluster {")
         app = App(cluster, storage)
