@@ -468,7 +468,7 @@ _DISTRIBUTIONS = {
     "prometheus_client": "prometheus-client",
 }
 #: optional packages, whose absence the server reports
-_EXTRAS = {"argon2", "botocore", "opentelemetry", "psycopg"}
+_EXTRAS = {"argon2", "botocore", "jwt", "opentelemetry", "psycopg"}
 #: required only by pubsub.testing, whose users already have them
 _FROM_THE_USER = {"pytest", "pytest_twisted"}
 _WITHOUT = {"pubsub", "pytest_txpubsub"} | _EXTRAS | _FROM_THE_USER

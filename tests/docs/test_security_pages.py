@@ -88,8 +88,12 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Sites]:
 def test_page_is_reachable_and_complete(name: str) -> None:
     page = Page(name)
     assert page.path in reachable()
-    assert any(EXAMPLES in path.parents for path in page.includes())
-    assert page.blocks("client")
+    if name == "oidc":
+        # Its client is a web page, which tests/auth/oidc/test_shop.py runs.
+        assert {path.name for path in page.includes()} >= {"server.conf", "shop.js"}
+    else:
+        assert any(EXAMPLES in path.parents for path in page.includes())
+        assert page.blocks("client")
     for path in re.findall(r"``(pubsub/\S+?)``", page.text):
         assert (ROOT / path).exists(), path
 
