@@ -162,7 +162,7 @@ class StoppedServer:
             raise StoreFailed("the catalog and the membership are damaged: use another server")
         catalog, position = Catalog(), None
         if snapshot is None:
-            self._log.notes.append("it is damaged or missing, so only the stores name the streams")
+            self._log.notes.append("it is damaged or missing, and will be rebuilt from the stores")
         else:
             complete(catalog.fill(snapshot.numbers, snapshot.records))
             position = self._complete(catalog, snapshot)

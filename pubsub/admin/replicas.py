@@ -87,11 +87,13 @@ class StoppedLog:
         log = self._log
         logged = log.recovered.get(group) if log is not None else None
         if log is None or logged is None:
-            self.notes.append("the Raft log has nothing of it, so the last changes may be missing")
+            self.notes.append(
+                "the Raft log has no entries for it, so recent changes may be missing"
+            )
             return
         terms = dict([logged.base, *((each.index, each.term) for each in logged.entries)])
         if terms.get(position.index) != position.term:
-            self.notes.append("the Raft log does not continue it, so later changes may be missing")
+            self.notes.append("the Raft log lacks its position, so later changes may be missing")
             return
         for entry in logged.entries[position.index - logged.base[0] :]:
             try:

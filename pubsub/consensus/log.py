@@ -561,7 +561,9 @@ class RaftLog:
         try:
             copy.body = self._reader.read(stored, wait=wait)
         except LogFailed as error:
-            self._log.error("The Raft log has lost an entry: {text}", text=str(error))
+            self._log.error(
+                "The Raft log has lost an entry: {text}. Check the disk", text=str(error)
+            )
         self._queue.append((form.COPY, group, copy))
         self._queued += 1
         stored.forget(self._queued)

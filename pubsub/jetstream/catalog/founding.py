@@ -89,12 +89,13 @@ _ISOLATED = (
 )
 _IMPORTED = (
     "JetStream waits for {count} more of {size} servers: this one has imported replicas, and the "
-    "others may have later messages. Import their stores, too, and start them. To go on without "
-    "them, remove {path} and restart this server"
+    "others may have later messages. Import their stores, too, and start them. To continue "
+    "without those messages, remove {path} and restart this server"
 )
 _UNKNOWN = (
-    "JetStream waits for the catalog of its cluster. If no server has that any more, or no "
-    "majority can return, request $JS.API.META.RESCUE in the system account"
+    "JetStream waits for the catalog of its cluster. Start the other servers. If the catalog or a "
+    "majority of servers is permanently lost, request $JS.API.META.RESCUE in the system account "
+    "(nats server cluster rescue), which can discard catalog changes"
 )
 _WAITING = (
     "JetStream waits to form a cluster: {reason}. Each server of routes and gateways has to be "

@@ -101,8 +101,8 @@ class ReplicaHealth:
                 row = health.CATCHING_UP
         # not after a restart: /healthz would fail on all servers, and for ever
         elif store is not None and replica.recovery.has_lost and (lost := store.lost):
-            text = f"no replica has {len(lost)} of its messages, which its info lists; "
-            text += "restart this server to acknowledge that"
+            text = f"no replica has {len(lost)} of its messages; stream info lists them as lost. "
+            text += "Republish them from a backup, and restart this server to clear this error"
         elif self.leaderless >= NO_QUORUM and (missing := lag.missing_servers(replica)):
             row, names = health.STREAM_UNAVAILABLE, ", ".join(missing)
             text = f"group node unhealthy: its group has no leader, and waits for {names}"

@@ -87,7 +87,7 @@ class Room:
             if handed < _AT_ONCE and (successor := self._successor(replica, share)):
                 handed += 1
                 name = replica.server_name(successor)
-                replica.health.log(f"it is handed over to {name}, as this server has no room")
+                replica.health.log(f"it is handed over to {name}: this server is out of storage")
                 replica.step_down(successor)
 
     def problems(self) -> list[StoreProblem]:
@@ -102,8 +102,8 @@ class Room:
     def _describe(self, storage: str) -> str:
         return (
             f"JetStream has {self._usage.stored[storage]} bytes, above max_{storage}_store of "
-            f"{self._usage.most[storage]}. The server takes no new messages, but its replicas go "
-            "on storing those of their leaders: raise the limit, or move streams to other servers"
+            f"{self._usage.most[storage]}. The server rejects new messages, but its followers "
+            "keep replicating: raise the limit, or move streams to other servers"
         )
 
     def _successor(self, replica: Replica, share: float) -> int:

@@ -170,7 +170,8 @@ class IdRecords:
         except ValueError as error:
             if self._stream.may_log():
                 self._log.warn(
-                    "Stream {stream}: cannot read the ids of some removed messages: {error}",
+                    "Stream {stream}: cannot read the ids of some removed messages: {error}. "
+                    "Their duplicates may be accepted; check the disk",
                     stream=self._stream.config.name,
                     error=error,
                 )

@@ -305,8 +305,8 @@ class MessageIds:
         elif not self._incomplete:
             self._incomplete = True
             self._log.warn(
-                "Stream {stream}: the disk is full, so a restart forgets the ids of the messages "
-                "that are removed until there is space again",
+                "Stream {stream}: the disk is full, so the ids of removed messages are not saved; "
+                "their duplicates may be accepted after a restart. Free disk space",
                 stream=self._stream.config.name,
             )
 

@@ -76,7 +76,11 @@ def recover(state: SessionStore) -> Steps[None]:
 def _report_loss(store: IStreamStore, seq: int, error: StoreFailed) -> None:
     if is_unavailable(store, seq):
         raise error
-    _log.error("A record of an MQTT session is lost: {error}", error=str(error))
+    _log.error(
+        "A record of an MQTT session is lost: {error}. The session may lose subscriptions or "
+        "messages, or receive duplicates; check the disk",
+        error=str(error),
+    )
 
 
 def _malformed(seq: int, error: Exception) -> StoreFailed:

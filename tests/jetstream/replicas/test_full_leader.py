@@ -59,7 +59,7 @@ def test_it_hands_over_and_leads_again_only_when_it_has_room(
         for _ in range(4):
             assert client.request("STREAM.LEADER.STEPDOWN.S")["success"]
             assert cluster.leader_of() not in full
-        assert len(logged(cluster, "this server has no room")) == 1
+        assert len(logged(cluster, "this server is out of storage")) == 1
         for machine in full:
             machine.disk.capacity += 2**30
         cluster.advance(3)

@@ -71,7 +71,7 @@ class Fault(Enum):
     # the directory of a stream
     STREAM_MISSING = (
         Decision.KEEP_CLOSED,
-        "{path} is missing; restore it, or give up the stream with pubsub-admin repair",
+        "{path} is missing; restore it, or drop the stream with pubsub-admin repair",
     )
     STREAM_UNREADABLE = Decision.KEEP_CLOSED, "cannot recover {path}: {detail}"
     STREAM_WITHOUT_ENTRIES = (

@@ -29,6 +29,10 @@ DIRECTORY = "{directory}"
 #: The number of streams in one step: half a millisecond.
 _TOGETHER = 100
 _FROM_PEERS = "this replica needs a copy from the other ones"
+_ACCEPT_LOSS = (
+    "to accept the loss, stop the server and run pubsub-admin repair, "
+    "or discard all older messages too: purge the stream up to"
+)
 
 
 def _synced_end(log: StreamLog) -> int:
@@ -170,7 +174,7 @@ class OpenStreams:
         for stream in self._damaged.values():
             losses = stream.losses
             if losses.text:
-                advice = "acknowledge this with pubsub-admin repair, or purge the stream up to"
+                advice = _ACCEPT_LOSS
                 advice = _FROM_PEERS if stream.group else f"{advice} {losses.last_seq + 1}"
                 text = f"{losses.text} (lost: {len(losses.lost)}); {advice}"
                 yield StoreProblem(text, stream.account, stream.name)

@@ -358,7 +358,7 @@ class Reserve:
         elif not self._loans and refused == self._refused:
             if error is not None:
                 # nothing says that the disk is full, and the streams report their own errors
-                text = "cannot set space aside in {path}: {error}"
+                text = "cannot reserve space in {path} for recovery from a full disk: {error}"
                 self._log.warn(text, path=self._directory, error=error.strerror)
             if self._file.size >= self._wanted:
                 self._held = self._wanted_held

@@ -122,7 +122,7 @@ class Startup:
             self._findings.add(Fault.JOURNAL_DAMAGED, path)
             text = Finding(Fault.JOURNAL_DAMAGED, path).text
             self._reports.problems[path] = StoreProblem(
-                f"{text}; acknowledge this with pubsub-admin repair"
+                f"{text}; to accept the loss, stop the server and run pubsub-admin repair"
             )
         return replayed
 

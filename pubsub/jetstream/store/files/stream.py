@@ -649,7 +649,7 @@ class FileStream(ReadableStream):
             try:
                 yield self._group.insist(_cut_unsynced, log, unsynced)
             except OSError as error:
-                text = "cannot cut {path}, so the next start may find rejected changes: {error}"
+                text = "cannot truncate {path}, so a restart may apply rejected changes: {error}"
                 self._log.error(text, path=log.directory, error=error)
 
     def _before_first_sync(self) -> Contents:
