@@ -140,10 +140,11 @@ def _verdict(loaded: Loaded, path: str) -> str:
     :raises ConfigError: a warning is about a mistake, which nats-server's ``-t`` rejects, too.
     """
     # imported here, because a server without a file does not need them
+    from pubsub.config.blocks.authorization.grants import CAUTIONS
     from pubsub.config.differences import differences
     from pubsub.config.lexer import INVISIBLE
 
-    if not all(warning.endswith((ONLY_TUNES, INVISIBLE)) for warning in loaded.warnings):
+    if not all(warning.endswith((ONLY_TUNES, INVISIBLE, *CAUTIONS)) for warning in loaded.warnings):
         raise ConfigError("\n".join(loaded.warnings))
     valid = f"{PROGRAM}: configuration file {path} is valid ({loaded.options.config_digest})"
     return "".join(f"{line}\n" for line in (*loaded.warnings, *differences(loaded.options), valid))

@@ -19,6 +19,7 @@ from pubsub.values.accounts import AccountOptions
 from pubsub.values.identity import Identity, Permissions
 from pubsub.values.templates import TemplateValues
 from tests.auth.jwt.test_templates import ACCOUNT, USER
+from tests.config.test_differences import warnings
 
 OWN = "$GRANT.READ.S.{{name()}}.>"
 
@@ -82,14 +83,29 @@ def test_the_command_reads_claims(admin, tmp_path, claims, code, text):
         ('buckets { "a.b" { read: a } }', "bucket name"),
         ("buckets { b { consume: a } }", "a bucket has read and write"),
         ("objects { o { read: a } }", "whole object store"),
-        ('publish: "{{user()}}"', "unknown template function"),
-        ('publish: "{{name()}"', "incomplete placeholder"),
+        ('objects { o: read }, publish { deny: "{{user()}}" }', "unknown template function"),
+        ('publish: "$GRANT.READ.S.{{user()}}"', "unknown template function"),
+        ('publish: ["{{name()}}", "{{name()}"]', "incomplete placeholder"),
         ('streams { "{{claim(x)}}" { read: a } }', "only in an oidc block"),
     ],
 )
 def test_mistakes_in_the_configuration_name_their_line(admin, permissions, error):
     code, output = admin(with_user(permissions), "ann")
     assert (code, error in output, "server.conf:1" in output) == (1, True, True), output
+
+
+@pytest.mark.parametrize("subject", ["a.{{b}}", "a.{{name()}", "{{"])
+def test_braces_stay_literal_in_a_block_of_an_earlier_release(admin, subject):
+    config = with_user(f'publish: "{subject}"')
+    assert f"publish    {subject}\n" in admin(config, "ann")[1]
+    assert ["braces are literal" in each for each in warnings(config)] == [True]
+
+
+@pytest.mark.parametrize("grant", ["objects { o: read }", ""])
+@pytest.mark.parametrize(("subject", "is_wide"), [(">", 1), ("*.a", 1), ("* q", 1), ("a.>", 0)])
+def test_a_subscription_that_undoes_grants_gets_a_warning(grant, subject, is_wide):
+    found = warnings(with_user(f'subscribe: "{subject}", {grant}'))
+    assert sum("not limited by grants" in each for each in found) == bool(grant and is_wide)
 
 
 @pytest.mark.parametrize("entry", ["objects { o: read }", 'import: "{{name()}}"'])

@@ -11,10 +11,18 @@ from collections.abc import Callable, Iterator
 from pubsub.config.reading import Problems, entries, map_of
 from pubsub.config.row import Option
 from pubsub.config.tokens import Token
-from pubsub.config.values import invalid
+from pubsub.config.values import Warn, invalid
+from pubsub.values.identity import Permissions
 from pubsub.values.templates import PLACEHOLDER, Placeholder
 
-__all__ = ["GRANT_BLOCKS", "check_placeholders", "read_grants", "sample_of"]
+__all__ = [
+    "CAUTIONS",
+    "GRANT_BLOCKS",
+    "check_placeholders",
+    "check_subscriptions",
+    "read_grants",
+    "sample_of",
+]
 
 #: the blocks, each with an example of an entry
 GRANT_BLOCKS = {
@@ -22,6 +30,14 @@ GRANT_BLOCKS = {
     "buckets": 'settings { read: ">" }',
     "objects": "manuals: read",
 }
+
+_LITERAL = "has no known placeholder, so its braces are literal"
+_BEYOND_GRANTS = (
+    "is not limited by grants: it shows what others publish, and the stored messages that they "
+    "fetch with a custom inbox prefix; begin it with a literal token"
+)
+#: The ends of the warnings with which a file is still valid.
+CAUTIONS = (_LITERAL, _BEYOND_GRANTS)
 
 _NAME = re.compile(r"[^\s.*>/\\]+")
 _BUCKET = re.compile(r"[\w-]+", re.ASCII)
@@ -32,14 +48,29 @@ def sample_of(text: str) -> str:
     return PLACEHOLDER.sub("x", text)
 
 
-def check_placeholders(token: Token, *, claims: bool) -> bool:
+def check_subscriptions(permissions: Permissions, token: Token, warn: Warn) -> None:
+    """Warn about the subscribe permissions that show a restricted user everybody's messages."""
+    if any(each.startswith("$GRANT.") for each in permissions.publish_allow or ()):
+        for subject in permissions.subscribe_allow or ():
+            if re.match(r"[*>]([.\s]|$)", subject):
+                warn(token, f'subscribe "{subject}" {_BEYOND_GRANTS}')
+
+
+def check_placeholders(token: Token, warn: Warn, *, claims: bool) -> bool:
     """Return whether a permissions block has placeholders.
 
     :param claims: whether its users have claims.
     :raises ConfigError: one of them can have no value.
     """
+    texts = [*_texts(token)]
+    if not claims and not any(_is_extension(text, place) for text, place in texts):
+        # nats-server and earlier releases accept such a block, in which braces are plain text.
+        for text, place in texts:
+            if "{{" in text:
+                warn(place, f'"{text}" {_LITERAL}')
+        return False
     found = False
-    for text, place in _texts(token):
+    for text, place in texts:
         for match in PLACEHOLDER.finditer(text):
             found, placeholder = True, Placeholder.parse(match[1])
             if placeholder is None:
@@ -56,6 +87,13 @@ def check_placeholders(token: Token, *, claims: bool) -> bool:
         if "{{" in sample_of(text):
             raise invalid(f'"{text}" has an incomplete placeholder', place)
     return found
+
+
+def _is_extension(text: str, place: Token) -> bool:
+    """Whether a key or a value is a grant, or has a placeholder with a known function."""
+    if isinstance(place.value, dict) and text.lower() in GRANT_BLOCKS:
+        return True
+    return text.startswith("$GRANT.") or any(map(Placeholder.parse, PLACEHOLDER.findall(text)))
 
 
 def _texts(token: Token) -> Iterator[tuple[str, Token]]:

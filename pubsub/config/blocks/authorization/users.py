@@ -13,6 +13,7 @@ from functools import partial
 from pubsub.config.blocks.authorization.grants import (
     GRANT_BLOCKS,
     check_placeholders,
+    check_subscriptions,
     read_grants,
     sample_of,
 )
@@ -121,7 +122,7 @@ def read_permissions(path: str, token: Token, warn: Warn, *, claims: bool = Fals
     problems = Problems()
     permissions = Permissions()
     with problems.caught():
-        permissions = Permissions(is_template=check_placeholders(token, claims=claims))
+        permissions = Permissions(is_template=check_placeholders(token, warn, claims=claims))
     grants: list[str] = []
     for row, _, element in entries(path, token, problems, _UNKNOWN_PERMISSION):
         with problems.caught():
@@ -139,6 +140,7 @@ def read_permissions(path: str, token: Token, warn: Warn, *, claims: bool = Fals
     if grants:
         allow = (*(permissions.publish_allow or ()), *grants)
         permissions = replace(permissions, publish_allow=allow)
+    check_subscriptions(permissions, token, warn)
     if permissions.responses is not None and permissions.publish_allow is None:
         # with allow_responses but without publish, the user may publish nothing else
         permissions = replace(permissions, publish_allow=())
