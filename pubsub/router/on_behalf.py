@@ -16,6 +16,8 @@ a reply subject, and an import replaces that of flow control or a backup. Such a
 header ``Sent-On-Behalf`` when it leaves for another server. Unlike a mark in the reply subject, a
 header needs no import, and survives the imports of servers that do not know it.
 
+An import also marks the JetStream request of a restricted user, whose reply subject it replaces.
+
 ``native/on_behalf.pxd`` is the compiled twin.
 """
 
@@ -23,7 +25,7 @@ from __future__ import annotations
 
 import re
 
-__all__ = ["is_api_request", "is_control", "is_own_request", "with_mark"]
+__all__ = ["is_api_request", "is_control", "is_marked", "is_own_request", "with_mark"]
 
 _CONTROL = re.compile(
     rb"\$JS\.(?:(ACK|FC|SNAPSHOT|EVENT)|API|[^.]+\.API)(?:\.|\Z)|\$SYS\.REQ\.",
@@ -55,8 +57,13 @@ def is_own_request(reply: bytes, headers: bytes) -> bool:
         bool(reply)
         and not reply.startswith(b"$JS.")
         and b"\nDead-Letter-Stream:" not in headers
-        and b"\nSent-On-Behalf:" not in headers
+        and not is_marked(headers)
     )
+
+
+def is_marked(headers: bytes) -> bool:
+    """Whether a header block has the mark of :func:`with_mark`."""
+    return b"\nSent-On-Behalf:" in headers
 
 
 def with_mark(headers: bytes) -> bytes:

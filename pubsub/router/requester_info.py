@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable
 
 from pubsub.gojson import go_json
+from pubsub.router.on_behalf import is_marked, with_mark
 from pubsub.wire.headers import get_header
 
 __all__ = ["describe_requester", "read_requester", "with_reply", "with_requester_info"]
@@ -20,7 +21,7 @@ _BLANK_LINES = (b"\n\r\n", b"\n\n")
 #: to set this header itself.
 _NAME = b"nats-request-info"
 _SAME = re.compile(rb"\s*nats-request-info\s*:", re.IGNORECASE)
-#: A requester that sends this name more often loses all its headers. Each takes a microsecond.
+#: A requester that sends this name more often loses its own headers. Each takes a microsecond.
 _MOST = 100
 #: The longest description that is read: room for a large JWT, and a millisecond to parse.
 _LONGEST = 65536
@@ -104,7 +105,7 @@ def _without_info(block: bytes) -> bytes:
     if at < 0:
         return block
     if names.count(_NAME, at) > _MOST:
-        return b""
+        return with_mark(b"") if is_marked(block) else b""
     while at >= 0:
         line = block.rfind(b"\n", 0, at) + 1
         end = block.find(b"\n", at) + 1 or len(block)

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
 from pubsub.grants.rights import Grants
-from pubsub.interfaces import PeerKind, ServiceRoute
+from pubsub.interfaces import Identity, PeerKind, ServiceRoute
+from pubsub.router.on_behalf import is_marked
+from pubsub.router.requester_info import with_requester_info
 from tests.client.test_restriction import pub, site, user  # noqa: F401 (a fixture)
 from tests.consensus.kit import needs_engine
 from tests.grants.shop import ALLOW, User, shop
@@ -34,6 +38,18 @@ def test_another_server_does_not_rename_a_message_into_a_request(site, way, inbo
     leaf = router.attach(Recorder("", []), PeerKind.LEAF, 99, "$G")
     leaf.feed(b"LMSG %b %b_INBOX.r 0\r\n\r\n" % (subject, inbox))
     assert len(seen) == (not inbox)
+
+
+@pytest.mark.parametrize(
+    "headers", [b"", b"A: " + b"nats-request-info" * 100], ids=["none", "lost"]
+)
+@pytest.mark.parametrize("identity", [user(), Identity("admin")], ids=["restricted", "other"])
+def test_imports_on_two_servers_still_show_a_restricted_user(site, identity, headers):  # noqa: F811
+    site.router.set_service_imports("$G", [ServiceRoute(b"$JS.API.>", "B")])
+    seen = site.watch(b"$JS.>", "B")
+    site.login(identity).send(pub(b"$JS.API.DIRECT.GET.KV_b.$KV.b.a.1", b"_INBOX.r", headers) * 3)
+    marks = [is_marked(with_requester_info(each[2], b"{}")) for each in seen]
+    assert marks == [identity.user == "a"] * 3
 
 
 def test_repeated_line_gets_one_prefix(site):  # noqa: F811
@@ -120,14 +136,25 @@ def test_body_does_not_widen_a_get_of_one_subject():
 def test_mirror_with_a_transform_does_not_answer_for_its_origin():
     with Cluster(3, start=False) as cluster:
         _turn_off(cluster["n3"])
+        importer = """I {
+          imports: [{service: {account: A, subject: "$JS.API.>"}}]
+          users: [{user: i, password: secret, permissions { streams { S { read: "S.a.>" } } }}]
+        }
+        A { exports: [{service: "$JS.API.>", response_type: stream}], """
+        for each in cluster:
+            _edit(each, r"A \{ ", importer)
         admin = _begin(cluster, num_replicas=1)
         mirror = {"name": "S", "subject_transforms": [{"src": "S.b.>", "dest": "S.a.>"}]}
         admin.stream("M", subjects=[], mirror=mirror, mirror_direct=True, num_replicas=1)
         cluster.advance(3)
-        for name, expected in (("A", {b"S.a.1", b"S.b.1"}), ("a", {b"S.a.1"})):
+        for name, expected in (("A", {b"S.a.1", b"S.b.1"}), ("a", {b"S.a.1"}), ("i", {b"S.a.1"})):
             clients = [cluster.client(each, name) for each in cluster] * 10
             found = {each.send("$JS.API.DIRECT.GET.S.S.a.1")[0].payload for each in clients}
             assert found == expected
+        for each in cluster:
+            get = partial(cluster.client(each, "i").request, "STREAM.MSG.GET.S")
+            assert get({"seq": 1})["error"]["code"] == 403
+            assert get({"seq": 2})["message"]["subject"] == "S.a.1"
 
 
 @needs_engine

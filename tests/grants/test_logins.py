@@ -17,7 +17,7 @@ from tests.http_gateway.caller import GATEWAY
 from tests.http_gateway.conftest import lab  # noqa: F401
 from tests.monitor.dashboard.page import Application
 from tests.mqtt.device import Device, LastWill, text
-from tests.patience import PATIENCE
+from tests.patience import PATIENCE, wait_for
 from tests.server.auth_nsc import (
     ACCOUNT_LIMITS,
     USER_LIMITS,
@@ -210,6 +210,17 @@ def test_mqtt_changes_nothing_outside_the_grants(shop):
     # this property does not become a header
     assert ann.publish("$KV/carts/ann/2", properties=rollup) == 0
     assert shop.admin.messages("KV_carts") == 3
+
+
+@pytest.mark.parametrize("qos", [0, 1])
+def test_a_mapping_makes_no_request_of_an_mqtt_message(shop, qos):
+    shop.start(CONFIG + 'mappings { purge: "$JS.API.STREAM.PURGE.KV_carts" }')
+    wide = shop.device("wide")
+    wide.publish("purge", b"{}", qos=qos)
+    assert wide.publish("$KV/carts/wide/1") == 0
+    assert shop.admin.messages("KV_carts") == 3
+    shop.device("admin").publish("purge", b"{}", qos=qos)
+    wait_for(lambda: shop.admin.messages("KV_carts") == 0)
 
 
 def test_mqtt_shows_nothing_outside_the_permissions(shop):

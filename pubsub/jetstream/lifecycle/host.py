@@ -31,6 +31,7 @@ from pubsub.jetstream.streams.config import WORK_QUEUE
 from pubsub.jetstream.streams.direct import DirectGet, GetRequest, get_subjects, queue_group
 from pubsub.jetstream.streams.headers import REQUIRED_API_LEVEL, read_number
 from pubsub.router.internal import Entrance
+from pubsub.router.on_behalf import is_marked
 from pubsub.router.restrictions import namespace_of
 from pubsub.router.subjects import is_subset, overlaps
 from pubsub.steps import complete, for_each
@@ -308,7 +309,8 @@ class HostedStream:
 
     def _get_for_origin(self, start: int, message: InternalMessage) -> None:
         mirror, reply = self.stream.config.mirror, message.reply
-        if mirror is not None and mirror.subject_transforms and namespace_of(reply):
+        renames = mirror is not None and mirror.subject_transforms
+        if renames and (namespace_of(reply) or is_marked(message.headers)):
             # Grants name the subjects of the origin, which can be those of other messages here.
             subject, headers = label_get(message.subject, reply)
             self._client.publish(subject, message.payload, reply, headers)

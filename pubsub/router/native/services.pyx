@@ -14,6 +14,7 @@ from cpython.ref cimport PyObject
 from libc.stdint cimport uint64_t
 from libc.string cimport memcmp
 
+from pubsub.router.on_behalf import with_mark
 from pubsub.router.requester_info import describe_requester, with_reply, with_requester_info
 from pubsub.wire.traces import disable_trace
 
@@ -224,7 +225,8 @@ cdef int send_request(
     request.any_queue = True
     request.gateway_flags = m.gateway_flags & ENCODED_ACK
     # The new reply subject no longer shows that the user is restricted.
-    if is_on_behalf(origin, m) or is_from_restricted(origin, m):
+    cdef bint is_restricted = is_from_restricted(origin, m)
+    if is_restricted or is_on_behalf(origin, m):
         request.gateway_flags |= ON_BEHALF
     if subject is not None:
         request.subject = subject
@@ -246,7 +248,12 @@ cdef int send_request(
         if info and m.rlen:
             info = with_own_reply(info, importer, m, &request)
     try:
-        if info:
+        if info and is_restricted and m.rlen and starts_with(
+            request.subject, request.slen, b"$JS.", 4
+        ):
+            headers = with_requester_info(<bytes>m.payload[:max(m.hdr, 0)], info)
+            block = replace_headers(&request, with_mark(headers), digits)
+        elif info:
             block = add_requester_info(&request, info, digits)
         delivered = match_and_deliver(core, service.account, origin, &request)
     finally:

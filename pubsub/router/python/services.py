@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING, Any
 from twisted.logger import Logger
 
 from pubsub.interfaces import ResponseType, ServiceRoute
+from pubsub.router.on_behalf import with_mark
 from pubsub.router.python.account import PendingRequest
 from pubsub.router.python.backlog import match_and_deliver
 from pubsub.router.python.index import CONSENSUS
@@ -121,7 +122,8 @@ class ImportedService(Forwarder):
         request = message.through_import(subject, reply, route.export)
         request.on_behalf = is_on_behalf(publisher, message, payload)
         # The new reply subject no longer shows that the user is restricted.
-        request.on_behalf |= is_from_restricted(publisher, message)
+        is_restricted = is_from_restricted(publisher, message)
+        request.on_behalf |= is_restricted
         if not message.via:
             # The first import is that of the requester: later ones must not disclose more.
             request.share = route.share
@@ -130,7 +132,8 @@ class ImportedService(Forwarder):
         if publisher is not None and publisher.capabilities & PARSED:
             service = self.home.name if message.via else ""
             own = _own_reply(self.home, message)
-            request, payload = _add_requester_info(publisher, request, payload, service, own)
+            marks = is_restricted and bool(reply) and subject.startswith(b"$JS.")
+            request, payload = _add_requester_info(publisher, request, payload, service, own, marks)
         delivered = match_and_deliver(router, exporter, publisher, request, payload)
         if not delivered or only:
             abandon(exporter, reply, "no responders")
@@ -225,11 +228,12 @@ def _needs_reply(message: Message, payload: bytes, own: bytes) -> bool:
 
 
 def _add_requester_info(
-    publisher: Link, message: Message, payload: bytes, service: str, own: bytes
+    publisher: Link, message: Message, payload: bytes, service: str, own: bytes, marks: bool
 ) -> tuple[Message, bytes]:
     """Add the header about the requester; ``service``: the account that forwards, or ``""``.
 
     :param own: the requester's reply subject.
+    :param marks: whether to add the header of ``with_mark``, too.
     """
     info = publisher.request_info(message.share, message.located, service)
     if not info:
@@ -238,6 +242,8 @@ def _add_requester_info(
         info = with_reply(info, own)
     cut = message.header_size
     headers, body = with_requester_info(payload[:cut], info), payload[cut:]
+    if marks:
+        headers = with_mark(headers)
     changed = Message.of(message.subject, message.reply, headers, body)
     changed.copy_path_of(message)
     return changed, headers + body
