@@ -245,6 +245,12 @@ ISSUER_UNAVAILABLE = _row(
     "The keys of an OIDC issuer cannot be fetched. Logins use the cached keys, if there are any.",
     "Restore the identity provider, or correct the URL or the certificate that the error names.",
 )
+GRANTS_UNSUPPORTED = _row(
+    "grants_unsupported",
+    (),
+    "In the last minute, another server has ignored the JetStream requests of users with grants.",
+    "Run pubsub 0.4 or later there, and allow $JS.API.STREAM.GRANTED.> on the links to it.",
+)
 LOG_BEHIND = _row(
     "log_behind",
     (),

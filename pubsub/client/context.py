@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 from random import Random
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
@@ -33,6 +33,9 @@ from pubsub.interfaces import (
 )
 from pubsub.steps import Slices
 from pubsub.wire.info import InfoRenderer
+
+if TYPE_CHECKING:
+    from pubsub.client.grant_probes import GrantProbe
 
 __all__ = ["ClientContext", "link_options"]
 
@@ -127,6 +130,8 @@ class ClientContext:
     #: the log of errors and events that clients cause
     faults: RateLimitedLog = field(init=False)
     registry: Registry = field(init=False)
+    #: by account, for those whose restricted users have used the JetStream of other servers
+    grant_probes: dict[str, GrantProbe] = field(init=False, default_factory=dict)
 
     def __post_init__(self) -> None:
         if self.accounts is None:

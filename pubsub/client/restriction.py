@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from zope.interface import implementer
 
 from pubsub.auth.permissions import subjects_of
+from pubsub.client.grant_probes import GrantProbe
 from pubsub.errors import GrantViolation
 from pubsub.grants.batches import with_own_batch_id
 from pubsub.grants.labels import label
@@ -90,6 +91,8 @@ class Restriction:
             # The label would replace Nats-Trace-Only, and another server would carry it out.
             if b"Nats-Trace-Dest" in headers:
                 raise NotGranted("no grant allows a trace of this request")
+            if reply:
+                _watch(sender, subject, self.inbox + reply)
             return label(self.grants, subject, reply and self.inbox + reply, headers)
         except NotGranted as denied:
             self._deny(sender, written, reply, denied)
@@ -119,6 +122,18 @@ class Restriction:
             # It may be a request to a service, whose client expects the usual error.
             client.fault(fault)
         client.context.router.publish(link.account, self.inbox + reply, b"", headers, payload)
+
+
+def _watch(client: RegisteredClient, subject: bytes, reply: bytes) -> None:
+    """Keep a labelled request from timing out, unless this server's own JetStream answers it."""
+    context, name = client.context, client.identity.account
+    # A leaf node can leave all requests to its hub.
+    is_local = context.options.jetstream.enabled and not context.options.leafnodes.remotes
+    if is_local and context.accounts.jetstream_limits(name) is not None:
+        return
+    if name not in context.grant_probes:
+        context.grant_probes[name] = GrantProbe(context, name)
+    context.grant_probes[name].watch(subject, reply)
 
 
 shared_restriction = lru_cache(maxsize=4096)(Restriction)

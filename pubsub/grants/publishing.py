@@ -12,10 +12,21 @@ from pubsub.grants.rights import CONSUME, READ, WRITE, Grants, NotGranted, bucke
 from pubsub.router.subjects import is_valid
 from pubsub.wire.headers import build_headers, get_header
 
-__all__ = ["CODE", "ERR_CODE", "HEADERS", "Need", "check_headers", "needs_label", "refusal"]
+__all__ = [
+    "CODE",
+    "ERR_CODE",
+    "HEADERS",
+    "Need",
+    "check_headers",
+    "needs_label",
+    "refusal",
+    "unsupported",
+]
 
 #: The codes of a denial. The second is that of "bad request": clients know none for permissions.
 CODE, ERR_CODE = 403, 10003
+#: The code of "JetStream system temporarily unavailable".
+_UNAVAILABLE = 10008
 
 
 class Need(enum.Enum):
@@ -158,8 +169,20 @@ def refusal(subject: bytes, denied: NotGranted) -> tuple[bytes, bytes]:
     if rule in RELAYED:
         # Clients take any answer but "no responders" for the confirmation of an acknowledgement.
         return build_headers((), 503 if rule is Rule.ACK else CODE, str(denied).encode()), b""
-    error = {"code": CODE, "err_code": ERR_CODE, "description": str(denied)}
-    return b"", json.dumps({"error": error}, separators=(",", ":")).encode()
+    return b"", _error(CODE, ERR_CODE, str(denied))
+
+
+def unsupported(subject: bytes) -> tuple[bytes, bytes]:
+    """The same for a request that only servers without grants have received."""
+    text = "the JetStream server does not serve users with grants"
+    if classify(subject).rule in RELAYED:
+        return build_headers((), 503, text.encode()), b""
+    return b"", _error(503, _UNAVAILABLE, text)
+
+
+def _error(code: int, err_code: int, description: str) -> bytes:
+    error = {"code": code, "err_code": err_code, "description": description}
+    return json.dumps({"error": error}, separators=(",", ":")).encode()
 
 
 def _bucket_of(subject: bytes) -> bytes:

@@ -127,6 +127,9 @@ class Clients(ServerPart):
             yield health.NOT_ACCEPTING.problem("no file descriptors are left for new connections")
         if count := self._context.reauthentication.overdue():
             yield health.LOGINS_UNCHECKED.problem(f"{count} logins could not be checked again")
+        for probe in self._context.grant_probes.values():
+            if text := probe.problem:
+                yield health.GRANTS_UNSUPPORTED.problem(text)
 
     def in_process_factory(self) -> ClientFactory:
         """Create the factory for clients inside this process.

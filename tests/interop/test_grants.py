@@ -227,16 +227,13 @@ def test_server_without_grants_carries_out_no_request(holder, release, request, 
                 assert "error" not in answer
             assert (state()["messages"], state()["consumer_count"]) == (0, 1)
             return
-        user.subscribe("_INBOX.answers")
         for subject, body in REQUESTS.items():
-            user.publish(f"$JS.API.{subject}", json.dumps(body).encode(), "_INBOX.answers")
-        # An old server may stay silent. These take the same way, so they arrive after any answer.
-        for _ in range(2):
-            user.socket.sendall(b"PING\r\n")
-            while (line := user.line()) != b"PONG\r\n":
-                assert line
-                assert not line.startswith(b"{") or "error" in json.loads(line)
-            assert state() == before
+            answer = user.request(f"$JS.API.{subject}", body)
+            if subject.startswith(("DIRECT", "CONSUMER.MSG")):
+                assert not answer
+            else:
+                assert "does not serve users with grants" in answer["error"]["description"]
+        assert state() == before
 
 
 @needs_engine
