@@ -256,7 +256,7 @@ def fill_shop(app: Application) -> None:
     """Store orders with a dead letter, keys and an object."""
     app(app.js.add_stream(name="ORDERS", subjects=["orders.>"]))
     app(app.js.add_stream(name="FAILED", subjects=["failed.>"]))
-    metadata = {"pubsub.dead_letter_subject": "failed.orders"}
+    metadata = {"pubsub.dead_letter_subject": "failed.orders", "pubsub.retry_delays": "10s,1m"}
     app(app.js.add_consumer("ORDERS", durable_name="shipping", metadata=metadata, ack_wait=10))
     for number in range(120):
         order = b'{"order":%d,"total":24.90}' % (1234567890123456670 + number)
@@ -301,10 +301,14 @@ def contents() -> None:
         for second in range(60):
             for _ in range(14 if second < 25 else 3):
                 app(app.js.publish("orders.new"))
-            for job in app(worker.fetch(9))[1:]:
+            failed, *done = app(worker.fetch(9))
+            app(failed.nak())
+            for job in done:
                 app(job.ack())
             time.sleep(1)
         picture("consumer-dark", "dark", 1180, 620)
+        page.go("consumers", account="SHOP", stream="ORDERS")
+        picture("consumers-light", "light", 1180, 300)
 
 
 if __name__ == "__main__":
