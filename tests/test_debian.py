@@ -19,8 +19,9 @@ from pathlib import Path
 import pytest
 
 from tests.docs.terminal import need
+from tests.docs.test_examples import BLOCKS
 from tests.test_install import run
-from tests.test_packaging import ENGINE, ROOT, copy_tree
+from tests.test_packaging import ENGINE, copy_tree
 
 pytestmark = [pytest.mark.slow, pytest.mark.time_limit(2400)]
 
@@ -33,6 +34,19 @@ ENTER = f"""
 mount --rbind /proc "$1/proc"; mount --rbind /dev "$1/dev"; mount --bind "$2" "$1/home"
 exec chroot --userspec={NOBODY} --groups= "$1" sh -ec "$3"
 """
+
+
+def _example(page: str, word: str) -> str:
+    blocks = (each for each in BLOCKS if each.language == "python" and str(each).startswith(page))
+    (text,) = (each.text for each in blocks if word in each.text)
+    return text
+
+
+#: CI collects this file, so it notices a missing example although it does not run the tests.
+EXAMPLES = {
+    "hook.py": _example("docs/howto/embed.rst", "eggs"),
+    "test_failover.py": _example("README.md", "pubsub_cluster"),
+}
 
 
 @dataclass
@@ -92,7 +106,7 @@ class Debian:
         return tree
 
     def project(self, name: str, installer: Installer, *, is_small: bool) -> str:
-        """Create a project with the examples of the README; return the requirement of pubsub."""
+        """Create a project with the examples; return the requirement of pubsub."""
         source = self.source(f"{name}-source", is_small=is_small).name
         commit = self.shell(
             source,
@@ -100,8 +114,7 @@ class Debian:
             "git -c user.name=a -c user.email=a@example.com commit -qm all; git rev-parse HEAD",
         )
         self.shell(name, installer.create)
-        examples = re.findall(r"```python\n(.*?)```", (ROOT / "README.md").read_text(), re.S)
-        for file, text in zip(("hook.py", "test_failover.py"), examples, strict=True):
+        for file, text in EXAMPLES.items():
             (self.home / name / file).write_text(text)
         # pip caches the wheel only if the URL names a commit.
         return f"'txpubsub @ git+file://localhost/home/{source}@{commit.strip()}'"
@@ -138,7 +151,7 @@ def test_toolchain_with_another_checksum_is_refused(debian: Debian) -> None:
 
 
 @pytest.mark.parametrize("name", INSTALLERS)
-def test_examples_of_the_readme_work(debian: Debian, name: str) -> None:
+def test_documented_examples_work(debian: Debian, name: str) -> None:
     tool, folder = INSTALLERS[name], f"readme-{name}"
     requirement = debian.project(folder, tool, is_small=False)
     debian.shell(folder, f"{tool.add} {requirement} pytest-asyncio")
