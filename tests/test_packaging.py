@@ -222,6 +222,32 @@ def test_editable_install_compiles_only_changed_modules(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+def test_c_is_reused_until_a_source_or_cython_changes(tmp_path: Path) -> None:
+    tree = _tiny(tmp_path)
+    # less to pack
+    for path in tree.glob("pubsub/*/**/*.py"):
+        path.unlink()
+    source = tree / "pubsub/router/native/tiny.pyx"
+    translated = tree / "build/cython/pubsub/router/native/tiny.c"
+    source.write_text(f"cimport libc.stdint\n{source.read_text()}")
+
+    def translates() -> bool:
+        # older than the declarations of Cython, as in a new environment
+        os.utime(translated, (1e9, 1e9))
+        assert _compiled(_build("wheel", tree, "yes"))
+        return translated.stat().st_mtime > 1e9
+
+    _build("wheel", tree, "yes")
+    for path in tree.glob("pubsub/*/native/*"):
+        os.utime(path, (9e8, 9e8))
+    assert not translates()
+    translated.write_text(translated.read_text().replace("by Cython ", "by Cython 0.", 1))
+    assert translates()
+    source.with_suffix(".pxd").touch()
+    assert translates()
+
+
+@pytest.mark.slow
 def test_outdated_module_is_not_packed_when_the_compiler_is_gone(tmp_path: Path) -> None:
     tree = _tiny(tmp_path)
     assert _compiled(_build("wheel", tree, "maybe")) != []
