@@ -121,7 +121,7 @@ class Accounts:
         self.refused_by_list = 0
         self.global_jetstream = True
         self.default_domains: dict[str, str] = {}
-        self._passes_jetstream = False
+        self.passes_jetstream = False
         self._router = router
         self._clock = clock
         self._wall = wall
@@ -180,13 +180,13 @@ class Accounts:
 
     def pass_on_jetstream(self, enabled: bool) -> None:
         """Pass requests to JetStream's API on to other servers from now on, or no longer."""
-        if enabled != self._passes_jetstream:
-            self._passes_jetstream = enabled
+        if enabled != self.passes_jetstream:
+            self.passes_jetstream = enabled
             for name in list(self._options):
                 self._plan_again(name)
 
     def _passes_api(self, options: AccountOptions) -> bool:
-        return self._passes_jetstream and self._granted(options) is not None
+        return self.passes_jetstream and self._granted(options) is not None
 
     def imported_services(self, name: str) -> Sequence[bytes]:
         """Return the subjects in the account on which it imports services of other accounts."""

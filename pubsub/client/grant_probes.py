@@ -15,10 +15,12 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
+from pubsub.connection.request_info import brief_info
 from pubsub.grants.labels import label
 from pubsub.grants.publishing import unsupported
 from pubsub.grants.rights import Grants
 from pubsub.router.internal import InternalClient
+from pubsub.router.requester_info import with_requester_info
 
 if TYPE_CHECKING:
     from pubsub.client.context import ClientContext
@@ -74,14 +76,16 @@ class GrantProbe:
         labelled, plain = inbox + b"labelled", inbox + b"plain"
         client.subscribe(inbox + b"*", lambda message: answered.add(message.subject))
         subject, headers = label(_NOBODY, _INFO, labelled, b"")
+        # In the system account, only this names the account. Imports add it for clients alone.
+        described = partial(with_requester_info, info=brief_info(self._account, 0.0))
         mapped = partial(context.accounts.mapped, self._account)
         for _ in range(_MOST_STEPS):
             # Only a request that follows the plain answer cannot have been lost in an outage.
             is_last = plain in answered
-            if not client.publish(mapped(subject), b"", labelled, headers):
+            if not client.publish(mapped(subject), b"", labelled, described(headers)):
                 # The users have got "no responders".
                 break
-            client.publish(mapped(_INFO), b"", plain)
+            client.publish(mapped(_INFO), b"", plain, described(b""))
             yield True
             if labelled in answered:
                 self._confirmed_until = context.clock.seconds() + _CONFIRMED

@@ -129,6 +129,8 @@ def _watch(client: RegisteredClient, subject: bytes, reply: bytes) -> None:
     context, name = client.context, client.identity.account
     # A leaf node can leave all requests to its hub.
     is_local = context.options.jetstream.enabled and not context.options.leafnodes.remotes
+    # So does a server whose JetStream stays off beside that of nats-server.
+    is_local = is_local and not context.accounts.passes_jetstream
     if is_local and context.accounts.jetstream_limits(name) is not None:
         return
     if name not in context.grant_probes:

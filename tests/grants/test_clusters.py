@@ -119,6 +119,19 @@ def test_cluster_with_an_earlier_release_rejects_labelled_requests(monkeypatch):
             assert "until all servers are upgraded" in error["description"]
 
 
+@pytest.mark.parametrize("knows_grants", [True, False])
+def test_server_without_jetstream_probes_its_cluster(monkeypatch, knows_grants):
+    if not knows_grants:
+        find = routing.find_row
+        monkeypatch.setattr(routing, "find_row", lambda s: None if b"GRANTED" in s else find(s))
+    with Cluster(3, start=False) as cluster:
+        _turn_off(cluster["n3"])
+        _begin(cluster, num_replicas=1)
+        answers = cluster.client("n3", "a").begin("$JS.API.STREAM.INFO.S")
+        cluster.advance(2)
+        assert [b"does not serve" in each.payload for each in answers] == [not knows_grants]
+
+
 def test_wildcard_in_a_subject_does_not_pass_for_a_granted_token():
     with Cluster(2, start=False) as cluster:
         for each in cluster:

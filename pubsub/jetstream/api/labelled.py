@@ -78,6 +78,9 @@ def _relay(request: ApiRequest, has_waited: bool = False) -> Steps[Any]:
     assert restriction is not None, "only labelled subjects have this row"
     subject, reply = original_subject(request.message.subject), request.message.reply
     if reply and request.outlet is not account.client:
+        if request.describe_requester().get("svc"):
+            # The inbox is in the importing account, which no answer from here would reach.
+            raise NotGranted("through an import, this needs JetStream on the user's server")
         # The system account would return only one answer, and no ack subject.
         reply = get_header(request.headers, REPLY) or b""
         if not (reply.startswith(restriction.grants.inbox) and is_publishable(reply)):
