@@ -38,7 +38,7 @@ from pubsub.errors import (
     go_quote,
     quoted,
 )
-from pubsub.grants.logins import permissions_fault
+from pubsub.grants.logins import permissions_fault, wide_subscription
 from pubsub.grants.rights import is_restricted
 from pubsub.interfaces import ANONYMOUS, GLOBAL_ACCOUNT, IAccountMember, Identity, Permissions
 from pubsub.router.subjects import has_wildcard
@@ -158,6 +158,15 @@ class RegisteredClient(Connection):
         # imported here, because most servers have no user with grants
         from pubsub.client.restriction import shared_restriction
 
+        # The check of the configuration sees neither other sources of users nor the sum of roles.
+        warned = self.table.warned_accounts
+        if identity.account not in warned and (wide := wide_subscription(permissions)):
+            warned.add(identity.account)
+            self.log(
+                LogLevel.warn,
+                f"User {quoted(identity.user)} may subscribe to {quoted(wide)}, which is not "
+                "limited by grants: begin that permission with a literal token",
+            )
         # The account refuses a login that has grants but no owner.
         login = identity.account, *(identity.owner or ())
         return shared_restriction(permissions, login, self.connection_type in _MQTT)

@@ -67,6 +67,8 @@ class Registry(ConnectionTable["ClientProtocol"]):
 
     def __init__(self, context: ServerContext, max_closed: int) -> None:
         super().__init__(context)
+        #: the accounts for which the log has named a restricted user's wide subscribe permission
+        self.warned_accounts: set[str] = set()
         #: stored without subscriptions; see :meth:`closed_connections`
         self.closed: deque[ClosedConnection] = deque(maxlen=max(0, max_closed))
         #: subscriptions and their size in bytes by connection id, the earliest closed first

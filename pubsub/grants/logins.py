@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING
 
 from pubsub.errors import AuthenticationFailed, UnusablePermissions, quoted
@@ -9,9 +10,9 @@ from pubsub.grants.rights import is_restricted, parse_grant
 
 if TYPE_CHECKING:
     from pubsub.values.accounts import AccountOptions
-    from pubsub.values.identity import Identity
+    from pubsub.values.identity import Identity, Permissions
 
-__all__ = ["permissions_fault"]
+__all__ = ["permissions_fault", "wide_subscription"]
 
 
 def permissions_fault(
@@ -21,6 +22,12 @@ def permissions_fault(
     if reason := _reason(identity, account):
         return UnusablePermissions(f"user {quoted(identity.user[:256])}: {reason}")
     return None
+
+
+def wide_subscription(permissions: Permissions) -> str:
+    """Return a subscribe permission that can match any custom inbox prefix, or ``""``."""
+    allowed = permissions.subscribe_allow or ()
+    return next((each for each in allowed if re.match(r"[*>]([.\s]|$)", each)), "")
 
 
 def _reason(identity: Identity, account: AccountOptions | None) -> str:

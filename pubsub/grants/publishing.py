@@ -41,7 +41,8 @@ class Need(enum.Enum):
     SOURCE = enum.auto()
     #: The user may read the whole stream: the error shows a header of the last message.
     WHOLE_STREAM = enum.auto()
-    #: A write grant covers the subject; unless the value is ``sub``, the whole bucket.
+    #: A write grant covers the subject, and the value is ``sub``. ``all`` would also empty the
+    #: streams that source the bucket.
     ROLLUP = enum.auto()
     #: It fires once, since no revocation could stop it, and replaces no message.
     SCHEDULE = enum.auto()
@@ -59,7 +60,7 @@ _NAMES = {
         Nats-Schedule-Next Nats-Schedule-TTL
         Nats-Schedule-Time-Zone Nats-Service-Error Nats-Service-Error-Code
         Pubsub-User Pubsub-Account Pubsub-Client-Id Pubsub-Stream-Extent""",
-    Need.TARGET: b"Nats-Schedule-Target Nats-Scheduler Nats-Trace-Dest",
+    Need.TARGET: b"Nats-Schedule-Target Nats-Trace-Dest",
     Need.SOURCE: b"Nats-Expected-Last-Subject-Sequence-Subject",
     Need.WHOLE_STREAM: b"Nats-Expected-Last-Msg-Id",
     Need.ROLLUP: b"Nats-Rollup",
@@ -67,8 +68,9 @@ _NAMES = {
     Need.OWN_ID: b"Nats-Batch-Id",
     Need.NO_ANSWER: b"Nats-Incr",
     # A schedule would read its source, and roll up its target, after a revocation.
+    # Nats-Scheduler removes a stored schedule, whoever has published that.
     Need.NEVER: b"""
-        Nats-Schedule-Source Nats-Schedule-Rollup
+        Nats-Schedule-Source Nats-Schedule-Rollup Nats-Scheduler
         Nats-Stream Nats-Subject Nats-Sequence Nats-Time-Stamp Nats-Last-Sequence Nats-Num-Pending
         Nats-UpTo-Sequence Nats-Msg-Size Nats-Marker-Reason Nats-Counter-Sources Nats-Stream-Source
         Nats-Stream-Identity Nats-Consumer-Stalled Nats-Last-Consumer Nats-Last-Stream
@@ -82,7 +84,8 @@ HEADERS: Mapping[bytes, Need] = {
     name: need for need, names in _NAMES.items() for name in names.lower().split()
 }
 #: This finds more than any server takes for a header, and each of several with the same name.
-_HEADER = re.compile(rb"(?is)\n((?:nats|pubsub)-[^:\r\n]*):?(?=(.*?)(?:\r\n|\Z))")
+#: A hub with ``stamp_sender`` makes a header of the first line, and of one after a lone CR.
+_HEADER = re.compile(rb"(?is)(?<![^\r\n])((?:nats|pubsub)-[^:\r\n]*):?(?=(.*?)(?:\r\n|\Z))")
 #: Every reader finds the same headers in this, also after an import has removed invalid parts.
 _WELL_FORMED = re.compile(rb"NATS/1\.0\r\n(?:[!-9;-~]+:[^\r\n]*\r\n)*\r\n")
 #: Bounds for the time of a check: the number of such headers, and the bytes of a block with any.
@@ -135,8 +138,8 @@ def check_headers(
             grants.require(READ, stream, value if need is Need.SOURCE else b">")
         elif need is Need.ROLLUP and (bucket := _bucket_of(subject)):
             grants.require_removal(bucket, subject if value == b"sub" else bucket_subjects(bucket))
-            if value != b"sub" and _expected_stream(name, headers) != bucket:
-                raise NotGranted(f"no grant allows {name} outside of a bucket")
+            if value != b"sub":
+                raise NotGranted(f"no grant allows {name} for all keys: purge the bucket")
         elif need is Need.SCHEDULE:
             _check_schedule(value, headers)
         elif need is Need.OWN_ID and not is_mqtt:

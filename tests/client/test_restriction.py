@@ -126,6 +126,13 @@ def test_denied_subscriptions(site, lists, subject):
     assert b"Violation" in site.login(user(**lists)).send(b"SUB %b 2\r\n" % subject)
 
 
+@pytest.mark.parametrize(("subject", "count"), [(">", 1), ("*.a", 1), ("a.>", 0)])
+def test_a_wide_subscribe_permission_gets_one_warning(site, log, subject, count):
+    for name in "ab":
+        site.login(user(name, subscribe_allow=(subject,)))
+    assert sum("not limited by grants" in line for line in log) == count
+
+
 def test_no_responders_arrives_on_the_inbox(site):
     answer = site.login(user()).send(pub(b"$JS.API.INFO", b"_INBOX.r"))
     assert answer.startswith(b"HMSG _INBOX.r 1 ")
@@ -303,6 +310,7 @@ def test_the_compiled_router_allows_exactly_what_the_policy_does(allow, deny):
     peers = [each.login(user(allow=allow, publish_deny=deny)) for each in sites]
     tokens = (b"*", b">", b"", b"1.1", b"a", b"aa", b"hold", b"$JS", b"$MQTT", b"\0", b"\f")
     parts = (b"Nats-Msg-Id", b"nATS-", b"Nats-Rollup: all", b"Pubsub-", b":", b"\n", b"\r\n", b"\0")
+    parts += (b"\r",)
     chance = random.Random(1)
     for _ in range(600):
         row = chance.choice(_DIRECT).split(b".")

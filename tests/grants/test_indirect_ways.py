@@ -10,6 +10,8 @@ from pubsub.grants.rights import Grants
 from pubsub.interfaces import Identity, PeerKind, ServiceRoute
 from pubsub.router.on_behalf import is_marked
 from pubsub.router.requester_info import with_requester_info
+from pubsub.stamps.headers import with_stamps
+from pubsub.wire.headers import get_header
 from tests.client.test_restriction import pub, site, user  # noqa: F401 (a fixture)
 from tests.consensus.kit import needs_engine
 from tests.grants.shop import ALLOW, User, shop
@@ -21,6 +23,7 @@ from tests.simulation.cluster import Cluster
 
 DEAD = "pubsub.dead_letter_subject"
 ONCE = "Nats-Schedule: @at 2020-01-01T00:00:00Z", "Nats-Schedule-Target: S.a.2"
+RENAME = {"src": "S.b.>", "dest": "S.a.>"}
 EMPTY = "Nats-Expected-Last-Subject-Sequence: 0"
 
 
@@ -50,6 +53,16 @@ def test_imports_on_two_servers_still_show_a_restricted_user(site, identity, hea
     site.login(identity).send(pub(b"$JS.API.DIRECT.GET.KV_b.$KV.b.a.1", b"_INBOX.r", headers) * 3)
     marks = [is_marked(with_requester_info(each[2], b"{}")) for each in seen]
     assert marks == [identity.user == "a"] * 3
+
+
+@pytest.mark.parametrize("start", [b"", b"NATS/1.0\r", b"NATS/1.0\r\nPubsub-User: a\r"])
+@pytest.mark.parametrize("name", [b"Nats-Rollup", b"Nats-Msg-Id"])
+def test_header_that_only_the_stamps_of_a_hub_reveal_is_checked(site, start, name):  # noqa: F811
+    block = b"%b%b: all\r\nPubsub-User: a\r\n\r\n" % (start, name)
+    assert (get_header(block, name), get_header(with_stamps(block, b""), name)) == (None, b"all")
+    seen = site.watch(b"$KV.>")
+    site.login(user()).send(b"HPUB $KV.b.a.1 %d %d\r\n%b\r\n" % (len(block), len(block), block))
+    assert len(seen) == (name == b"Nats-Msg-Id")
 
 
 def test_repeated_line_gets_one_prefix(site):  # noqa: F811
@@ -82,6 +95,7 @@ def test_consume_grant_does_not_open_an_own_consumer_of_that_name():
         ("S.a.1", [*ONCE, "Nats-Expected-Last-Subject-Sequence:", EMPTY]),
         ("S.a.1", [*ONCE, EMPTY, "Nats-Expected-Last-Subject-Sequence-Subject: S.a.none"]),
         ("S.a.new", [*ONCE, EMPTY, "Nats-Schedule-Rollup: sub"]),
+        ("S.a.new", ["Nats-Scheduler: S.a.plan", "Nats-Schedule-Next: purge"]),
         # An import removes what follows a blank line.
         ("S.a.new", [*ONCE, "", EMPTY]),
         # These would go on after a revocation.
@@ -102,7 +116,18 @@ def test_grant_for_a_bucket_does_not_apply_to_another_stream_with_its_subjects(h
     own, real = f"{name} KV_C", f"{name} ALL"
     for more in ([], [own], [name, own], [own, real], [real, own], [own.lower(), real]):
         assert "secret" not in str(ann.send("$KV.C.k", b"", header, *more)[0].json["error"])
-    assert ann.send("$KV.B.k", b"", "Nats-Rollup: all", f"{name} KV_B")[0].json["seq"]
+
+
+@pytest.mark.parametrize("kind", ["sub", "all"])
+def test_rollup_removes_nothing_of_others_from_a_stream_that_sources_the_bucket(kind):
+    world = shop()
+    world.stream("ALL", sources=[{"name": "KV_B"}], allow_rollup_hdrs=True)
+    world.publish("ALL.other", b"")
+    ann = User(world, allow=["$GRANT.WRITE.KV_B.>"])
+    (answer,) = ann.send("$KV.B.k", b"", f"Nats-Rollup: {kind}", "Nats-Expected-Stream: KV_B")
+    world.advance(3)
+    assert "message" in world.request("STREAM.MSG.GET.ALL", {"last_by_subj": "ALL.other"})
+    assert ("error" in answer.json) == (kind == "all")
 
 
 def test_dead_letters_end_with_the_permission():
@@ -133,7 +158,15 @@ def test_body_does_not_widen_a_get_of_one_subject():
 
 
 @needs_engine
-def test_mirror_with_a_transform_does_not_answer_for_its_origin():
+@pytest.mark.parametrize(
+    "config",
+    [
+        {"mirror": {"name": "S", "subject_transforms": [RENAME]}},
+        {"mirror": {"name": "S"}, "subject_transform": RENAME},
+    ],
+    ids=["of the mirror", "of the stream"],
+)
+def test_mirror_with_a_transform_does_not_answer_for_its_origin(config):
     with Cluster(3, start=False) as cluster:
         _turn_off(cluster["n3"])
         importer = """I {
@@ -144,8 +177,8 @@ def test_mirror_with_a_transform_does_not_answer_for_its_origin():
         for each in cluster:
             _edit(each, r"A \{ ", importer)
         admin = _begin(cluster, num_replicas=1)
-        mirror = {"name": "S", "subject_transforms": [{"src": "S.b.>", "dest": "S.a.>"}]}
-        admin.stream("M", subjects=[], mirror=mirror, mirror_direct=True, num_replicas=1)
+        admin.publish("S.b.1", b"S.b.1")
+        admin.stream("M", subjects=[], mirror_direct=True, num_replicas=1, **config)
         cluster.advance(3)
         for name, expected in (("A", {b"S.a.1", b"S.b.1"}), ("a", {b"S.a.1"}), ("i", {b"S.a.1"})):
             clients = [cluster.client(each, name) for each in cluster] * 10
@@ -155,6 +188,10 @@ def test_mirror_with_a_transform_does_not_answer_for_its_origin():
             get = partial(cluster.client(each, "i").request, "STREAM.MSG.GET.S")
             assert get({"seq": 1})["error"]["code"] == 403
             assert get({"seq": 2})["message"]["subject"] == "S.a.1"
+            (got,) = cluster.client(each, "i").send("$JS.API.DIRECT.GET.S", b'{"seq":2}')
+            assert (got.payload or got.headers) == (
+                ["NATS/1.0 503"] if each.name == "n3" else b"S.a.1"
+            )
 
 
 @needs_engine

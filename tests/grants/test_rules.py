@@ -101,7 +101,7 @@ def test_denied_request_gets_the_reason(user, api, body, reason):
     [
         ("Nats-New: 1", "no grant allows the header"),
         ("nats-trace-dest: other", "publish to other"),
-        ("Nats-Scheduler: S.b.1", "publish to S.b.1"),
+        ("Nats-Schedule-Target: S.b.1", "publish to S.b.1"),
         ("Nats-Expected-Last-Msg-Id: 1", "Nats-Expected-Stream"),
         ("Nats-Expected-Last-Msg-Id: 1\r\nNats-Expected-Stream: S", "READ.S.>"),
         ("Nats-Batch-Id:\n1", "malformed"),

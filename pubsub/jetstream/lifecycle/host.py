@@ -308,8 +308,8 @@ class HostedStream:
         )
 
     def _get_for_origin(self, start: int, message: InternalMessage) -> None:
-        mirror, reply = self.stream.config.mirror, message.reply
-        renames = mirror is not None and mirror.subject_transforms
+        config, reply = self.stream.config, message.reply
+        renames = config.subject_transform or (config.mirror and config.mirror.subject_transforms)
         if renames and (namespace_of(reply) or is_marked(message.headers)):
             # Grants name the subjects of the origin, which can be those of other messages here.
             subject, headers = label_get(message.subject, reply)

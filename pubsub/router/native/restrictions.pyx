@@ -9,7 +9,7 @@ Except for an ``origin``, each link must have the capability ``RESTRICTED``.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
-from libc.string cimport memchr, memcmp, memcpy
+from libc.string cimport memcmp, memcpy
 
 from pubsub.router.restrictions import HIDDEN, is_forbidden_rename
 
@@ -138,10 +138,6 @@ cdef bint allows_headers(NativeRestriction self, const char* at, int size) noexc
     cdef const char* end = at + size
     cdef int count = 0
     while size <= SHORT_BLOCK and count <= FEW_HEADERS:
-        at = <const char*>memchr(at, c'\n', end - at)
-        if at == NULL:
-            return True
-        at += 1
         if begins(at, end - at, b"nats-") or begins(at, end - at, b"pubsub-"):
             count += 1
             for name in self.plain_headers:
@@ -149,6 +145,13 @@ cdef bint allows_headers(NativeRestriction self, const char* at, int size) noexc
                     break
             else:
                 return False
+        # As in the restriction, CR alone ends a line, too.
+        while at < end and at[0] != c'\r' and at[0] != c'\n':
+            at += 1
+        while at < end and (at[0] == c'\r' or at[0] == c'\n'):
+            at += 1
+        if at == end:
+            return True
     return False
 
 
