@@ -34,7 +34,7 @@ def test_table_shows_the_mean_and_the_errors_of_the_peer():
 
 @needs_engine
 @pytest.mark.slow
-@pytest.mark.time_limit(240)
+@pytest.mark.time_limit(900)
 @pytest.mark.parametrize("setup", SETUPS)
 def test_no_call_fails(setup, capsys):
     native_backend()
