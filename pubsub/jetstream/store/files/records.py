@@ -49,6 +49,7 @@ __all__ = [
     "Record",
     "add_record",
     "make_header",
+    "pack_ranges",
     "parse_header",
     "read_record",
     "undamaged",
@@ -282,7 +283,7 @@ def pack_ranges(seqs: Iterable[int]) -> bytes:
 
 
 if COMPILED and not TYPE_CHECKING:
-    pass
+    from pubsub.jetstream.native.runs import pack_ranges
 
 
 def pack_pairs(ranges: Iterable[tuple[int, int]]) -> bytes:
