@@ -25,6 +25,7 @@ from pubsub.jetstream.consumers.acks import AckKind
 from pubsub.jetstream.consumers.config import ACK_EXPLICIT
 from pubsub.jetstream.consumers.dead_letter_headers import dead_letter_headers
 from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.streams.checks import UNWANTED
 from pubsub.jetstream.streams.fetching import NotCached, is_unavailable, load_now
 from pubsub.store_interfaces import StoreFailed
 from pubsub.wire.long_json import LONG
@@ -71,13 +72,16 @@ class _Outcome(NamedTuple):
 
     #: why the dead letter is not known to be stored; ``""`` if it is
     error: str = ""
-    #: whether no stream was expected to acknowledge it
+    #: whether no stream was expected to store it
     is_streamless: bool = False
 
 
 _STORED = _Outcome()
 _RECEIVED = _Outcome("no stream acknowledges the subject", is_streamless=True)
 _LOST = _Outcome("nothing receives the subject", is_streamless=True)
+_DISCARDED = _Outcome(UNWANTED, is_streamless=True)
+#: A plain subscriber looks the same as a stream of another account or domain that has an outage.
+_UNCONFIRMED = _Outcome(_RECEIVED.error, is_streamless=True)
 
 
 class DeadLetters:
@@ -111,8 +115,10 @@ class DeadLetters:
         self._unstored: dict[int, _Letter] = {}
         self._error = ""
         self._sent = self._lost = 0
-        #: the subject of the last dead letter, if nothing has received that
-        self._lost_on = b""
+        #: the subject and the outcome of the last dead letter that has ended
+        self._last = b"", _STORED
+        #: the subject on which a stream has last stored one
+        self._stored_on = b""
 
     @property
     def _subject(self) -> bytes:
@@ -213,7 +219,7 @@ class DeadLetters:
             config = account.homes.find(name) if hosted is None else hosted.stream.config
             if config is None or not config.no_ack:
                 return _Outcome(f"stream {name} does not answer")
-        return _LOST if is_lost or not self._has_receiver() else _RECEIVED
+        return _LOST if is_lost or not self._has_receiver() else _UNCONFIRMED
 
     def _has_receiver(self) -> bool:
         account = self._stream.account
@@ -233,12 +239,20 @@ class DeadLetters:
     # reporting
 
     def _count(self, outcome: _Outcome) -> None:
-        if outcome is _LOST:
-            self._lost, self._lost_on = self._lost + 1, self._subject
-            subject = self._subject.decode(errors="replace")
+        self._last, subject = (self._subject, outcome), self._subject.decode(errors="replace")
+        is_lost = outcome in (_LOST, _DISCARDED)
+        self._lost, self._sent = self._lost + is_lost, self._sent + (not is_lost)
+        if outcome is _STORED:
+            self._stored_on = self._subject
+        elif outcome is _LOST:
             self._warn(f"is lost: nothing receives {subject}. Create a stream for that subject")
-        else:
-            self._sent, self._lost_on = self._sent + 1, b""
+        elif outcome is _DISCARDED:
+            self._warn(f"is lost on {subject}: {UNWANTED}")
+        elif outcome is _UNCONFIRMED:
+            self._warn(
+                f"may be lost: no answer on {subject}. A subscriber can reply to confirm it; "
+                f"for a stream, set {MOVE} to retry until it is stored"
+            )
 
     def _keep(self, letter: _Letter, error: str) -> None:
         """Remember a failed attempt. The deadline of the message brings the next one."""
@@ -265,14 +279,21 @@ class DeadLetters:
 
     def problem(self) -> str:
         """Why dead letters are not stored at present; ``""`` if nothing is wrong."""
-        if not (self._unstored or self._lost_on) or not self._subject:
+        sent_on, outcome = self._last
+        if (outcome is _STORED and not self._unstored) or not self._subject:
             return ""
         self._prune()
         subject = self._subject.decode(errors="replace")
         if self._unstored:
             return f"dead letters cannot be stored on {subject}: {self._error}"
-        if self._lost_on == self._subject and not self._has_receiver():
+        if sent_on != self._subject:
+            return ""
+        if outcome is _LOST and not self._has_receiver():
             return f"dead letters are lost: nothing receives {subject}"
+        if outcome is _DISCARDED:
+            return f"the last dead letter was lost on {subject}: {UNWANTED}"
+        if outcome is _UNCONFIRMED and sent_on == self._stored_on:
+            return f"the last dead letter may be lost: the stream for {subject} did not answer"
         return ""
 
     def state(self) -> dict[str, Any]:
@@ -303,5 +324,7 @@ def _read_answer(answer: InternalMessage) -> _Outcome:
         return _RECEIVED
     if (error := fields.get("error")) is not None:
         text = error.get("description") if hasattr(error, "get") else None
+        if text == UNWANTED:
+            return _DISCARDED
         return _Outcome(" ".join(str(text or error).split())[:_LONGEST_ERROR] or "an error")
     return _STORED if fields.get("stream") and fields.get("seq") else _RECEIVED

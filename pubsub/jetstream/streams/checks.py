@@ -22,6 +22,7 @@ from pubsub.jetstream.streams.protection import check_rollup
 from pubsub.jetstream.streams.schedules import check_schedule
 from pubsub.jetstream.streams.space import NewMessage
 from pubsub.store_interfaces import StoredMessage, StoreFailed
+from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
     from pubsub.interfaces import IStreamHook
@@ -29,12 +30,22 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.intake import Intake
     from pubsub.jetstream.streams.retention import Retention
 
-__all__ = ["Checks", "Duplicate", "Staging", "check_max_msg_size", "check_sealed"]
+__all__ = [
+    "UNWANTED",
+    "Checks",
+    "Duplicate",
+    "Staging",
+    "check_discarding",
+    "check_max_msg_size",
+    "check_sealed",
+]
 
 #: the instructions in the headers of a message
 _Given = Mapping[bytes, bytes]
 #: The error for messages that a hook refuses. nats-server has no hooks, and so no code for it.
 _REFUSED = Problem(errors.BAD_REQUEST.number, 400, "{}")
+#: The sender of a dead letter, which may run another release, recognizes this error by its text.
+UNWANTED = "the stream has interest retention, and no consumer for the dead letter"
 
 
 class Duplicate(Exception):
@@ -58,6 +69,13 @@ def check_max_msg_size(headers: bytes, payload: bytes, config: StreamConfig) -> 
     """Refuse a message that is too large for its stream."""
     if 0 <= config.max_msg_size < len(headers) + len(payload):
         raise ApiError(errors.STREAM_MESSAGE_EXCEEDS_MAXIMUM)
+
+
+def check_discarding(headers: bytes, given: _Given) -> None:
+    """Refuse a dead letter that no consumer needs, or its sender would take it for stored."""
+    origin = h.MSG_ID in given and get_header(headers, b"Dead-Letter-Stream")
+    if origin and given[h.MSG_ID].startswith(origin + b"."):
+        raise ApiError(errors.STREAM_STORE_FAILED, UNWANTED)
 
 
 def _check_size(subject: bytes, headers: bytes, payload: bytes) -> None:

@@ -22,7 +22,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.status import status
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.answers import Answers
-from pubsub.jetstream.streams.checks import Checks, Duplicate
+from pubsub.jetstream.streams.checks import Checks, Duplicate, check_discarding
 from pubsub.jetstream.streams.commits import ignore
 from pubsub.jetstream.streams.counters import SOURCES
 from pubsub.jetstream.streams.groups import Groups
@@ -479,6 +479,8 @@ class Intake:
         """
         subject = self.destination(subject)
         headers, payload, given, interest = self.checks.published(subject, headers, payload, now)
+        if given and not interest:
+            check_discarding(headers, given)
         seq = self.keep(subject, headers, payload, now, given, interest=interest)
         if self._stream.config.allow_msg_counter and self._compiled and SOURCES not in headers:
             self._compiled.total_stored(subject, seq, self.checks.total.value)

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 from twisted.internet.defer import Deferred
+from twisted.logger import capturedLogs, formatEvent
 
 from pubsub.health import DEAD_LETTERS_BLOCKED, classified
 from pubsub.jetstream.consumers.dead_letter_headers import dead_letter_headers
@@ -210,6 +211,44 @@ def test_only_a_stream_lets_a_job_move(orders: World, receiver: str, answer: byt
     orders.stream("DEAD", "dead.>")
     orders.advance(30)
     assert (stored(orders, "ORDERS"), stored(orders), warnings(orders)) == (0, 1, [])
+
+
+def terminate(world: World) -> str:
+    """Let the next job fail, and add another; return the log."""
+    with capturedLogs() as events:
+        world.send(world.pull(stream="ORDERS")[0].reply, b"+TERM")
+        world.advance(6)
+    world.publish("ORDERS.new")
+    return "".join(map(formatEvent, events))
+
+
+@pytest.mark.parametrize("moves", [False, True])
+def test_interest_stream_discards_no_dead_letter_silently(orders: World, moves: bool) -> None:
+    orders.stream("DEAD", "dead.>", retention="interest")
+    orders.consumer("other", "DEAD", filter_subject="dead.b")
+    orders.consumer(stream="ORDERS", metadata={SUBJECT: "dead.a", MOVE: str(moves).lower()})
+    assert "interest retention" in terminate(orders)
+    assert "interest retention" in warnings(orders)[0]
+    assert (counts(orders), stored(orders, "ORDERS")) == ((0, moves, not moves), 1 + moves)
+    # the message of a client is acknowledged, as by nats-server
+    assert orders.publish("dead.a", b"", "Nats-Msg-Id: 7", "Dead-Letter-Stream: ORDERS")["seq"] == 1
+    orders.consumer(stream="DEAD")
+    orders.advance(30)
+    assert (terminate(orders), warnings(orders), stored(orders)) == ("", [], 1 + moves)
+
+
+@pytest.mark.parametrize("answer", [b"", b'{"stream":"FAR","seq":1}'])
+def test_silence_is_logged_and_is_a_warning_if_a_stream_has_answered_before(
+    orders: World, answer: bytes
+) -> None:
+    """A stream of another account or domain is only a subscription here."""
+    client, replies = orders.client(), [answer]
+    client.subscribe(b"dead.*", lambda it: replies and client.publish(it.reply, replies.pop()))
+    assert terminate(orders) == ""
+    assert "may be lost: no answer on dead.orders" in terminate(orders)
+    assert len(warnings(orders)) == bool(answer)
+    replies.append(answer)
+    assert (terminate(orders), warnings(orders), counts(orders)) == ("", [], (3, 0, 0))
 
 
 @pytest.mark.parametrize("no_ack", [False, True])
