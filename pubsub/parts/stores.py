@@ -17,7 +17,7 @@ from pubsub.jetstream.limits import ServerLimits
 from pubsub.jetstream.other_stores import has_store, other_stores
 from pubsub.jetstream.service import JetStream
 from pubsub.jetstream.store.files.disk import Disk
-from pubsub.jetstream.store.files.store import FileStore
+from pubsub.jetstream.store.interfaces import IUpgradableStore
 from pubsub.jetstream.store.memory import MemoryStore
 from pubsub.jetstream.store.threads import disk_pool
 from pubsub.jetstream.streams.config import FILE, MEMORY
@@ -227,8 +227,8 @@ def recover_streams(service: JetStream, options: JetStreamOptions) -> None:
     :raises pubsub.store_interfaces.StoreFailed: a store cannot be read.
     """
     store = service.stores.get(FILE)
-    if isinstance(store, FileStore) and not service.has_peers:
-        store.upgrade()
+    if IUpgradableStore.providedBy(store) and not service.has_peers:
+        IUpgradableStore(store).upgrade()
     service.open()
     most = service.usage.most = space_limits(options, service.usage)
     _log.info(

@@ -35,6 +35,7 @@ __all__ = [
     "Diverged",
     "Headed",
     "IMarkableStream",
+    "IUpgradableStore",
     "IReplicaObserver",
     "IReplicatedStream",
     "IReplicatingStore",
@@ -193,6 +194,17 @@ class IMarkableStream(IStreamStore):
 
     def unmark_deleted() -> Deferred[None]:
         """Undo that. If the mark stays, no further commit succeeds."""
+
+
+class IUpgradableStore(IStore):
+    """A store that keeps an earlier format until it is known that no rollback needs that."""
+
+    def upgrade() -> None:
+        """Take the newest format, which earlier releases refuse, at the latest with the first
+        commit. Called before ``recover``.
+
+        :raises StoreFailed: it cannot be written.
+        """
 
 
 class IReplicatingStore(IStore):

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from zope.interface.verify import verifyObject
 
-from pubsub.jetstream.store.interfaces import IMarkableStream
+from pubsub.jetstream.store.interfaces import IMarkableStream, IUpgradableStore
 from pubsub.store_interfaces import (
     ConsumerProgress,
     IConsumerStore,
@@ -47,7 +47,7 @@ def place(request: pytest.FixtureRequest) -> Iterator[Any]:
 
 def test_stores_provide_their_interfaces(place: Any) -> None:
     stream = place.create()
-    verifyObject(IStore, place.store)
+    verifyObject(IUpgradableStore if hasattr(place.store, "upgrade") else IStore, place.store)
     verifyObject(IMarkableStream if hasattr(stream, "mark_deleted") else IStreamStore, stream)
     verifyObject(IConsumerStore, stream.add_consumer("C", b"{}"))
 

@@ -14,6 +14,7 @@ file-3     267cea3c  plain, with a manifest
 file-4     63b95e30  a replica
 file-5     bde7eefa  plain
 file-6     0.3.0rc1  plain
+file-7     0.4.0rc1  plain, with a second stream whose deletion is only marked
 keys-1     09fdc4bc  got its key when its oldest segments were in an archive: they stay plain
 journal-1  09fdc4bc  after a power failure: the last commits are only in the journal
 archive-1  09fdc4bc  compressed, with the oldest segments in an archive
@@ -82,7 +83,7 @@ def write(name, root):
     (root / "pubsub").mkdir()
     clock = Clock()
     store, streams = open_store(name, root, clock, key=False), []
-    if name == "file-6":
+    if name in ("file-6", "file-7"):
         store.upgrade()
     for each in "ABCD" if name == "journal-1" else "A":
         config = {"name": each, "subjects": [f"{each}.*"], "storage": "file", "max_msgs": 500}
@@ -108,6 +109,10 @@ def write(name, root):
         stream.remove_before(3)
         stream.remove(9)
     publish(clock, streams, range(31, 41))
+    if name == "file-7":
+        streams.append(store.create("$G", "GONE", b'{"name":"GONE"}', CREATED, 1))
+        publish(clock, streams[1:], [1])
+        finish(clock, streams[1].mark_deleted())
     if name == "file-4":
         position = importlib.import_module("pubsub.consensus.interfaces").Position
         finish(clock, streams[0].set_position(77, position(1, 1, b"the founder")))

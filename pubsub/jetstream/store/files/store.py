@@ -54,7 +54,12 @@ from pubsub.jetstream.store.files.reports import StoreReports
 from pubsub.jetstream.store.files.startup import Startup
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.jetstream.store.files.unencrypted import find_unencrypted
-from pubsub.jetstream.store.interfaces import CommitAbandoned, IReplicatedStream, IReplicatingStore
+from pubsub.jetstream.store.interfaces import (
+    CommitAbandoned,
+    IReplicatedStream,
+    IReplicatingStore,
+    IUpgradableStore,
+)
 from pubsub.jetstream.store.threads import PatientThreads
 from pubsub.store_interfaces import (
     IAsyncStore,
@@ -91,6 +96,7 @@ ACKNOWLEDGEABLE = (Fault.JOURNAL_DAMAGED, Fault.STREAM_MISSING)
 
 @implementer(
     IAsyncStore,
+    IUpgradableStore,
     IMeasuredStore,
     ICompressingStore,
     IReportingStore,

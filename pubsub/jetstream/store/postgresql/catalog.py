@@ -24,7 +24,7 @@ from pubsub.jetstream.store.postgresql.schemas import (
     lock_definitions,
     shard_schema,
 )
-from pubsub.jetstream.store.postgresql.tables import FORMAT, check_format, read_writer
+from pubsub.jetstream.store.postgresql.tables import check_format, read_writer
 from pubsub.store_interfaces import CatalogPage, CatalogRecord, StoreFailed
 
 if TYPE_CHECKING:
@@ -45,6 +45,9 @@ CREATE TABLE pubsub_streams (
 );
 CREATE INDEX pubsub_streams_version ON pubsub_streams (version);
 """
+#: Format 4 has changed only the shards. A higher number here would cut the servers of 0.3.0 off
+#: from the catalog during a rolling upgrade.
+_FORMAT = 3
 _FROM_FORMAT_1 = """
 ALTER TABLE pubsub_catalog ADD format integer NOT NULL DEFAULT 1, ADD keys bytea;
 ALTER TABLE pubsub_streams ADD names text;
@@ -116,12 +119,13 @@ def _create(connection: Connection[Any], schema: str, shards: int, *, with_catal
     if with_catalog:
         connection.execute(sql.SQL("SET LOCAL search_path TO {}").format(sql.Identifier(schema)))
         connection.execute(_TABLES)
-        values = shards, str(uuid4()), FORMAT
+        values = shards, str(uuid4()), _FORMAT
         connection.execute("INSERT INTO pubsub_catalog VALUES (%s, %s, 0, 0, %s)", values)
 
 
 def _read_format(connection: Connection[Any]) -> int:
-    return check_format(connection.execute(f"SELECT {_FORMAT_OF} FROM pubsub_catalog").fetchall())
+    found = connection.execute(f"SELECT {_FORMAT_OF} FROM pubsub_catalog").fetchall()
+    return check_format(found, _FORMAT)
 
 
 def open_catalog(connection: Connection[Any], key_files: KeyFiles) -> RowCodec:
@@ -143,9 +147,9 @@ def open_catalog(connection: Connection[Any], key_files: KeyFiles) -> RowCodec:
             secret, contents = key_files.load(stored)
             assert key_files.keys is not None, "load has checked that"
             codec = RowCodec(secret, key_files.keys.cipher)
-        if written != FORMAT or contents != stored:
+        if written != _FORMAT or contents != stored:
             update = "UPDATE pubsub_catalog SET format = %s, keys = %s"
-            connection.execute(update, (FORMAT, contents))
+            connection.execute(update, (_FORMAT, contents))
             if stored is None:
                 _rewrite(connection, codec)
     return codec
@@ -184,7 +188,7 @@ def read_catalog(
         found = connection.execute(
             "SELECT format, database, version, forgotten, keys IS NOT NULL FROM pubsub_catalog"
         ).fetchall()
-        check_format(found)
+        check_format(found, _FORMAT)
         _, database, latest, forgotten, is_encrypted = found[0]
         if is_encrypted and not codec.is_encrypted:
             raise Unusable("the catalog in the database is encrypted; set encryption_key")

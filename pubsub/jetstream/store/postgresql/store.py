@@ -9,6 +9,7 @@ from twisted.internet.defer import Deferred
 from zope.interface import implementer_only
 
 from pubsub.jetstream.store.files.store import FileStore
+from pubsub.jetstream.store.interfaces import IUpgradableStore
 from pubsub.store_interfaces import (
     ICompressingStore,
     IMeasuredStore,
@@ -25,7 +26,9 @@ if TYPE_CHECKING:
 __all__ = ["DatabaseStore"]
 
 
-@implementer_only(IMeasuredStore, ICompressingStore, IReportingStore, IReservingStore)
+@implementer_only(
+    IMeasuredStore, ICompressingStore, IReportingStore, IReservingStore, IUpgradableStore
+)
 class DatabaseStore(FileStore):
     """A file store that closes only when its threads have nothing to do.
 

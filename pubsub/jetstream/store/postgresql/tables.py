@@ -14,8 +14,9 @@ their numbers again. So an epoch consists of the number of the *turn* and 32 ran
 never used twice: so both together identify the contents of all files.
 
 Format 1 has neither that table nor the random bits. Format 3 has the tables of format 2, and files
-of format 5: so a waiting server reports at once that it could not open them. The server that takes
-over changes the format.
+of format 5: so a waiting server reports at once that it could not open them. In format 4, the files
+may have the contents of format 7 whatever their marker says, as no cluster level holds these back.
+The server that takes over changes the format.
 """
 
 from __future__ import annotations
@@ -66,7 +67,7 @@ __all__ = [
 #: waiting servers are notified on it when the active one stops, and when another one has opened the
 #: streams. All schemas of a database share it, so the payload is the number of ``pubsub_writer``.
 CHANNEL = "pubsub_streams"
-FORMAT = 3
+FORMAT = 4
 #: The number of random bits in an epoch.
 _RANDOM = 32
 #: The number of turns after which a waiting server that has not looked copies everything again.
@@ -213,7 +214,7 @@ def create_tables(connection: Connection[Any]) -> None:
     check_format(connection.execute("SELECT format FROM pubsub_writer").fetchall())
 
 
-def check_format(rows: Sequence[Sequence[Any]]) -> int:
+def check_format(rows: Sequence[Sequence[Any]], newest: int = FORMAT) -> int:
     """Return the format, which is the first column of the only row of a table.
 
     :raises Unusable: it is a newer one.
@@ -222,7 +223,7 @@ def check_format(rows: Sequence[Sequence[Any]]) -> int:
     if len(rows) != 1:
         raise StoreFailed(f"a table in the database has {len(rows)} rows instead of one")
     written: int = rows[0][0]
-    if written > FORMAT:
+    if written > newest:
         raise Unusable(
             f"the tables in the database have format {written}: they were written by a newer "
             "version of pubsub"

@@ -1,7 +1,9 @@
 """Converts a database of an earlier format.
 
 Format 1 had no checksums. Format 3 has the tables of format 2, but its deliveries may be the marks
-of keys, see ``consumers/key_progress.py``.
+of keys, see ``consumers/key_progress.py``. Format 4 has them, too, but may have epochs and waiting
+retries, like format 7 of the file store. As there, a member of a cluster keeps the earlier number,
+so that it can be downgraded until the catalog keeps the earlier releases out.
 
 The database may be larger than the free space, so it is converted in place. The first transaction
 converts all but the messages, and sets the version. The following ones each move some messages from
@@ -18,7 +20,13 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
-from pubsub.jetstream.store.sqlite.rows import INSERT_MESSAGE, TABLES, VERSION, message_row, replace
+from pubsub.jetstream.store.sqlite.rows import (
+    INSERT_MESSAGE,
+    LEAST_WRITTEN,
+    TABLES,
+    message_row,
+    replace,
+)
 
 if TYPE_CHECKING:
     from pubsub.jetstream.store.sqlite.upkeep import Upkeep
@@ -54,12 +62,12 @@ def migrate(
 
     :raises sqlite3.Error: the disk is full, or the database is damaged. Nothing is lost then.
     """
-    if _WITH_CHECKSUMS <= _version(database) < VERSION:
-        upkeep.transact(partial(database.execute, f"PRAGMA user_version = {VERSION}"), 0)
+    if _WITH_CHECKSUMS <= _version(database) < LEAST_WRITTEN:
+        upkeep.transact(partial(database.execute, f"PRAGMA user_version = {LEAST_WRITTEN}"), 0)
     if is_migrated(database):
         return
-    _log.info("Converting {path} to format {version}", path=path, version=VERSION)
-    if _version(database) < VERSION:
+    _log.info("Converting {path} to format {version}", path=path, version=LEAST_WRITTEN)
+    if _version(database) < LEAST_WRITTEN:
         upkeep.transact(partial(_convert_tables, database), 0)
     ((total,),) = database.execute("SELECT total(messages) FROM states").fetchall()
     ((done,),) = database.execute("SELECT count(*) FROM messages").fetchall()
@@ -102,7 +110,7 @@ def _convert_tables(database: sqlite3.Connection) -> None:
         run(*replace("positions", key, name, *position, pending, redelivered))
     for table in ("streams", "consumers", "deliveries"):
         run(f"DROP TABLE {table}_1")
-    run(f"PRAGMA user_version = {VERSION}")
+    run(f"PRAGMA user_version = {LEAST_WRITTEN}")
 
 
 def _move_messages(database: sqlite3.Connection, moved: list[int]) -> None:

@@ -24,7 +24,7 @@ from pubsub.jetstream.store.sqlite.migration import migrate
 from pubsub.jetstream.store.sqlite.reading import StreamReader
 from pubsub.jetstream.store.sqlite.rebuild import copy_readable, find_damage
 from pubsub.jetstream.store.sqlite.reserve import RESERVE, ReserveFile
-from pubsub.jetstream.store.sqlite.rows import APPLICATION, TABLES, VERSION
+from pubsub.jetstream.store.sqlite.rows import APPLICATION, LEAST_WRITTEN, TABLES, VERSION
 from pubsub.jetstream.store.sqlite.upkeep import Upkeep
 from pubsub.jetstream.store.sqlite.wal import check_log
 from pubsub.store_interfaces import StoreFailed, StoreProblem
@@ -219,7 +219,7 @@ class OpenDatabase:
         database.execute("PRAGMA secure_delete = ON").fetchall()
         database.execute("PRAGMA cell_size_check = ON")
         if new:
-            marks = f"PRAGMA application_id = {APPLICATION}; PRAGMA user_version = {VERSION};"
+            marks = f"PRAGMA application_id = {APPLICATION}; PRAGMA user_version = {LEAST_WRITTEN};"
             database.executescript(f"BEGIN; {';'.join(TABLES)}; {marks} COMMIT;")
         self.upkeep = Upkeep(database, self._path, self._reserve)
         migrate(database, self._path, self.upkeep)

@@ -26,6 +26,7 @@ __all__ = [
     "END",
     "INSERT_MANY",
     "INSERT_MESSAGE",
+    "LEAST_WRITTEN",
     "MANY",
     "MARK_LOST",
     "TABLES",
@@ -44,7 +45,9 @@ __all__ = [
 
 #: "nats" in ``PRAGMA application_id``, and the version of the tables in ``user_version``.
 APPLICATION = 0x6E617473
-VERSION = 3
+VERSION = 4
+#: what a database gets until ``SqliteStore.upgrade``
+LEAST_WRITTEN = 3
 
 TABLES = (
     """CREATE TABLE streams (

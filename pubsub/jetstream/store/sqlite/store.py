@@ -11,10 +11,12 @@ from twisted.plugin import IPlugin
 from zope.interface import implementer
 
 from pubsub.jetstream.store.files.disk import Disk
+from pubsub.jetstream.store.interfaces import IUpgradableStore
 from pubsub.jetstream.store.revocable import RevocableIndex
 from pubsub.jetstream.store.sqlite.findings import DatabaseFindings
 from pubsub.jetstream.store.sqlite.opening import DATABASE, OpenDatabase, connect, lock_database
 from pubsub.jetstream.store.sqlite.reading import FoundStream, Unopened
+from pubsub.jetstream.store.sqlite.rows import VERSION
 from pubsub.jetstream.store.sqlite.stream import SqliteStream
 from pubsub.jetstream.store.sqlite.transactions import Transactions
 from pubsub.jetstream.store.threads import PatientThreads
@@ -41,7 +43,7 @@ def report_unopened(streams: Iterable[Unopened], findings: DatabaseFindings) -> 
         findings.report(key, StoreProblem(text, account, name, unopened=True))
 
 
-@implementer(IReservingStore, IReportingStore)
+@implementer(IReservingStore, IReportingStore, IUpgradableStore)
 class SqliteStore:
     """The store for all streams in one database."""
 
@@ -76,6 +78,10 @@ class SqliteStore:
 
     def _stream(self, found: FoundStream) -> SqliteStream:
         return SqliteStream(found, self._reader, self._transactions, self._findings)
+
+    def upgrade(self) -> None:
+        """Keep out the earlier releases, with the first transaction."""
+        self._transactions.repeat_until_written([(f"PRAGMA user_version = {VERSION}", ())])
 
     def recover(self) -> Iterable[tuple[str, IStreamStore]]:
         """Recover the existing streams."""

@@ -23,6 +23,7 @@ FORMATS = {
     "file-4": {},
     "file-5": {},
     "file-6": {},
+    "file-7": {},
     "keys-1": {"encrypted": True, "archive": True},
     "journal-1": {},
     "archive-1": {"archive": True, "compressed": True},
@@ -68,7 +69,7 @@ def test_store_opens_whole_and_goes_on(name: str, gets_key: bool, tmp_path: Path
     before = store.files()
     assert (store.admin("verify"), store.files()) == (0, before)
     store.encrypted |= gets_key
-    marker = b"pubsub store 6\n" if name == "file-6" else b"pubsub store 5\n"
+    marker = b"pubsub store %d\n" % max(int(name.partition("-")[2]), 5)
     for last, end in ((40, store.kill), (41, store.stop), (42, store.stop)):
         store.start()
         assert (store.path / "pubsub-store").read_bytes().startswith(marker)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import gzip
+import re
+import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -23,11 +25,17 @@ EARLIER: dict[str, dict[str, Any]] = {
 }
 
 
+def dump(url: str) -> bytes:
+    """The statements that create a database, without session settings and commands of psql."""
+    text = subprocess.check_output(["pg_dump", "--inserts", "--no-owner", "--no-acl", url])
+    return re.sub(rb"(?m)^((--|\\|SET |SELECT pg_catalog.set_config).*)?\n", b"", text)
+
+
 def restore(kind: str, version: int = 1) -> str:
     """Create a database from a dump; return its connection string."""
     url = database().url_of(database().new_database())
-    dump = gzip.decompress((STORES / f"postgresql-{version}-{kind}.sql.gz").read_bytes())
-    database().sql(dump.decode(), url)
+    text = gzip.decompress((STORES / f"postgresql-{version}-{kind}.sql.gz").read_bytes())
+    database().sql(text.decode(), url)
     return url
 
 
@@ -55,7 +63,7 @@ async def check_streams(node: Node) -> None:
     assert not await node.problem()
 
 
-@pytest.mark.parametrize("version", [1, 2, 3])
+@pytest.mark.parametrize("version", [1, 2, 3, 4])
 @pytest.mark.parametrize("kind", EARLIER)
 @pytest_twisted.ensureDeferred
 async def test_earlier_format_opens_whole_and_is_migrated(
@@ -69,7 +77,8 @@ async def test_earlier_format_opens_whole_and_is_migrated(
         assert await node.messages("EVENTS") == {n: b"events %d" % n for n in range(1, seq + 1)}
         await node.server.close()
     found = contents(url)
-    assert {rows[0][0] for table, rows in found.items() if table.endswith("_writer")} == {3}
+    assert {rows[0][0] for table, rows in found.items() if table.endswith("_writer")} == {4}
+    assert all(rows[0][4] == 3 for table, rows in found.items() if table.endswith("b_catalog"))
     assert (b"secret of" in repr(found).encode()) == (kind == "plain")
 
 
@@ -114,9 +123,11 @@ async def test_newer_format_is_refused_and_left_untouched(
     await one.create()
     await one.server.close()
     column = "wish" if shards == 1 else "shards"
-    database().sql(f"UPDATE {table} SET format = 4; ALTER TABLE {table} DROP {column}", url)
+    database().sql(
+        f"UPDATE {table} SET format = format + 1; ALTER TABLE {table} DROP {column}", url
+    )
     before = contents(url)
-    with pytest.raises(ConfigError, match=r"format 4: .* newer version"):
+    with pytest.raises(ConfigError, match=r"format [45]: .* newer version"):
         await site.start(url, shards=shards)
     assert contents(url) == before
 
@@ -126,7 +137,7 @@ async def test_waiting_server_reports_that_a_newer_one_has_taken_over(site: Site
     url = database().new_schema()
     await site.start(url)
     two = await site.start(url, "two")
-    database().sql("UPDATE pubsub_writer SET format = 4", url)
+    database().sql("UPDATE pubsub_writer SET format = format + 1", url)
     await two.until_problem("newer version")
 
 

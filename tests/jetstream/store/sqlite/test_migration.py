@@ -19,7 +19,9 @@ from pubsub.jetstream.store.sqlite import migration, opening
 from pubsub.jetstream.store.sqlite.store import SqliteStore
 from pubsub.jetstream.store.sqlite.upkeep import Upkeep
 from pubsub.store_interfaces import PendingAck, StoredMessage, StoreFailed
+from pubsub.testing.child import ChildServer
 from tests.jetstream.store.model import messages_of
+from tests.mqtt.device import Nats
 
 #: written by the last version with format 1
 OLD = Path(__file__).parents[3] / "testdata" / "stores" / "sqlite-1.gz"
@@ -56,7 +58,7 @@ def check_whole(directory: Path) -> None:
     store.close()
 
 
-@pytest.mark.parametrize("version", [1, 2, 3])
+@pytest.mark.parametrize("version", [1, 2, 3, 4])
 def test_earlier_database_is_converted(directory: Path, version: int) -> None:
     stored = OLD.with_name(f"sqlite-{version}.gz").read_bytes()
     (directory / "streams.sqlite").write_bytes(gzip.decompress(stored))
@@ -65,8 +67,19 @@ def test_earlier_database_is_converted(directory: Path, version: int) -> None:
     check_whole(directory)
     with closing(sqlite3.connect(directory / "streams.sqlite")) as database:
         assert migration.is_migrated(database)
-        assert database.execute("PRAGMA user_version").fetchall() == [(3,)]
+        assert database.execute("PRAGMA user_version").fetchall() == [(max(version, 3),)]
     check_whole(directory)
+
+
+def test_only_a_server_outside_a_cluster_keeps_earlier_releases_out(tmp_path: Path) -> None:
+    config = f'server_name: s, jetstream {{ store_dir: "{tmp_path}", backend: sqlite }}\n'
+    for more, version in (("cluster { name: c, listen: 127.0.0.1:-1 }", 3), ("", 4)):
+        with ChildServer(tmp_path, config + more) as server, closing(Nats(server.port)) as client:
+            name = f"S{version}"
+            assert "error" not in client.request(f"$JS.API.STREAM.CREATE.{name}", {"name": name})
+            server.kill()
+        with closing(sqlite3.connect(tmp_path / "pubsub/streams.sqlite")) as database:
+            assert database.execute("PRAGMA user_version").fetchall() == [(version,)]
 
 
 def test_conversion_goes_on_after_a_crash_in_any_transaction(
@@ -123,10 +136,10 @@ def test_newer_format_that_is_only_in_the_log_is_left_untouched(
     directory: Path, tmp_path: Path
 ) -> None:
     with closing(sqlite3.connect(directory / "streams.sqlite")) as database:
-        database.execute("PRAGMA user_version = 4")
+        database.execute("PRAGMA user_version = 5")
         shutil.copytree(directory, tmp_path / "new")
     files = [tmp_path / "new" / name for name in ("streams.sqlite", "streams.sqlite-wal")]
     before = [*map(Path.read_bytes, files)]
-    with pytest.raises(StoreFailed, match="format 4, and this version reads 1 to 3"):
+    with pytest.raises(StoreFailed, match="format 5, and this version reads 1 to 4"):
         SqliteStore(os.fspath(tmp_path / "new"), Clock(), execute)
     assert [*map(Path.read_bytes, files)] == before

@@ -31,7 +31,7 @@ def test_missing_directory_is_reported(tmp_path: Path) -> None:
         open_store(tmp_path / "none")
 
 
-@pytest.mark.parametrize("sql", ["PRAGMA user_version = 4", "PRAGMA application_id = 1"])
+@pytest.mark.parametrize("sql", ["PRAGMA user_version = 5", "PRAGMA application_id = 1"])
 def test_newer_or_foreign_database_is_not_changed(tmp_path: Path, sql: str) -> None:
     open_store(tmp_path).close()
     path = tmp_path / "streams.sqlite"
