@@ -41,7 +41,7 @@ class Caller:
         self._client = None
 
     def attempt(
-        self, subject: str, body: object = None, headers: str = ""
+        self, subject: str, body: object = b"", headers: str = ""
     ) -> tuple[str, Any] | None:
         """Return the reply subject and the JSON of the answer; ``None`` for a status or silence."""
         with suppress(OSError, ValueError, AssertionError):
@@ -49,7 +49,7 @@ class Caller:
                 self._client, self._inbox = Nats(next(self._ports)), f"_INBOX.c.{next(_INBOXES)}"
                 self._client.socket.settimeout(_TIMEOUT)
                 self._client.subscribe(self._inbox)
-            payload = b"" if body is None else json.dumps(body).encode()
+            payload = body if isinstance(body, bytes) else json.dumps(body).encode()
             self._client.publish(subject, payload, self._inbox, headers)
             _, reply, head, payload = self._client.receive()
             if not head.startswith(b"NATS/1.0 "):
@@ -58,14 +58,14 @@ class Caller:
         time.sleep(0.05)
         return None
 
-    def ask(self, subject: str, body: object = None, headers: str = "") -> Any:
+    def ask(self, subject: str, body: object = b"", headers: str = "") -> Any:
         deadline = time.monotonic() + PATIENCE
         while (answer := self.attempt(subject, body, headers)) is None:
             assert time.monotonic() < deadline, f"{subject} has no answer"
         return answer[1]
 
     def api(self, subject: str, **fields: object) -> Any:
-        answer = self.ask(f"$JS.API.{subject}", fields or None)
+        answer = self.ask(f"$JS.API.{subject}", fields or b"")
         assert "error" not in answer, (subject, answer)
         return answer
 
@@ -96,6 +96,16 @@ class Load:
                 caller.api(f"CONSUMER.CREATE.{name}.c", stream_name=name, config=consumer)
         self._pool = ThreadPoolExecutor(len(self.done))
         self._work = {name: self._pool.submit(self._run, name) for name in self.done}
+
+    def use_level_4(self, caller: Caller) -> None:
+        """Protect the streams that have consumers, and delay the retries of these."""
+        for name in ("LOG", "JOBS"):
+            config = caller.api(f"STREAM.INFO.{name}")["config"]
+            config["metadata"]["pubsub.protected"] = "true"
+            caller.api(f"STREAM.UPDATE.{name}", **config)
+            config = caller.api(f"CONSUMER.INFO.{name}.c")["config"]
+            config["metadata"]["pubsub.retry_delays"] = "100ms"
+            caller.api(f"CONSUMER.CREATE.{name}.c", stream_name=name, config=config)
 
     def _run(self, name: str) -> None:
         with closing(Caller(self._ports)) as caller:
@@ -129,7 +139,10 @@ class Load:
             assert seq == self._jobs[seq % KEYS] + KEYS, (seq, self._jobs)
             self._jobs[seq % KEYS] = seq
         # Some stay unacknowledged at first, so that later messages of their key have to wait.
-        if seq % 50 == 0 and reply.split(".")[-5] == "1":
+        is_rejected = seq % 20 == 7
+        if (seq % 50 == 0 or is_rejected) and reply.split(".")[-5] == "1":
+            if is_rejected:
+                caller.ask(reply, b"-NAK")
             self._jobs[seq % KEYS] -= KEYS * (name == "JOBS.c")
             return
         caller.ask(reply)

@@ -143,6 +143,8 @@ class Upgrade:
             self.lead(server)
             states = {name: self.caller.api(f"STREAM.INFO.{name}")["state"] for name in expected}
             assert {key: (it["last_seq"], it["messages"]) for key, it in states.items()} == expected
+            refusal = self.caller.ask("$JS.API.STREAM.DELETE.LOG")["error"]
+            assert "is protected" in refusal["description"]
             assert [found[0] for found in _MISREAD.finditer(server.log)] == []
 
 
@@ -190,6 +192,7 @@ def test_nothing_is_lost_or_repeated(
     assert level_of(one) == level_of(two) == RELEASES[release]
     upgrade.replace(three, OWN_COMMAND)
     wait_for(lambda: {*map(level_of, (one, two, three))} == {LEVEL}, "the next level")
+    upgrade.load.use_level_4(upgrade.caller)
     upgrade.work()
 
     if RELEASES[release] < LEVEL:
@@ -206,6 +209,7 @@ def test_nothing_is_lost_or_repeated(
 def test_the_same_holds_while_a_cluster_gets_a_domain(tmp_path: Path) -> None:
     with ChildCluster(tmp_path, _CONFIG) as cluster, ExitStack() as stack:
         upgrade = Upgrade(cluster, stack)
+        upgrade.load.use_level_4(upgrade.caller)
         for server in cluster.servers:
             path = server.directory / "server.conf"
             path.write_text(path.read_text() + "jetstream { domain: hub }\n")

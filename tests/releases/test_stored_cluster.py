@@ -4,24 +4,30 @@ messages, marks of keys and MQTT sessions. ``tests/testdata/stores/write_cluster
 from __future__ import annotations
 
 import tarfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from pubsub.mqtt.store.checkpoint import Checkpoint
 from pubsub.values.levels import LEVEL
 from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import health
 from tests.mqtt.device import PUBLISH, text
+from tests.releases import contents
 from tests.simulation.cluster import Cluster
 from tests.simulation.mqtt.connection import MqttConnection
 
 pytestmark = needs_engine
 
 STORES = Path(__file__).parents[1] / "testdata/stores"
+RECORDED = sorted(each.name for each in STORES.glob("cluster-*.tar.gz"))
+from_level_4 = pytest.mark.parametrize("cluster", RECORDED[3:], indirect=True)
 
 
-@pytest.fixture(params=sorted(each.name for each in STORES.glob("cluster-*.tar.gz")))
+@pytest.fixture(params=RECORDED)
 def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     with Cluster(seed=2, more="mqtt { port: 1883 }", start=False) as cluster:
         with tarfile.open(STORES / request.param) as archive:
@@ -34,6 +40,7 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
                     disk.make_directory(f"/{path}")
         for machine in cluster:
             machine.disk.sync_all()
+            machine.config = machine.config.replace("{user: A,", contents.USERS + "{user: A,")
         cluster.advance(60)
         yield cluster
 
@@ -44,6 +51,13 @@ def _start(cluster: Cluster) -> None:
     cluster.settle()
     cluster.advance(4)
     assert [(health(each), each.meta.level) for each in cluster] == [("", LEVEL)] * 3
+
+
+def poll(cluster: Cluster, condition: Callable[[], object]) -> None:
+    """Wait for a condition that sends requests, and so lets time pass itself."""
+    end = cluster.scheduler.now + 30
+    while not condition():
+        assert cluster.scheduler.now < end
 
 
 def _mqtt(cluster: Cluster, name: str, *packets: tuple[int, bytes]) -> list[bytes]:
@@ -84,6 +98,40 @@ def test_mqtt_sessions_go_on(cluster: Cluster) -> None:
         _mqtt(cluster, f"{name}-sender", *repeated, (0x32, topic + b"\0\3new"))
         assert _mqtt(cluster, name) == [b"in flight", b"retained", b"once", b"new"]
         assert _mqtt(cluster, f"{name}-sender", (0x82, b"\0\1" + topic + b"\1")) == [b"retained"]
+
+
+@from_level_4
+def test_retries_protection_owners_and_epochs_last(cluster: Cluster) -> None:
+    stored = [bytes(file.data) for file in cluster["n1"].disk.tree.values() if file]
+    assert any(each.startswith(b"pubsub catalog ") and int(each.split()[2]) >= 5 for each in stored)
+    _start(cluster)
+    contents.check(partial(cluster.client, "n1"), partial(poll, cluster))
+    hosted = cluster.leader_of("SAFE").server.jetstream.accounts["A"].streams["SAFE"]
+    first, *_, last = hosted.stream.context.epochs.all()
+    assert (first.first, last.first) == (1, 3)
+    assert any(b'"version":2,"epochs":"%b:1' % first.id.encode() in each for each in stored)
+
+
+@from_level_4
+def test_interrupted_handover_of_mqtt_sessions_is_read(cluster: Cluster) -> None:
+    """No start uses a checkpoint, but the successor in a rolling upgrade has to read this form."""
+    remove, found = Checkpoint.remove, list[Any]()
+
+    def read_first(self: Checkpoint) -> Any:
+        copy, sessions = Checkpoint(self._state, self._pieces), self._state.sessions
+        yield from copy.read()
+        clients = [each[3][0] for part in copy._records for each in part if each[0] == "client"]
+        found.append(
+            (clients, sessions[b"member"].is_persistent, [*sessions[b"reserving"].reserved])
+        )
+        yield from remove(self)
+
+    cluster.patch.setattr(Checkpoint, "remove", read_first)
+    _start(cluster)
+    assert found == [([b"member"], False, [7])]
+    assert any("this server has not buffered the traffic" in line for line in cluster.log)
+    _mqtt(cluster, "reserving", (0x3C, text("MQTT/a") + b"\0\7once"), (0x62, b"\0\7"))
+    assert cluster.client().publish("MQTT.a")["seq"] == 2
 
 
 def test_some_messages_are_only_in_the_raft_logs(cluster: Cluster) -> None:

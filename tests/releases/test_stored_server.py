@@ -1,0 +1,91 @@
+"""A single server goes on with each store of a release, and with its backups.
+``tests/testdata/stores/write_servers.py`` wrote them."""
+
+from __future__ import annotations
+
+import json
+import tarfile
+from collections.abc import Sequence
+from contextlib import closing
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from pubsub.testing.child import ChildServer
+from tests.databases import database, missing
+from tests.jetstream.world import Received
+from tests.mqtt.device import PUBCOMP, PUBREC, PUBREL, Device, Nats
+from tests.patience import wait_for
+from tests.releases import contents
+from tests.simulation.client import Client
+
+pytestmark = pytest.mark.slow
+
+STORES = Path(__file__).parents[1] / "testdata/stores"
+
+
+class SocketClient(Client):
+    """The client of the simulation for a real server. Each request gets one answer."""
+
+    def __init__(self, port: int, user: str) -> None:
+        self._connect = partial(Nats, port, user)
+
+    def send(
+        self, subject: str, payload: bytes = b"", headers: Sequence[str] = ()
+    ) -> list[Received]:
+        with closing(self._connect()) as client:
+            client.subscribe("_INBOX.answer")
+            client.publish(subject, payload, "_INBOX.answer", "\r\n".join(headers))
+            subject, reply, head, payload = client.receive()
+        return [Received(subject, reply, head.decode().strip().splitlines(), payload)]
+
+
+def server_for(directory: Path, backend: str, url: str = "") -> ChildServer:
+    """A server in the subdirectory with the name of its backend."""
+    (directory / backend).mkdir(parents=True, exist_ok=True)
+    options = f'backend_options {{ url: "{url}" }}' if url else ""
+    config = f"""
+        jetstream {{ backend: {backend}, {options} }}
+        authorization {{ users: [{contents.USERS} {{user: A, password: secret}}] }}
+        no_auth_user: A
+    """
+    return ChildServer(directory / backend, config, mqtt=True)
+
+
+@pytest.fixture(params=sorted(each.name for each in STORES.glob("servers-*.tar.gz")))
+def stores(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
+    options = {"filter": "data"} if hasattr(tarfile, "data_filter") else {}
+    with tarfile.open(STORES / request.param) as archive:
+        archive.extractall(tmp_path, **options)
+    return tmp_path
+
+
+@pytest.mark.parametrize("backend", ["file", "sqlite", "postgresql"])
+def test_streams_and_mqtt_sessions_go_on(stores: Path, backend: str) -> None:
+    url = ""
+    if backend == "postgresql":
+        if missing():
+            pytest.skip(missing())
+        url = database().url_of(database().new_database())
+        database().sql((stores / "postgresql.sql").read_text(), url)
+    with server_for(stores, backend, url) as server, closing(Device(server.mqtt_port)) as device:
+        login = partial(SocketClient, server.port)
+        contents.check(login, wait_for)
+        device.connect("sender", clean=False)
+        device.offer("MQTT/a", b"once", 0x0C)
+        device.expect(PUBREC)
+        device.answer(PUBREL, 1)
+        device.expect(PUBCOMP)
+        assert login("A").publish("MQTT.a")["seq"] == 2
+
+
+def test_backups_are_restored(stores: Path) -> None:
+    with server_for(stores / "new", "file") as server:
+        client = SocketClient(server.port, "A")
+        for name in contents.STREAMS:
+            described = json.loads((stores / f"backups/{name}.json").read_text())
+            subject = client.request(f"STREAM.RESTORE.{name}", described)["deliver_subject"]
+            client.send(subject, (stores / f"backups/{name}.s2").read_bytes())
+            assert "error" not in client.publish(subject)
+        contents.check(partial(SocketClient, server.port), wait_for)
