@@ -63,6 +63,8 @@ class GrantProbe:
         if self._context.clock.seconds() >= self._confirmed_until:
             if not self._waiting:
                 self._context.deadlines.add(0.0, self._advance, self._steps())
+            elif len(self._waiting) == _MOST_WAITING and self.problem:
+                self._context.deadlines.add(0.0, self._refuse, self._waiting.popleft())
             self._waiting.append((subject, reply))
 
     def _advance(self, steps: Iterator[bool]) -> None:

@@ -55,3 +55,10 @@ def test_an_upgrade_ends_the_errors_and_the_probes(site):  # noqa: F811
     probes = serve(site, knows_grants=True)
     assert [errors(site, ann), errors(site, ann)] == [0, 0]
     assert (len(probes), site.context.grant_probes["$G"].problem) == (2, "")
+
+
+def test_after_a_failure_any_number_of_requests_get_errors(site, monkeypatch):  # noqa: F811
+    monkeypatch.setattr("pubsub.client.grant_probes._MOST_WAITING", 1)
+    ann = site.login(user())
+    serve(site, knows_grants=False)
+    assert [errors(site, ann), errors(site, ann)] == [1, 2]
