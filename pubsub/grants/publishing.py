@@ -44,8 +44,6 @@ class Need(enum.Enum):
     #: A write grant covers the subject, and the value is ``sub``. ``all`` would also empty the
     #: streams that source the bucket.
     ROLLUP = enum.auto()
-    #: It fires once, since no revocation could stop it, and replaces no message.
-    SCHEDULE = enum.auto()
     #: The caller applies :mod:`pubsub.grants.batches`.
     OWN_ID = enum.auto()
     #: The message gets no acknowledgement, which would show the total of a counter.
@@ -57,20 +55,18 @@ _NAMES = {
         Nats-Msg-Id Nats-TTL Nats-Required-Api-Level Nats-Pin-Id Nats-Trace-Only
         Nats-Expected-Stream Nats-Expected-Last-Sequence Nats-Expected-Last-Subject-Sequence
         Nats-Batch-Sequence Nats-Batch-Commit
-        Nats-Schedule-Next Nats-Schedule-TTL
-        Nats-Schedule-Time-Zone Nats-Service-Error Nats-Service-Error-Code
+        Nats-Service-Error Nats-Service-Error-Code
         Pubsub-User Pubsub-Account Pubsub-Client-Id Pubsub-Stream-Extent""",
-    Need.TARGET: b"Nats-Schedule-Target Nats-Trace-Dest",
+    Need.TARGET: b"Nats-Trace-Dest",
     Need.SOURCE: b"Nats-Expected-Last-Subject-Sequence-Subject",
     Need.WHOLE_STREAM: b"Nats-Expected-Last-Msg-Id",
     Need.ROLLUP: b"Nats-Rollup",
-    Need.SCHEDULE: b"Nats-Schedule",
     Need.OWN_ID: b"Nats-Batch-Id",
     Need.NO_ANSWER: b"Nats-Incr",
-    # A schedule would read its source, and roll up its target, after a revocation.
-    # Nats-Scheduler removes a stored schedule, whoever has published that.
+    # A schedule outlasts a revocation, and replaces messages, also in the streams that source it.
     Need.NEVER: b"""
-        Nats-Schedule-Source Nats-Schedule-Rollup Nats-Scheduler
+        Nats-Schedule Nats-Schedule-Target Nats-Schedule-Source Nats-Schedule-Rollup Nats-Scheduler
+        Nats-Schedule-Next Nats-Schedule-TTL Nats-Schedule-Time-Zone
         Nats-Stream Nats-Subject Nats-Sequence Nats-Time-Stamp Nats-Last-Sequence Nats-Num-Pending
         Nats-UpTo-Sequence Nats-Msg-Size Nats-Marker-Reason Nats-Counter-Sources Nats-Stream-Source
         Nats-Stream-Identity Nats-Consumer-Stalled Nats-Last-Consumer Nats-Last-Stream
@@ -140,8 +136,6 @@ def check_headers(
             grants.require_removal(bucket, subject if value == b"sub" else bucket_subjects(bucket))
             if value != b"sub":
                 raise NotGranted(f"no grant allows {name} for all keys: purge the bucket")
-        elif need is Need.SCHEDULE:
-            _check_schedule(value, headers)
         elif need is Need.OWN_ID and not is_mqtt:
             continue
         elif need is not Need.NO_ANSWER:
@@ -156,14 +150,6 @@ def _expected_stream(name: str, headers: bytes) -> bytes:
     if stream := get_header(headers, b"Nats-Expected-Stream"):
         return stream
     raise NotGranted(f"{name} needs the header Nats-Expected-Stream, and a grant for that stream")
-
-
-def _check_schedule(pattern: bytes, headers: bytes) -> None:
-    if not pattern.startswith(b"@at "):
-        raise NotGranted("no grant allows a schedule that repeats")
-    last = b"Nats-Expected-Last-Subject-Sequence"
-    if get_header(headers, last) != b"0" or get_header(headers, last + b"-Subject"):
-        raise NotGranted(f"a schedule replaces its subject's messages: it needs {last.decode()}: 0")
 
 
 def refusal(subject: bytes, denied: NotGranted) -> tuple[bytes, bytes]:

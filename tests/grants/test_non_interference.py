@@ -84,6 +84,13 @@ def _publication(chance: Random, stream: str, prefix: str, other: str) -> tuple[
     return subject, b"new", *headers, f"Nats-Expected-Stream: {stream}"
 
 
+def _dead_letter(user: User, target: str) -> None:
+    """Take the steps to a dead letter, which random requests would hardly ever find."""
+    if "error" not in user.create("dying", metadata={"pubsub.dead_letter_subject": target}):
+        user.send(user.send("$JS.API.CONSUMER.MSG.NEXT.S.dying")[0].reply, b"+TERM")
+        user.request("CONSUMER.DELETE.S.dying")
+
+
 def _of_others(world: World) -> object:
     """The messages that the user may not remove or write, and the consumers of others."""
     streams = world.jetstream.accounts["A"].streams
@@ -109,6 +116,7 @@ def _play(seed: int, other: str) -> list[Any]:
         patch.setattr("secrets.token_hex", lambda size: names.randbytes(size).hex())
         chance, world = Random(seed), shop(other)
         user, before = User(world), _of_others(world)
+        _dead_letter(user, ("dead.a", "H.dead")[seed % 2])
         seen = [(sent, user.send(*sent)) for sent in (_message(chance) for _ in range(80))]
         world.advance(2)
         user.send("$JS.API.DIRECT.GET.S", {"seq": 1, "batch": 99})
@@ -156,12 +164,13 @@ def test_property_fails_without_a_check(owner, name, stub, monkeypatch):
     [
         "rollup",
         "incr",
-        "schedule-source",
+        "schedule schedule-target",
         "expected-last-msg-id",
         "expected-last-subject-sequence-subject",
     ],
 )
 def test_property_fails_without_the_rule_for_a_header(name, monkeypatch):
-    monkeypatch.setitem(publishing.HEADERS, f"nats-{name}".encode(), publishing.Need.NOTHING)
+    for each in name.split():
+        monkeypatch.setitem(publishing.HEADERS, f"nats-{each}".encode(), publishing.Need.NOTHING)
     with pytest.raises(AssertionError, match="interference"):
         _check(40)

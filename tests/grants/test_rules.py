@@ -101,7 +101,8 @@ def test_denied_request_gets_the_reason(user, api, body, reason):
     [
         ("Nats-New: 1", "no grant allows the header"),
         ("nats-trace-dest: other", "publish to other"),
-        ("Nats-Schedule-Target: S.b.1", "publish to S.b.1"),
+        ("Nats-Trace-Dest: S.b.1", "publish to S.b.1"),
+        ("Nats-Schedule: @at 2020-01-01T00:00:00Z", "header Nats-Schedule"),
         ("Nats-Expected-Last-Msg-Id: 1", "Nats-Expected-Stream"),
         ("Nats-Expected-Last-Msg-Id: 1\r\nNats-Expected-Stream: S", "READ.S.>"),
         ("Nats-Batch-Id:\n1", "malformed"),
@@ -117,10 +118,6 @@ def test_denied_header_gets_the_reason(header, reason):
 
 
 def test_side_effects_within_the_grants_work(user):
-    headers = "Nats-Expected-Last-Subject-Sequence: 0", "Nats-Schedule-Target: S.a.copy"
-    user.send("S.a.plan", b"later", "Nats-Schedule: @at 2020-01-01T00:00:00Z", *headers)
-    user.world.advance(2)
-    assert user.send("$JS.API.DIRECT.GET.S.S.a.copy")[0].payload == b"later"
     assert "permission to publish to S.b.1" in str(user.send("S.b.1"))
     assert "WRITE.KV_B.$KV.B.b" in str(user.send("$KV.B.b"))
     assert "WRITE.KV_B.$KV.B.>" in str(user.send("$KV.B.a.1", b"", "Nats-Rollup: all"))
