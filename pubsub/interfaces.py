@@ -314,7 +314,7 @@ class IRestrictableLink(Interface):
 
         The link puts ``restriction.inbox`` before reply subjects, and before SUB subjects that
         begin with ``_INBOX.``, and removes it on delivery. Its other subscriptions receive neither
-        the deliveries of consumers nor ``pubsub.router.restrictions.HIDDEN``.
+        JetStream's deliveries and answers nor ``pubsub.router.restrictions.HIDDEN``.
         """
 
 

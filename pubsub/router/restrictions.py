@@ -11,6 +11,7 @@ __all__ = [
     "HIDDEN",
     "INBOX",
     "is_forbidden_rename",
+    "is_jetstream_answer",
     "is_labelled",
     "namespace_of",
     "unlabelled",
@@ -30,12 +31,24 @@ _LABELLED = re.compile(rb"\$JS\.([^.]+\.)?API\.STREAM\.GRANTED\.")
 _DOMAIN = re.compile(rb"\$JS\.[^.]+\.API\.")
 #: Only the router writes a second ``_INBOX`` after an id. Gateways put their prefixes before it.
 _NAMESPACE = re.compile(rb"(_INBOX\.[0-9a-f]{32}\.)_INBOX\.")
+#: A stream appends its headers to the stored ones, so a search needs only so many bytes.
+_LAST_HEADERS = 4096
 
 
 def namespace_of(reply: bytes) -> bytes:
     """Return ``_INBOX.<id>.`` if a reply subject is that of a restricted user, else ``b""``. That
     is how other servers recognize its messages that have no label."""
     return found[1] if (found := _NAMESPACE.search(reply)) else b""
+
+
+def is_jetstream_answer(headers: bytes, body: bytes) -> bool:
+    """Whether a message answers an API request or a direct get. On a custom inbox prefix, only its
+    content shows that, since servers do not tell each other who has sent a message."""
+    if body.startswith(b'{"type":"io.nats.jetstream.api.'):
+        return True
+    # A stored message can have earlier time stamps. A republished one differs by the next header.
+    _, found, rest = headers[-_LAST_HEADERS:].rpartition(b"\nNats-Time-Stamp:")
+    return bool(found) and not rest.partition(b"\n")[2].startswith(b"Nats-Last-Sequence:")
 
 
 def is_labelled(subject: bytes) -> bool:

@@ -133,6 +133,29 @@ def test_a_wide_subscribe_permission_gets_one_warning(site, log, subject, count)
     assert sum("not limited by grants" in line for line in log) == count
 
 
+_GET = b"Nats-Time-Stamp: t\r\n"
+_REPUBLISHED = _GET + b"Nats-Last-Sequence: 1\r\n"
+
+
+@pytest.mark.parametrize(
+    ("headers", "body", "is_shown"),
+    [
+        (b"", b'{"type":"io.nats.jetstream.api.v1.stream_msg_get_response"}', False),
+        (b"", b'{"type":"order"}', True),
+        (_GET, b"", False),
+        (_REPUBLISHED * 200 + _GET, b"", False),
+        (_GET + b"Nats-Num-Pending: 1\r\nNats-Last-Sequence: 1\r\n", b"", False),
+        (_GET + _REPUBLISHED, b"\n" + _GET, True),
+    ],
+    ids=["api", "json", "get", "get of a republished one", "batch", "republished"],
+)
+def test_answers_of_jetstream_arrive_only_on_own_inboxes(site, headers, body, is_shown):
+    ann, block = site.login(user(subscribe_allow=">")), headers and b"NATS/1.0\r\n%b\r\n" % headers
+    ann.send(b"SUB custom 2\r\n")
+    inboxes = b"custom", ann.protocol.restriction.inbox + b"_INBOX.r"
+    assert [site.router.publish("$G", each, b"", block, body) for each in inboxes] == [is_shown, 1]
+
+
 def test_no_responders_arrives_on_the_inbox(site):
     answer = site.login(user()).send(pub(b"$JS.API.INFO", b"_INBOX.r"))
     assert answer.startswith(b"HMSG _INBOX.r 1 ")

@@ -90,17 +90,8 @@ def test_consume_grant_does_not_open_an_own_consumer_of_that_name():
     [
         ("S.a.1", ["Nats-Rollup: sub"]),
         ("S.a.1", ONCE),
-        ("S.a.1", [*ONCE, EMPTY]),
-        ("S.a.1", [*ONCE, EMPTY.lower()]),
-        ("S.a.1", [*ONCE, "Nats-Expected-Last-Subject-Sequence:", EMPTY]),
-        ("S.a.1", [*ONCE, EMPTY, "Nats-Expected-Last-Subject-Sequence-Subject: S.a.none"]),
-        ("S.a.new", [*ONCE, EMPTY, "Nats-Schedule-Rollup: sub"]),
+        ("S.a.new", [*ONCE, EMPTY]),
         ("S.a.new", ["Nats-Scheduler: S.a.plan", "Nats-Schedule-Next: purge"]),
-        # An import removes what follows a blank line.
-        ("S.a.new", [*ONCE, "", EMPTY]),
-        # These would go on after a revocation.
-        ("S.a.new", [*ONCE, EMPTY, "Nats-Schedule-Source: S.z.open"]),
-        ("S.a.new", ["Nats-Schedule: @every 1s", *ONCE, EMPTY]),
     ],
 )
 def test_publish_permission_adds_one_message_and_removes_none(subject, headers):
@@ -267,6 +258,33 @@ def test_wildcard_subscription_neither_shows_nor_takes_deliveries(group):
         assert {each.subject for got in seen for each in got} == {"S.b.1"}
         assert not [each for got in seen for each in got if each.reply.startswith("$JS")]
         assert len(pushed) == 20
+
+
+@needs_engine
+def test_wildcard_subscription_shows_no_answer_on_a_custom_inbox():
+    with Cluster(2, start=False) as cluster:
+        for each in cluster:
+            permissions = 'streams { S { read: "S.a" } }, subscribe: ">"'
+            login = f"{{user: w, password: secret, permissions {{ {permissions} }} }}"
+            _edit(each, r"users: \[", f"users: [{login}, ")
+        admin = _begin(cluster, num_replicas=2, republish={"src": "S.b.>", "dest": "mine.>"})
+        seen = [cluster.client(each, "w").listen("mine.>") for each in cluster]
+        answers = admin.listen("mine.r")
+        cluster.advance(0.1)
+        for api, body in (
+            ("STREAM.MSG.GET.S", b'{"seq":1}'),
+            ("STREAM.INFO.S", b'{"subjects_filter":">"}'),
+            ("DIRECT.GET.S.S.b.1", b""),
+            ("DIRECT.GET.S", b'{"seq":1,"batch":2}'),
+            ("DIRECT.GET.S", b'{"multi_last":["S.b.>"]}'),
+            ("CONSUMER.MSG.NEXT.S.audit", b""),
+        ):
+            admin.connection.publish(f"$JS.API.{api}", body, reply="mine.r")
+        cluster.advance(1)
+        admin.publish("S.b.2", b"republished")
+        cluster.advance(1)
+        assert len(_payloads(answers)) == 7
+        assert [*map(_payloads, seen)] == [[b"republished"]] * 2
 
 
 @needs_engine

@@ -9,7 +9,7 @@ Except for an ``origin``, each link must have the capability ``RESTRICTED``.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
-from libc.string cimport memcmp, memcpy
+from libc.string cimport memchr, memcmp, memcpy
 
 from pubsub.router.restrictions import HIDDEN, is_forbidden_rename
 
@@ -26,10 +26,15 @@ from pubsub.router.native.types cimport (
 cdef extern from "strings.h" nogil:
     int strncasecmp(const char* one, const char* other, size_t size)
 
+cdef extern from "string.h" nogil:
+    void* memmem(const void* text, size_t size, const void* wanted, size_t wanted_size)
+
 cdef enum:
     # The restriction has its own limits for more headers of the server, and for longer blocks.
     FEW_HEADERS = 16
     SHORT_BLOCK = 16384
+    # as in ``is_jetstream_answer`` of the shared module
+    LAST_HEADERS = 4096
 
 cdef tuple hidden = HIDDEN
 
@@ -225,6 +230,25 @@ cdef bint is_own_inbox(Sub* sub) noexcept:
     )
 
 
+cdef bint is_jetstream_answer(Message* m) noexcept:
+    cdef int hdr = m.hdr if m.hdr > 0 else 0
+    cdef const char* end = m.payload + hdr
+    cdef const char* at = end - min(hdr, <int>LAST_HEADERS)
+    cdef const char* last = NULL
+    if starts_with(end, m.size - hdr, b'{"type":"io.nats.jetstream.api.', 31):
+        return True
+    while at < end:
+        at = <const char*>memmem(at, end - at, b"\nNats-Time-Stamp:", 17)
+        if at == NULL:
+            break
+        at += 17
+        last = at
+    if last == NULL:
+        return False
+    at = <const char*>memchr(last, c'\n', end - last)
+    return at == NULL or not starts_with(at, <int>(end - at), b"\nNats-Last-Sequence:", 20)
+
+
 cdef bint is_visible(Sub* sub, Message* m) noexcept:
     """Whether an active subscription may receive a message."""
     if is_own_inbox(sub):
@@ -235,4 +259,4 @@ cdef bint is_visible(Sub* sub, Message* m) noexcept:
                 return False
     # A consumer's delivery shows the stored subject, so only its reply subject identifies it.
     cdef int start = prefix_length(m.reply, m.rlen)
-    return not starts_with(m.reply + start, m.rlen - start, b"$JS.", 4)
+    return not (starts_with(m.reply + start, m.rlen - start, b"$JS.", 4) or is_jetstream_answer(m))

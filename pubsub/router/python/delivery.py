@@ -242,7 +242,7 @@ def deliver_to_subscriber(
         message = _on_ack_subject(message)
     if link is publisher and not link.options.echo:
         return False
-    if link.restriction and not is_visible(link.restriction, sub, message.subject, message.reply):
+    if link.restriction and not is_visible(link.restriction, sub, message, payload):
         return False
     if link.deliver_check is not None and not link.deliver_check(message.subject, sub.queue):
         if publisher is not None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pubsub.router.python.prefixes import without_prefix
-from pubsub.router.restrictions import HIDDEN, is_labelled
+from pubsub.router.restrictions import HIDDEN, is_jetstream_answer, is_labelled
 
 if TYPE_CHECKING:
     from pubsub.interfaces import IRestriction
@@ -51,9 +51,14 @@ def confine(
     return payload
 
 
-def is_visible(restriction: IRestriction, sub: Subscription, subject: bytes, reply: bytes) -> bool:
+def is_visible(
+    restriction: IRestriction, sub: Subscription, message: Message, payload: bytes
+) -> bool:
     """Whether a subscription of a restricted link may receive a message."""
     if (sub.primary or sub).subject.startswith(restriction.inbox):
         return True
     # A consumer's delivery shows the stored subject, so only its reply subject identifies it.
-    return not (subject.startswith(HIDDEN) or without_prefix(reply).startswith(b"$JS."))
+    if message.subject.startswith(HIDDEN) or without_prefix(message.reply).startswith(b"$JS."):
+        return False
+    cut = message.header_size
+    return not is_jetstream_answer(payload[:cut], payload[cut:])

@@ -33,8 +33,7 @@ GRANT_BLOCKS = {
 
 _LITERAL = "has no known placeholder, so its braces are literal"
 _BEYOND_GRANTS = (
-    "is not limited by grants: it shows what others publish, and the stored messages that they "
-    "fetch with a custom inbox prefix; begin it with a literal token"
+    "is not limited by grants: it shows what others publish; begin it with a literal token"
 )
 #: The ends of the warnings with which a file is still valid.
 CAUTIONS = (_LITERAL, _BEYOND_GRANTS)
