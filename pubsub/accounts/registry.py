@@ -51,6 +51,7 @@ from pubsub.interfaces import (
 )
 from pubsub.plugin_values import checked
 from pubsub.router.mappings import AccountMapper
+from pubsub.router.subjects import matches
 from pubsub.values.accounts import AccountOptions, MappingEntry
 from pubsub.values.identity import SYSTEM_ACCOUNT, Identity
 from pubsub.values.jetstream import NO_LIMITS, JetStreamLimits
@@ -194,6 +195,15 @@ class Accounts:
         if plan is None or not plan.services:
             return ()
         return [spec.local for spec in plan.services if spec.account != self.system_account]
+
+    def serving(self, name: str, subject: bytes) -> str:
+        """Return the account from which one imports a subject as a service, or else its own name.
+        Imports from the system account do not count."""
+        plan = self._plans.get(name)
+        for spec in plan.services if plan is not None else ():
+            if spec.account != self.system_account and matches(subject, spec.local):
+                return spec.account
+        return name
 
     def imported_as(self, name: str, subject: bytes) -> list[tuple[str, bytes]]:
         """Return the accounts that import a subject as a stream, and what it is called there."""

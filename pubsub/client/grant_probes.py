@@ -38,6 +38,9 @@ _CONFIRMED = 10.0
 #: Seconds for which a failed probe shows in ``/healthz``.
 _REPORTED = 60.0
 _MOST_WAITING = 4096
+#: Further labelled requests in the last step. Each enters a cluster at a random server, which may
+#: have stalled.
+_COPIES = 24
 
 
 class GrantProbe:
@@ -79,16 +82,20 @@ class GrantProbe:
         client.subscribe(inbox + b"*", lambda message: answered.add(message.subject))
         subject, headers = label(_NOBODY, _INFO, labelled, b"")
         # In the system account, only this names the account. Imports add it for clients alone.
-        described = partial(with_requester_info, info=brief_info(self._account, 0.0))
+        exporter = context.accounts.serving(self._account, _INFO)
+        described = partial(with_requester_info, info=brief_info(exporter, 0.0))
         mapped = partial(context.accounts.mapped, self._account)
-        for _ in range(_MOST_STEPS):
+        for step in range(_MOST_STEPS):
             # Only a request that follows the plain answer cannot have been lost in an outage.
             is_last = plain in answered
             if not client.publish(mapped(subject), b"", labelled, described(headers)):
                 # The users have got "no responders".
                 break
+            for _ in range(_COPIES if is_last else 0):
+                client.publish(mapped(subject), b"", labelled, described(headers))
             client.publish(mapped(_INFO), b"", plain, described(b""))
-            yield True
+            # A stalled member also delays the answers of the others, as the plain one has shown.
+            yield from [True] * (2 * step - 1 if is_last else 1)
             if labelled in answered:
                 self._confirmed_until = context.clock.seconds() + _CONFIRMED
                 self._reported_until = 0.0

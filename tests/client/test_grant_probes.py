@@ -13,15 +13,17 @@ REQUESTS = b"".join(
 )
 
 
-def serve(server, *, knows_grants, delay=0.0, since=0.0):
-    """Add a JetStream that answers probes, and loses all that arrives before a time."""
+def serve(server, *, knows_grants, delay=0.0, since=0.0, lost=0):
+    """Add a JetStream that answers probes. It loses all that arrives before a time, and a number of
+    labelled probes, as if they had reached a stalled member."""
     clock, probes = server.clock, []
     client, since = InternalClient(server.router, "$G", clock), clock.seconds() + since
 
     def received(message):
         if message.subject.endswith(b"API.INFO") and clock.seconds() >= since:
             probes.append(message)
-            if knows_grants or b"GRANTED" not in message.subject:
+            is_lost = sum(b"GRANTED" in each.subject for each in probes) <= lost
+            if (knows_grants and not is_lost) or b"GRANTED" not in message.subject:
                 clock.callLater(delay, client.publish, message.reply, b"{}")
 
     client.subscribe(b"$JS.API.>", received)
@@ -30,12 +32,14 @@ def serve(server, *, knows_grants, delay=0.0, since=0.0):
 
 def errors(server, client):
     client.send(REQUESTS)
-    server.clock.pump([0.1] * 60)
+    server.clock.pump([0.1] * 90)
     return client.received().decode().count(TEXT)
 
 
 @pytest.mark.parametrize("knows_grants", [True, False])
-@pytest.mark.parametrize("trouble", [{}, {"delay": 2.0}, {"since": 2.0}], ids=str)
+@pytest.mark.parametrize(
+    "trouble", [{}, {"delay": 2.0}, {"since": 2.0}, {"lost": 9}, {"lost": 9, "delay": 2.0}], ids=str
+)
 def test_only_a_server_without_grants_causes_errors(site, log, knows_grants, trouble):  # noqa: F811
     serve(site, knows_grants=knows_grants, **trouble)
     assert errors(site, site.login(user())) == (0 if knows_grants else 2)

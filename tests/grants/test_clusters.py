@@ -14,6 +14,9 @@ pytestmark = needs_engine
 
 _USER = """{user: a, password: secret,
   permissions { streams { S { read: "S.a.>", consume: shared } } }}, {user: A,"""
+_IMPORTER = """I { imports: [{ service: { account: A, subject: "$JS.API.>" } }]
+  users: [{ user: i, password: secret, permissions { streams { S { read: ">" } } } }] }
+  A { exports: [{ service: "$JS.API.>" }],"""
 
 
 def _begin(cluster, **config):
@@ -126,10 +129,13 @@ def test_server_without_jetstream_probes_its_cluster(monkeypatch, knows_grants):
         monkeypatch.setattr(routing, "find_row", lambda s: None if b"GRANTED" in s else find(s))
     with Cluster(3, start=False) as cluster:
         _turn_off(cluster["n3"])
+        for each in cluster:
+            _edit(each, r"A \{", _IMPORTER)
         _begin(cluster, num_replicas=1)
-        answers = cluster.client("n3", "a").begin("$JS.API.STREAM.INFO.S")
-        cluster.advance(2)
-        assert [b"does not serve" in each.payload for each in answers] == [not knows_grants]
+        for user in ("a", "i"):
+            answers = cluster.client("n3", user).begin("$JS.API.STREAM.INFO.S")
+            cluster.advance(2)
+            assert [b"does not serve" in each.payload for each in answers] == [not knows_grants]
 
 
 def test_wildcard_in_a_subject_does_not_pass_for_a_granted_token():
