@@ -335,7 +335,11 @@ class Faults:
         machine.wipe()
 
     def flipped_bit(self, machine: Machine) -> None:
-        files = {path: file for path, file in machine.disk.tree.items() if file and any(file.data)}
+        files = {
+            path: file
+            for path, file in machine.disk.tree.items()
+            if file and file.read() != bytes(file.size)
+        }
         if files and self.ailing.setdefault(machine, "flipped") == "flipped":
             self.damaged.add(machine)
             path = self._chance.choice([*files])

@@ -281,7 +281,7 @@ class Simulation:
                 f"{machine}:{path}"
                 for machine in self.cluster
                 for path, file in machine.disk.tree.items()
-                if file and "lost+found" not in path and token in file.data
+                if file and "lost+found" not in path and token in file
             ]
 
         self.wait(lambda: not files(), lambda: f"{token.decode()} is erased in {files()}")

@@ -21,21 +21,61 @@ from tests import blocking
 SECTOR = 512
 #: the unit of the page cache
 PAGE = 4096
+#: as many as a new file of the Raft log has
+_ZEROS = bytes(4 * 2**20)
 
 
 class Crash(BaseException):
     """The machine stops. This is no ``Exception``, so that no error handler catches it."""
 
 
-def _put(target: bytearray, offset: int, data: bytes | None) -> None:
-    """Apply a write, or a truncation if there is no data."""
-    missing = offset + len(data or b"") - len(target)
-    if missing > 0:
-        target.extend(bytes(missing))
-    if data is None:
-        del target[offset:]
-    else:
-        target[offset : offset + len(data)] = data
+class _Contents:
+    """Bytes whose zeros at the end are only counted: a file of the Raft log has megabytes of them.
+
+    :ivar is_exposed: whether a test has got the array, which it may read or change at any time.
+    """
+
+    def __init__(self) -> None:
+        self._array = bytearray()
+        self._zeros = 0
+        self.is_exposed = False
+
+    def __len__(self) -> int:
+        return len(self._array) + self._zeros
+
+    def __contains__(self, part: bytes) -> bool:
+        return part in self.read(len(self._array) + len(part), 0)
+
+    def _resize(self, size: int) -> None:
+        del self._array[size:]
+        if self.is_exposed:
+            self._array += bytes(size - len(self._array))
+        self._zeros = size - len(self._array)
+
+    def expose(self) -> bytearray:
+        self.is_exposed = True
+        self._resize(len(self))
+        return self._array
+
+    def read(self, size: int, offset: int) -> bytes:
+        found = bytes(self._array[offset : offset + size])
+        return found.ljust(min(size, len(self) - offset), b"\0")
+
+    def put(self, offset: int, data: bytes | None) -> None:
+        """Apply a write, or a truncation if there is no data."""
+        if data is None:
+            self._resize(offset)
+            return
+        size, gap = max(len(self), offset + len(data)), offset - len(self._array)
+        if gap < 0:
+            self._array[offset : offset + len(data)] = data
+        elif not _ZEROS.startswith(data):
+            self._array += bytes(gap) + data
+        self._resize(size)
+
+    def assign(self, other: _Contents) -> None:
+        self._array[:] = other._array
+        self._resize(len(other))
 
 
 class File:
@@ -47,16 +87,40 @@ class File:
     """
 
     def __init__(self) -> None:
-        self.data = bytearray()
-        self.durable = bytearray()
+        self._data, self._durable = _Contents(), _Contents()
+        #: the number of changes that have reached the medium, or were lost in a crash
+        self._settled = 0
         self.uncached: set[int] = set()
         self.changes = 0
         self.failed = False
         #: since the last sync: writes with their offsets, and truncations
         self.pending: list[tuple[int, bytes | None]] = []
 
+    @property
+    def data(self) -> bytearray:
+        """What programs read. A test may damage it."""
+        return self._data.expose()
+
+    @property
+    def durable(self) -> bytearray:
+        """What is on the medium. A test may damage it."""
+        return self._durable.expose()
+
+    @property
+    def size(self) -> int:
+        return len(self._data)
+
+    def read(self, size: int = 2**62, offset: int = 0) -> bytes:
+        return self._data.read(size, offset)
+
+    def __contains__(self, part: bytes) -> bool:
+        return part in self._data
+
+    def free(self) -> None:
+        self._data, self._durable, self.pending = _Contents(), _Contents(), []
+
     def _change(self, offset: int, data: bytes | None) -> None:
-        _put(self.data, offset, data)
+        self._data.put(offset, data)
         self.pending.append((offset, data))
         self.changes += 1
 
@@ -74,12 +138,14 @@ class File:
     def sync(self, changes: int | None = None) -> None:
         """Make everything durable, or only the changes before the start of the sync."""
         taken = self._take(changes)
-        if changes is None and not self.failed:
-            # in place: new memory for megabytes of zeros would take most of the time of a sync
-            self.durable[:] = self.data
+        self._settled += len(taken)
+        # Repeating the changes is faster than copying, and the same unless a test has interfered.
+        is_exposed = self._data.is_exposed or self._durable.is_exposed
+        if changes is None and not self.failed and (is_exposed or self._settled != self.changes):
+            self._durable.assign(self._data)
             return
         for offset, data in taken:
-            _put(self.durable, offset, data)
+            self._durable.put(offset, data)
 
     def fail(self, changes: int) -> None:
         """Let a sync fail. As in Linux, later syncs do not repeat it: these changes are readable,
@@ -95,22 +161,22 @@ class File:
 
     def crash(self, chance: Random) -> None:
         """Change the file to a state that a power failure can leave."""
-        found = File()
-        found.data = bytearray(self.durable)
+        found = _Contents()
+        found.assign(self._durable)
         share = chance.choice((0.0, 1.0, 0.5))
         for offset, data in self.pending[: chance.randint(0, len(self.pending))]:
             if data is None:
-                found.truncate(offset)
+                found.put(offset, None)
                 continue
             at = offset
             while at < offset + len(data):
                 end = min((at // SECTOR + 1) * SECTOR, offset + len(data))
                 if chance.random() < share:
-                    found.write(data[at - offset : end - offset], at)
+                    found.put(at, data[at - offset : end - offset])
                 at = end
-        self.data = found.data
-        self.durable = bytearray(found.data)
-        self.pending = []
+        self._data, self._durable = found, _Contents()
+        self._durable.assign(found)
+        self.pending, self._settled = [], self.changes
         self.failed = False
 
 
@@ -177,7 +243,7 @@ class TestDisk(Disk):
     def drop_cache(self) -> None:
         """Empty the page cache."""
         for file in filter(None, self.tree.values()):
-            file.uncached = {*range(len(file.data) // PAGE + 1)}
+            file.uncached = {*range(file.size // PAGE + 1)}
 
     def kill(self) -> None:
         """End the program, while the machine continues to run."""
@@ -206,7 +272,7 @@ class TestDisk(Disk):
 
     def copy_of(self, path: str) -> bytes:
         """The bytes that programs read from a file."""
-        return bytes(self.file(path).data)
+        return self.file(path).read()
 
     @property
     def open_files(self) -> int:
@@ -274,7 +340,7 @@ class TestDisk(Disk):
         path, file = self._open[descriptor]
         self._call("read", path)
         file.cache(size, offset)
-        return bytes(file.data[offset : offset + size])
+        return file.read(size, offset)
 
     def read_cached(self, descriptor: int, size: int, offset: int) -> bytes:
         if uncached := self._open[descriptor][1].uncached:
@@ -301,10 +367,10 @@ class TestDisk(Disk):
         self._call("map", path)
         file = self._find(path)
         assert file is not None
-        return memoryview(bytes(file.data))
+        return memoryview(file.read())
 
     def size(self, descriptor: int) -> int:
-        return len(self._open[descriptor][1].data)
+        return self._open[descriptor][1].size
 
     def truncate(self, descriptor: int, size: int) -> None:
         path, file = self._open[descriptor]
@@ -414,10 +480,10 @@ DISCARDED: WeakSet[TestDisk] = WeakSet()
 
 
 def free_discarded() -> None:
-    """Free their files after a test: 50 MB for each cluster, and full collections are rare."""
+    """Free their files after a test: they may be large, and full collections are rare."""
     while DISCARDED:
         for file in filter(None, DISCARDED.pop().tree.values()):
-            file.data, file.durable, file.pending = bytearray(), bytearray(), []
+            file.free()
 
 
 class SmallDisk(TestDisk):
@@ -435,7 +501,7 @@ class SmallDisk(TestDisk):
 
     def free_bytes(self, path: str) -> int:
         files = {*self.tree.values(), *(file for _, file in self._open.values())}
-        return self.capacity - sum(self._blocks(len(file.data)) for file in files if file)
+        return self.capacity - sum(self._blocks(file.size) for file in files if file)
 
     def _largest(self, descriptor: int) -> int:
         return self._blocks(self.size(descriptor)) + self.free_bytes("")
