@@ -75,7 +75,7 @@ class _ForkServer:
     :param environment: the environment of all its servers.
     """
 
-    def __init__(self, environment: Mapping[str, str]) -> None:
+    def __init__(self, environment: Mapping[str, str], program: str = _PROGRAM) -> None:
         self._owner = os.getpid()
         self._lock = threading.Lock()
         self._number = 0
@@ -83,7 +83,7 @@ class _ForkServer:
         self._channel.settimeout(_LONGEST_WAIT)
         with theirs:
             self._process = subprocess.Popen(
-                [sys.executable, "-c", _PROGRAM],
+                [sys.executable, "-c", program],
                 stdin=theirs.fileno(),
                 env=environment,
                 # a signal to the process group of the tests must not end it before its servers
@@ -196,7 +196,10 @@ def start_server(
 
 def serve() -> NoReturn:
     """Import the server's modules, and start servers until standard input is closed."""
-    main = _load()
+    _serve(_load())
+
+
+def _serve(main: Callable[[], int]) -> NoReturn:
     # the tests also receive the interrupt, and stop their servers
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     channel = socket.socket(fileno=os.dup(0))

@@ -7,8 +7,6 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from random import Random
 from typing import NamedTuple
@@ -87,21 +85,19 @@ class Campaign:
 
     def run(self, seconds: float) -> None:
         """Run scenarios for a time."""
-        with _recorder() as library:
-            end = self.seconds + seconds
-            while self.seconds < end:
-                violation = self._attempt(self._plan(self.seed + self.scenarios), library)
-                if violation is not None:
-                    self.violations.append(violation)
-                    say(f"BROKEN: {violation.text}\n    {violation.plan}")
-                self.scenarios += 1
+        end = self.seconds + seconds
+        while self.seconds < end:
+            violation = self._attempt(self._plan(self.seed + self.scenarios))
+            if violation is not None:
+                self.violations.append(violation)
+                say(f"BROKEN: {violation.text}\n    {violation.plan}")
+            self.scenarios += 1
 
     def soak(self, seconds: float) -> None:
         """Let one server work for a long time, and crash once a minute."""
         crashes = max(1, round(seconds / 60))
         plan = Plan(self.seed, crashes=crashes, seconds=60, regular=True, pause=0.2)
-        with _recorder() as library:
-            violation = self._attempt(plan, library)
+        violation = self._attempt(plan)
         self.scenarios = 1
         if violation is not None:
             self.violations.append(violation)
@@ -110,18 +106,17 @@ class Campaign:
 
     def check_controls(self) -> None:
         """Run scenarios with faults on purpose until these are noticed."""
-        with _recorder() as library:
-            for control in CONTROLS:
-                totals, self.totals = self.totals, Totals()
-                noticed = ""
-                for seed in range(_ATTEMPTS):
-                    violation = self._attempt(control._replace(seed=self.seed + seed), library)
-                    if violation is not None:
-                        noticed = violation.text.splitlines()[0]
-                        break
-                self.totals = totals
-                self.noticed[control.fault] = noticed
-                say(f"a server that {control.fault}: {noticed or 'NOT NOTICED'}")
+        for control in CONTROLS:
+            totals, self.totals = self.totals, Totals()
+            noticed = ""
+            for seed in range(_ATTEMPTS):
+                violation = self._attempt(control._replace(seed=self.seed + seed))
+                if violation is not None:
+                    noticed = violation.text.splitlines()[0]
+                    break
+            self.totals = totals
+            self.noticed[control.fault] = noticed
+            say(f"a server that {control.fault}: {noticed or 'NOT NOTICED'}")
 
     @property
     def failed(self) -> bool:
@@ -159,10 +154,10 @@ class Campaign:
         # there, one changed bit damages several messages
         return plan._replace(encrypted=encrypted, compressed=compressed, decay=0.0)
 
-    def _attempt(self, plan: Plan, library: Path) -> Violation | None:
+    def _attempt(self, plan: Plan) -> Violation | None:
         """Run a scenario; return the promise that was broken, if any."""
         with tempfile.TemporaryDirectory(prefix="pubsub-crash-") as directory:
-            scenario = Scenario(Path(directory), library, plan, self.totals)
+            scenario = Scenario(Path(directory), build_recorder(), plan, self.totals)
             try:
                 scenario.run(self._rest)
             except (Broken, Refused) as error:
@@ -201,10 +196,3 @@ def _growth(memory: list[int]) -> str:
     if after < 1.2 * before:
         return ""
     return f"the memory of the server grew from {before // MEGABYTE} to {after // MEGABYTE} MB"
-
-
-@contextmanager
-def _recorder() -> Iterator[Path]:
-    """The compiled recorder."""
-    with tempfile.TemporaryDirectory(prefix="pubsub-recorder-") as directory:
-        yield build_recorder(Path(directory))

@@ -5,13 +5,11 @@ from __future__ import annotations
 
 import asyncio
 import os
-import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from random import Random
-from threading import Thread
 from typing import Any, TypeVar
 
 import nats
@@ -20,12 +18,11 @@ from nats.errors import TimeoutError as NatsTimeout
 from nats.js.api import AckPolicy, ConsumerConfig
 from nats.js.errors import NotFoundError
 
-from pubsub.testing.child import ChildServer, ServerFailed
+from tests.crash.child import CrashServer
 from tests.patience import PATIENCE
 
 __all__ = ["Broken", "Lab", "Results", "read_all", "fetch_pending"]
 
-ROOT = Path(__file__).parent.parent.parent
 #: Seconds until an unacknowledged message is delivered again.
 ACK_WAIT = 0.3
 
@@ -66,14 +63,9 @@ class Lab:
         self.scale = scale
         self.disk = directory / "disk"
         self.disk.mkdir()
-        code = (
-            f"import os, sys; sys.path[:1] = []; sys.path.append({str(ROOT)!r});"
-            f" os.environ['PUBSUB_DISK'] = {str(self.disk)!r};"
-            " from tests.crash.server import main; sys.exit(main())"
-        )
         config = f"jetstream {{ store_dir: {str(self.disk)!r} }}".replace("'", '"')
-        command = [sys.executable, "-c", code, fault]
-        self.server = ChildServer(directory, config, ["-m", "-1"], command)
+        variables = {"PUBSUB_DISK": str(self.disk)}
+        self.server = CrashServer(directory, config, ["-m", "-1"], variables=variables, fault=fault)
 
     def run(self, function: Callable[[Client], Awaitable[Result]]) -> Result:
         """Start the server if it is not running, and run ``function`` with a client."""
@@ -107,18 +99,6 @@ class Lab:
         """Return the memory of the server in bytes."""
         fields = Path(f"/proc/{self.server.pid}/statm").read_text().split()
         return int(fields[1]) * os.sysconf("SC_PAGESIZE")
-
-    def kill_at_start(self, seconds: float) -> None:
-        """Start the server, and kill it before it is ready, or soon after."""
-        starting = Thread(target=self._try_to_start)
-        starting.start()
-        time.sleep(seconds)
-        self.server.kill()
-        starting.join()
-
-    def _try_to_start(self) -> None:
-        with suppress(ServerFailed):
-            self.server.start()
 
     def kill_at_work(self, name: str = "S") -> Results:
         """Kill the server while clients publish and consume."""

@@ -186,7 +186,7 @@ def _recovery_ends_and_repeats_itself(lab: Lab) -> None:
     first = lab.run(read_all), lab.run(fetch_pending)
     for _ in range(2 * lab.scale):
         lab.server.kill()
-        lab.kill_at_start(lab.chance.uniform(0.1, 0.5))
+        lab.server.kill_at_start(lab.chance.uniform(0.0, 0.2))
     second = lab.run(read_all), lab.run(fetch_pending)
     _expect(first == second, "two recoveries have found different things")
 

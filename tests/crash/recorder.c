@@ -57,7 +57,8 @@ static size_t root_length;
 static int tape = -1;
 static uint32_t last_number;
 
-__attribute__((constructor)) static void start(void)
+/* A fork calls this itself, since its parent has started without the variables. */
+__attribute__((constructor)) void start_recorder(void)
 {
     const char *path = getenv("RECORDER_CONTROL");
     int descriptor;

@@ -6,14 +6,17 @@ repeats the operations in memory, drops what was not synced, and writes the resu
 
 from __future__ import annotations
 
+import atexit
 import ctypes
 import mmap
 import os
 import shutil
 import struct
 import subprocess
+import tempfile
 from collections.abc import Iterator
 from copy import deepcopy
+from functools import cache
 from pathlib import Path
 from random import Random
 from typing import NamedTuple
@@ -55,11 +58,14 @@ class _Sync(NamedTuple):
     names: int
 
 
-def build_recorder(directory: Path) -> Path:
-    """Compile recorder.c into a directory; return the path of the library."""
+@cache
+def build_recorder() -> Path:
+    """Compile recorder.c once for this process; return the path of the library."""
     compiler = os.environ.get("CC", "cc").split()
     if shutil.which(compiler[0]) is None:
         raise SystemExit(f"{compiler[0]} was not found: this test needs a C compiler")
+    directory = Path(tempfile.mkdtemp(prefix="pubsub-recorder-"))
+    atexit.register(shutil.rmtree, directory, ignore_errors=True)
     library = directory / "recorder.so"
     flags = ["-shared", "-fPIC", "-O2", "-Wall", "-Wextra", "-o", str(library), str(_SOURCE)]
     subprocess.run([*compiler, *flags], check=True)

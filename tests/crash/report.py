@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 from tests.crash.campaign import MEGABYTE, Campaign
-from tests.crash.lab import ROOT
+from tests.crash.child import ROOT
 
 __all__ = ["render"]
 

@@ -5,12 +5,10 @@ from __future__ import annotations
 import asyncio
 import os
 import re
-import sys
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from random import Random
-from threading import Thread
 from typing import NamedTuple
 from urllib.error import HTTPError
 from urllib.request import urlopen
@@ -20,9 +18,10 @@ from nats.errors import Error as NatsError
 
 from pubsub.jetstream.store.files.references import is_reference
 from pubsub.testing import child
-from pubsub.testing.child import ChildServer, ServerFailed
+from pubsub.testing.child import ServerFailed
+from tests.crash.child import CrashServer
 from tests.crash.clients import KINDS, Clients, Slot, Totals
-from tests.crash.lab import ROOT, Broken
+from tests.crash.lab import Broken
 from tests.crash.recording import Storage
 from tests.crash.requests import PATIENCE
 from tests.databases import database
@@ -103,13 +102,7 @@ class Scenario:
         kinds = ["short" if it == "async" and plan.backend != "file" else it for it in plan.kinds]
         self.slots = [Slot(f"S{number}", kind, options) for number, kind in enumerate(kinds)]
         self._failed_syncs = totals.get("failed syncs", 0)
-        code = (
-            f"import sys; sys.path[:1] = []; sys.path.append({str(ROOT)!r});"
-            " from tests.crash.server import main; sys.exit(main())"
-        )
-        variables = [f"{name}={value}" for name, value in self.storage.environment.items()]
-        variables += ["PUBSUB_CROWDED=1"] * bool(plan.crowd)
-        command = ["env", *variables, sys.executable, "-c", code, plan.fault]
+        variables = self.storage.environment | ({"PUBSUB_CROWDED": "1"} if plan.crowd else {})
         root, options = self.storage.root, ""
         if plan.backend == "postgresql":
             # each start copies the streams from the database, so there are no disks to simulate
@@ -130,7 +123,7 @@ class Scenario:
         child.START_TIMEOUT = child.STOP_TIMEOUT = PATIENCE
         # between two starts, the kernel could give a port of its own choice to another socket
         flags = ["--router", plan.router, "-p", str(free_port()), "-m", str(free_port())]
-        self.server = ChildServer(directory, config, flags, command)
+        self.server = CrashServer(directory, config, flags, variables=variables, fault=plan.fault)
         self._log_end = 0
         #: whether the test has killed the server, rather than the recorder
         self._killed = False
@@ -175,7 +168,7 @@ class Scenario:
             control.fatal = self.chance.choice(_FATAL)
             control.calls_left = int(self.chance.expovariate(1 / 60)) + 1
         elif planned < 0.55:
-            self._kill_at_start()
+            self.server.kill_at_start(self.chance.uniform(0.0, 0.2))
             self._crash("crashes at the start")
             return
         elif planned < 0.55 + self.plan.decay:
@@ -220,19 +213,6 @@ class Scenario:
             for slot in self.slots:
                 for model in slot.models:
                     model.damaged += slot.name == name and path.endswith(".log")
-
-    def _kill_at_start(self) -> None:
-        def start() -> None:
-            try:
-                self._start()
-            except ServerFailed:
-                return
-
-        starting = Thread(target=start)
-        starting.start()
-        time.sleep(self.chance.uniform(0.1, 0.8))
-        self.server.kill()
-        starting.join()
 
     def _crash(self, kind: str) -> None:
         """Kill the server, perhaps together with its machine."""

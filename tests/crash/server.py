@@ -11,7 +11,9 @@ disk, and the files are small, so that the server often replaces them.
 
 from __future__ import annotations
 
+import ctypes
 import errno
+import json
 import os
 import sys
 import threading
@@ -41,6 +43,7 @@ from pubsub.jetstream.store.files import (
     stream,
 )
 from pubsub.jetstream.store.files.disk import Disk
+from pubsub.testing import forkserver
 from tests import blocking
 
 
@@ -373,6 +376,20 @@ def main() -> int:
         checkpoint.STEP = 3 * checkpoint._ENTRY
         commit.FULL = 64 * 1024
     return serve()
+
+
+def serve_forks() -> None:
+    """Start servers for :mod:`tests.crash.child`, whose first argument has their variables."""
+
+    def forked() -> int:
+        variables = json.loads(sys.argv.pop(1))
+        os.environ.update(variables)
+        if "LD_PRELOAD" in variables:
+            ctypes.CDLL(os.environ.pop("LD_PRELOAD")).start_recorder()
+        return main()
+
+    forkserver._load()
+    forkserver._serve(forked)
 
 
 if __name__ == "__main__":

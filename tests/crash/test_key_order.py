@@ -13,11 +13,12 @@ from random import Random
 import pytest
 
 from pubsub.testing.child import ChildServer
+from tests.crash.child import CrashServer
 from tests.crash.clients import Totals
 from tests.crash.cluster import requests
 from tests.crash.cluster.requests import Connections
 from tests.crash.cluster.workloads import OrderedQueue
-from tests.crash.lab import ROOT, Broken
+from tests.crash.lab import Broken
 from tests.crash.requests import read_stream
 from tests.patience import PATIENCE
 from tests.thorough import THOROUGH
@@ -27,13 +28,8 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 
 def _server(directory: Path, fault: str) -> ChildServer:
     (disk := directory / "disk").mkdir()
-    code = (
-        f"import os, sys; sys.path[:1] = []; sys.path.append({str(ROOT)!r});"
-        f" os.environ['PUBSUB_DISK'] = {str(disk)!r};"
-        " from tests.crash.server import main; sys.exit(main())"
-    )
     config = f'jetstream {{ store_dir: "{disk}" }}\n'
-    return ChildServer(directory, config, command=[sys.executable, "-c", code, fault])
+    return CrashServer(directory, config, variables={"PUBSUB_DISK": str(disk)}, fault=fault)
 
 
 async def _work(queue: OrderedQueue, totals: Totals, server: ChildServer, jobs: int) -> None:

@@ -18,7 +18,8 @@ from nats.aio.client import Client
 from nats.errors import Error
 
 from pubsub.testing.child import ChildServer
-from tests.crash.lab import ROOT, Broken
+from tests.crash.child import CrashServer
+from tests.crash.lab import Broken
 from tests.patience import PATIENCE
 from tests.ports import free_port
 
@@ -43,16 +44,11 @@ class _Lab:
         place = directory / name
         disk = place / "disk"
         disk.mkdir(parents=True)
-        code = (
-            f"import os, sys; sys.path[:1] = []; sys.path.append({str(ROOT)!r});"
-            f" os.environ['PUBSUB_DISK'] = {str(disk)!r};"
-            " from tests.crash.server import main; sys.exit(main())"
-        )
         config = (
             f'server_name: {name}\njetstream {{ store_dir: "{disk}", domain: {name} }}\n'
             f"leafnodes {{ {leafnodes} }}\n"
         )
-        return ChildServer(place, config, command=[sys.executable, "-c", code, fault])
+        return CrashServer(place, config, variables={"PUBSUB_DISK": str(disk)}, fault=fault)
 
     async def create(self) -> None:
         """Create two origins, a mirror, and a work queue with a source."""

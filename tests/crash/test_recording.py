@@ -43,7 +43,7 @@ make("last")
 
 @pytest.fixture
 def storage(tmp_path: Path) -> Storage:
-    return Storage(tmp_path / "disk", build_recorder(tmp_path))
+    return Storage(tmp_path / "disk", build_recorder())
 
 
 def run(storage: Storage, program: str) -> int:

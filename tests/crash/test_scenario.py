@@ -34,7 +34,7 @@ def run(directory: Path, plan: Plan, *goals: str) -> Totals:
         native_backend()
     totals = Totals()
     (directory / "scenario").mkdir()
-    Scenario(directory / "scenario", build_recorder(directory), plan, totals).run()
+    Scenario(directory / "scenario", build_recorder(), plan, totals).run()
     return totals
 
 

@@ -102,7 +102,7 @@ def publish_more(life: Life) -> None:
 def test_acknowledged_messages_survive(
     tmp_path: Path, lives: list[Callable[[Life], None]], count: int
 ) -> None:
-    storage = Storage(tmp_path / "disk", build_recorder(tmp_path))
+    storage = Storage(tmp_path / "disk", build_recorder())
     acknowledged: list[int] = []
     for life in lives:
         storage.restore()

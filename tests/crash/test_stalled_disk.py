@@ -28,7 +28,7 @@ HABIT = 50
 
 @pytest.fixture
 def started(tmp_path: Path) -> Iterator[tuple[Site, Control]]:
-    storage = Storage(tmp_path / "disk", build_recorder(tmp_path))
+    storage = Storage(tmp_path / "disk", build_recorder())
     with ExitStack() as stack:
         site = Site(tmp_path, stack)
         with pytest.MonkeyPatch.context() as patch:

@@ -27,7 +27,8 @@ class Site:
         self._clients = ExitStack()
         directory.mkdir(exist_ok=True)
         more.setdefault("jetstream", True)
-        self.server = ChildServer(directory, self.config(config, mqtt), **more)
+        kind = more.pop("kind", ChildServer)
+        self.server: ChildServer = kind(directory, self.config(config, mqtt), **more)
 
     def config(self, config: str = "", mqtt: str = "") -> str:
         # a busy machine must not end what a test waits for

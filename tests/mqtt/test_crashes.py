@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Iterable
 from contextlib import closing
 from pathlib import Path
@@ -10,7 +9,7 @@ from random import Random
 
 import pytest
 
-from tests.crash.lab import ROOT
+from tests.crash.child import CrashServer
 from tests.mqtt.conftest import Site, Start
 from tests.mqtt.fleet import Fleet
 from tests.patience import wait_for
@@ -25,12 +24,7 @@ _FILTERS = {
 
 def _forgetful(start: Start, directory: Path, fault: str = "-") -> Site:
     """A server whose disk loses what was not synced when it is killed."""
-    code = (
-        f"import os, sys; sys.path[:1] = []; sys.path.append({str(ROOT)!r});"
-        f" os.environ['PUBSUB_DISK'] = {str(directory)!r};"
-        " from tests.crash.server import main; sys.exit(main())"
-    )
-    return start(command=[sys.executable, "-c", code, fault])
+    return start(kind=CrashServer, variables={"PUBSUB_DISK": str(directory)}, fault=fault)
 
 
 def _broken(sites: list[Site], faults: Iterable[Callable[[Fleet], object]]) -> list[str]:

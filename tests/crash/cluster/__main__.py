@@ -46,7 +46,7 @@ def _attempt(seed: int, given: argparse.Namespace, totals: Totals, began: float)
     with tempfile.TemporaryDirectory(prefix="pubsub-crash-") as name:
         directory = Path(name)
         sizes = {"servers": servers, "replicas": replicas, "encrypted": encrypted}
-        scenario = Scenario(directory, build_recorder(directory), seed, totals, **sizes)
+        scenario = Scenario(directory, build_recorder(), seed, totals, **sizes)
         try:
             scenario.run(_announced(faults, began))
         except Broken as error:

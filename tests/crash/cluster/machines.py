@@ -5,25 +5,19 @@ from __future__ import annotations
 import json
 import os
 import signal
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from random import Random
 from urllib.error import HTTPError
 from urllib.request import urlopen
 
-from pubsub.testing.child import ChildServer
 from pubsub.testing.relays import RouteRelays
-from tests.crash.lab import ROOT, Broken
+from tests.crash.child import CrashServer
+from tests.crash.lab import Broken
 from tests.crash.recording import Storage
 from tests.ports import free_port
 
 __all__ = ["Machine", "create_machines"]
-
-_CODE = (
-    f"import sys; sys.path[:1] = []; sys.path.append({str(ROOT)!r});"
-    " from tests.crash.server import main; sys.exit(main())"
-)
 
 
 class Machine:
@@ -48,10 +42,8 @@ class Machine:
             accounts {{ SYS {{ users: [{{ user: system, password: p }}] }} }}
             system_account: SYS
         """
-        variables = [f"{name}={value}" for name, value in self.storage.environment.items()]
-        command = ["env", *variables, sys.executable, "-c", _CODE, "-"]
         flags = ["-p", str(self.port), "-m", str(free_port())]
-        self.server = ChildServer(directory, config, flags, command)
+        self.server = CrashServer(directory, config, flags, variables=self.storage.environment)
         #: whether it should be running
         self.is_up = False
 

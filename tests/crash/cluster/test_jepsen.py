@@ -32,7 +32,7 @@ pytestmark = [
 
 @pytest.fixture
 def cluster(tmp_path):
-    return lambda **sizes: Scenario(tmp_path, build_recorder(tmp_path), 1, Totals(), **sizes)
+    return lambda **sizes: Scenario(tmp_path, build_recorder(), 1, Totals(), **sizes)
 
 
 def survives(scenario, *happenings):
