@@ -3,11 +3,13 @@ profiles."""
 
 from __future__ import annotations
 
+import fcntl
 import gc
 import os
 import platform
 import sys
 from collections.abc import Callable, Generator, Iterator
+from contextlib import suppress
 from functools import cache
 from importlib import metadata
 from pathlib import Path
@@ -89,6 +91,21 @@ def pytest_collection() -> Generator[None, object, object]:
             # Each test ends with a collection. Those in between would take a twelfth of the time.
             gc.set_threshold(50_000, 10, 100)
         gc.enable()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, object, object]:
+    """Let one process of xdist import a file at a time, so that the others find its bytecode.
+
+    In a new checkout, each of them would spend most of a minute on rewriting the same assertions.
+    """
+    if isinstance(collector, pytest.Module) and hasattr(collector.config, "workerinput"):
+        with collector.path.open("rb") as file:
+            # NFS locks only files that are open for writing
+            with suppress(OSError):
+                fcntl.flock(file, fcntl.LOCK_EX)
+            return (yield)
+    return (yield)
 
 
 #: Maximum length of a parameter in a test's name; a longer one is a key, a hash or a token.

@@ -158,6 +158,11 @@ def _tree(path: Path) -> ast.Module:
     return ast.parse(path.read_text(encoding="utf-8"), str(path))
 
 
+@cache
+def _nodes(path: Path) -> list[ast.AST]:
+    return [*ast.walk(_tree(path))]
+
+
 @pytest.fixture(scope="module", autouse=True)
 def _without_collections() -> Iterator[None]:
     """The trees have millions of objects, which each full collection would visit, also in later
@@ -165,6 +170,7 @@ def _without_collections() -> Iterator[None]:
     gc.disable()
     yield
     _tree.cache_clear()
+    _nodes.cache_clear()
     gc.enable()
 
 
@@ -192,7 +198,7 @@ def _imports(path: Path, *, run_time: bool = False) -> Iterator[tuple[int, str]]
 
     :param run_time: leave out the imports for type checkers.
     """
-    for node in (_executed if run_time else ast.walk)(_tree(path)):
+    for node in _executed(_tree(path)) if run_time else _nodes(path):
         if isinstance(node, ast.Import):
             yield from ((node.lineno, alias.name) for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
@@ -265,7 +271,7 @@ def test_there_are_no_relative_imports() -> None:
     wrong = [
         f"{_name(path)}:{node.lineno}"
         for path in SOURCES
-        for node in ast.walk(_tree(path))
+        for node in _nodes(path)
         if isinstance(node, ast.ImportFrom) and node.level
     ]
     assert not wrong
@@ -324,7 +330,7 @@ def test_function_bodies_are_short() -> None:
     """Docstrings do not count."""
     long = {}
     for path in SOURCES:
-        for node in ast.walk(_tree(path)):
+        for node in _nodes(path):
             if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
                 body = node.body[1:] if ast.get_docstring(node) else node.body
                 size = (body[-1].end_lineno or 0) - body[0].lineno + 1 if body else 0
@@ -334,7 +340,7 @@ def test_function_bodies_are_short() -> None:
 
 
 def _classes(path: Path) -> Iterator[ast.ClassDef]:
-    return (node for node in ast.walk(_tree(path)) if isinstance(node, ast.ClassDef))
+    return (node for node in _nodes(path) if isinstance(node, ast.ClassDef))
 
 
 def _contract_bases(path: Path) -> set[str]:
@@ -373,7 +379,7 @@ def _defined_names(path: Path) -> Iterator[str]:
         pattern = r"^ *(?:cdef|cpdef|def|class) [^(=\n]*?(\w+) *(?:[(=:]|$)"
         yield from re.findall(pattern, path.read_text(encoding="utf-8"), re.MULTILINE)
         return
-    for node in ast.walk(_tree(path)):
+    for node in _nodes(path):
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
             yield node.name
         elif isinstance(node, ast.arg):
@@ -399,7 +405,7 @@ def _used_names() -> Counter[str]:
     """Count the occurrences of each name in code, examples and documentation."""
     names: Counter[str] = Counter()
     for path in SOURCES:
-        for node in ast.walk(_tree(path)):
+        for node in _nodes(path):
             if isinstance(node, ast.Name):
                 names[node.id] += 1
             elif isinstance(node, ast.Attribute):
@@ -424,7 +430,7 @@ def test_public_names_are_not_only_for_tests() -> None:
     unused = set()
     for path in SOURCES:
         exported = _exported(path)
-        for node in ast.walk(_tree(path)):
+        for node in _nodes(path):
             if isinstance(node, ast.FunctionDef | ast.ClassDef):
                 public = re.fullmatch("[a-z][a-z0-9_]*|[A-Z].*", node.name)
                 # the string in __all__ does not count as a use

@@ -25,6 +25,7 @@ QUICK = (
     "test_packaging.py::test_raft_library_is_there_if_it_is_required",
     # smoke tests of the other subsystems
     "admin/test_main.py",
+    "auth/oidc/test_authenticator.py",
     "auth/test_userpass.py",
     "cluster/gateways/test_transcripts.py",
     "cluster/leafnodes/test_propagation.py",

@@ -40,11 +40,13 @@ def start(site, **kinds):
 @pytest.fixture
 def move(site, capsys, monkeypatch):
     """Runs the command; returns its exit code and what it has printed."""
-    monkeypatch.setenv("XDG_STATE_HOME", str(site.directory))
 
     def move(source, target, *flags, login="a:p@"):
         urls = [f"nats://{login}127.0.0.1:{site.servers[name].port}" for name in (source, target)]
-        status = main(["move", "--from", urls[0], "--to", urls[1], *flags])
+        # Not for the whole test: servers with a new environment take much longer to start.
+        with monkeypatch.context() as patch:
+            patch.setenv("XDG_STATE_HOME", str(site.directory))
+            status = main(["move", "--from", urls[0], "--to", urls[1], *flags])
         return status, "".join(capsys.readouterr())
 
     return move
