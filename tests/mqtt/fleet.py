@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing, suppress
 from itertools import cycle
 from threading import Event, Thread
@@ -19,12 +19,15 @@ class Fleet:
     """Publishes numbers with QoS 2, and receives them in sessions that subscribe already.
 
     :ivar received: the numbers by client id.
+    :ivar busy: while it is cleared, there are four messages a second, except in :meth:`advance`.
     """
 
     def __init__(self, ports: Sequence[int], receivers: Sequence[str]) -> None:
         self._ports = ports
         self.received: dict[str, list[int]] = {name: [] for name in receivers}
-        self.published = 0
+        self.published = self._goal = 0
+        self.busy = Event()
+        self.busy.set()
         self._held: dict[str, set[int]] = {name: set() for name in receivers}
         #: the number by packet id, or ``None`` after PUBREC
         self._open: dict[int, int | None] = {}
@@ -51,7 +54,7 @@ class Fleet:
             else:
                 device.offer("t", b"%d" % number, 12, packet_id)
         while True:
-            for packet_id in () if self._enough.is_set() else set(_IDS) - set(self._open):
+            for packet_id in self._next_ids():
                 self._open[packet_id] = self.published
                 self.published += 1
                 device.offer("t", b"%d" % (self.published - 1), 4, packet_id)
@@ -61,6 +64,12 @@ class Fleet:
                 device.answer(PUBREL, body[1])
             else:
                 del self._open[body[1]]
+
+    def _next_ids(self) -> Iterable[int]:
+        ids = set(_IDS) - set(self._open)
+        if self.published >= self._goal and not self.busy.wait(0 if self._open else 0.25):
+            ids = set() if self._open else {_IDS[0]}
+        return () if self._enough.is_set() else ids
 
     def _receive(self, name: str, device: Device) -> None:
         held = self._held[name]
@@ -78,7 +87,7 @@ class Fleet:
 
     def advance(self, count: int) -> None:
         """Wait until so many more messages are published."""
-        goal = self.published + count
+        self._goal = goal = self.published + count
         wait_for(lambda: self.published >= goal, "more messages")
 
     def finish(self) -> None:

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from itertools import count, cycle
+from threading import Event
 from typing import Any
 
 from tests.mqtt.device import Nats
@@ -74,12 +75,12 @@ class Load:
     """Each message has its own sequence as payload and id, so any loss or repetition shows.
 
     :ivar done: by stream, the last acknowledged sequence; by consumer, the number of messages.
+    :ivar busy: while it is cleared, a stream gets four messages a second, except in ``advance``.
     """
 
     def __init__(self, ports: Sequence[int]) -> None:
         self.done = dict.fromkeys([*_STREAMS, "JOBS.c", "LOG.c"], 0)
-        #: seconds between two messages of a publisher
-        self.pause = 0.01
+        self._goal, self.busy = dict(self.done), Event()
         self._ports, self._publishes, self._consumes = ports, True, True
         #: by key, the last job
         self._jobs = {seq % KEYS: seq - KEYS for seq in range(1, KEYS + 1)}
@@ -113,7 +114,9 @@ class Load:
                 (self._publish if name in _STREAMS else self._consume)(caller, name)
 
     def _publish(self, caller: Caller, name: str) -> None:
-        time.sleep(self.pause)
+        time.sleep(0.01)
+        if self.done[name] >= self._goal[name]:
+            self.busy.wait(0.25)
         seq = self.done[name] + 1
         if seq > self.done.get(f"{name}.c", seq) + _BACKLOG:
             return
@@ -160,7 +163,7 @@ class Load:
 
     def advance(self, messages: int) -> None:
         """Wait until each client has got on by so many."""
-        goal = {name: number + messages for name, number in self.done.items()}
+        self._goal = goal = {name: number + messages for name, number in self.done.items()}
         self._wait(lambda: all(self.done[name] >= goal[name] for name in goal))
 
     def finish(self) -> None:

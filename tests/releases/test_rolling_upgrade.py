@@ -6,12 +6,16 @@ is built from the history of the repository, with its own Raft library and no co
 
 from __future__ import annotations
 
+import compileall
+import fcntl
 import os
 import re
 import shutil
 import subprocess
+import time
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, contextmanager, nullcontext
+from functools import partial
 from itertools import count
 from pathlib import Path
 from urllib.request import urlopen
@@ -44,7 +48,19 @@ def previous(release: str, tmp_path_factory: pytest.TempPathFactory) -> Sequence
     """The command that runs the earlier release."""
     if given := os.environ.get(f"PUBSUB_RELEASE_{release}"):
         return ["env", "-u", "PYTHONPATH", given]
-    tree = tmp_path_factory.mktemp("previous")
+    # All processes of xdist share it.
+    base = tmp_path_factory.getbasetemp()
+    tree = (base.parent if base.name.startswith("popen-gw") else base) / f"release-{release}"
+    tree.mkdir(exist_ok=True)
+    with (tree / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (tree / "built").exists():
+            _build(release, tree)
+            (tree / "built").touch()
+    return ["env", f"PYTHONPATH={tree}", "PUBSUB_NO_EXTENSIONS=1", *OWN_COMMAND]
+
+
+def _build(release: str, tree: Path) -> None:
     git = ["env", "git", "-C", str(ROOT), "archive", release, "pubsub", "twisted"]
     archive = subprocess.run(git, capture_output=True, check=False)
     if archive.returncode or not shutil.which("go"):
@@ -52,8 +68,10 @@ def previous(release: str, tmp_path_factory: pytest.TempPathFactory) -> Sequence
         end(f"needs Go and a clone with the commit {release}, or PUBSUB_RELEASE_{release}")
     subprocess.run(["tar", "-x"], input=archive.stdout, cwd=tree, check=True)
     build = ["env", "CGO_ENABLED=1", "go", "build", "-buildmode=c-shared", "-trimpath"]
-    subprocess.run([*build, "-o", "libraft.so"], cwd=tree / "pubsub/consensus/engine", check=True)
-    return ["env", f"PYTHONPATH={tree}", "PUBSUB_NO_EXTENSIONS=1", *OWN_COMMAND]
+    build += ["-ldflags=-s -w", "-o", "libraft.so"]
+    subprocess.run(build, cwd=tree / "pubsub/consensus/engine", check=True)
+    # or each server of a cluster would do it
+    compileall.compile_dir(tree, quiet=1)
 
 
 def level_of(server: ClusterServer) -> int:
@@ -80,6 +98,16 @@ class Upgrade:
         self.load = stack.enter_context(closing(Load(ports)))
         ports = [server.mqtt_port for server in cluster.servers]
         self.fleet = stack.enter_context(closing(Fleet(ports, ["once", "often"])))
+        self.fleet.busy = self.load.busy
+
+    @contextmanager
+    def busy(self) -> Iterator[None]:
+        """Apply the full load, which would only slow down the waits in between."""
+        self.load.busy.set()
+        # for messages to be under way
+        time.sleep(0.05)
+        yield
+        self.load.busy.clear()
 
     def work(self) -> None:
         """Wait for progress of all clients, and add a stream."""
@@ -88,10 +116,8 @@ class Upgrade:
         self.create(2 if all(server.running for server in self.cluster.servers) else 3)
 
     def settle(self) -> None:
-        """Wait under a lighter load: saturated servers are rarely all current at one moment."""
-        usual, self.load.pause = self.load.pause, 0.25
+        """Wait under the light load: saturated servers are rarely all current at one moment."""
         self.cluster.wait_until_ready(timeout=3 * PATIENCE)
-        self.load.pause = usual
 
     def create(self, replicas: int) -> None:
         """Create a stream through the next server, fill it, erase in it, and scale it to three."""
@@ -107,11 +133,12 @@ class Upgrade:
 
     def replace(self, server: ClusterServer, command: Sequence[str], *, wipe: bool = False) -> None:
         """Stop a server, let it miss some work, and start a release in its place."""
-        server.stop()
+        with self.busy():
+            server.stop()
         self.work()
         if wipe:
             shutil.rmtree(server.directory / "jetstream")
-        server._command = command
+        server._command, server._foreign = command, command != OWN_COMMAND
         server.start()
         self.settle()
 
@@ -124,7 +151,9 @@ class Upgrade:
             return self.cluster.leader(name) is server
 
         for name in self.caller.api("STREAM.NAMES")["streams"]:
-            wait_for(lambda name=name: leads(name), f"the move of {name}")  # type: ignore[misc]
+            # no client uses the added streams
+            with nullcontext() if name.startswith("NEW") else self.busy():
+                wait_for(partial(leads, name), f"the move of {name}")
 
     def check(self) -> None:
         """Each replica has all that was acknowledged, and each client has got it."""
