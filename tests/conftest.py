@@ -66,13 +66,16 @@ settings.load_profile(
 
 
 @pytest.hookimpl(optionalhook=True)
-def pytest_xdist_auto_num_workers() -> int | None:
-    """Run three tests on two processors with ``-n auto``, since many wait for other processes."""
+def pytest_xdist_auto_num_workers(config: pytest.Config) -> int | None:
+    """Run three tests on two processors with ``-n auto``, since many wait for other processes.
+
+    In the tier ``rest``, more of them wait, for elections and timeouts: it runs four.
+    """
     from tests.processors import usable_processors
 
     if os.environ.get("PYTEST_XDIST_AUTO_NUM_WORKERS"):
         return None
-    return usable_processors() * 3 // 2
+    return usable_processors() * (4 if config.option.tier == ["rest"] else 3) // 2
 
 
 @pytest.hookimpl(wrapper=True)
