@@ -89,6 +89,14 @@ def expected_last_id(s: Situation) -> object:
 
 
 @RULES.add
+def increments_in_flight_beyond_a_limit(s: Situation) -> object:
+    """nats-server adds to a total that awaits its commit, even if a limit will remove it first."""
+    subjects = [message.subject for message in s.step.messages if message.header("Nats-Incr")]
+    is_limited = any(s.config.get(limit, 0) > 0 for limit in ("max_msgs", "max_bytes"))
+    return s.config.get("allow_msg_counter") and is_limited and 1 < len({*subjects}) < len(subjects)
+
+
+@RULES.add
 def restart_with_a_consumer_in_memory(s: Situation) -> object:
     """nats-server keeps the consumer without its progress. Ours is stored like its stream."""
     return s.request in ("restart", "crash") and any(

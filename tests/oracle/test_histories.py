@@ -123,6 +123,14 @@ def test_a_change_to_interest_removes_no_more_than_in_nats_server(
     assert ("wait for their consumer" in history.ended) == (last.action != "restart")
 
 
+def test_a_counter_that_a_limit_removes_restarts_as_in_nats_server(followed_server: str) -> None:
+    stream = {"name": "S", "subjects": ["S.*"], "allow_msg_counter": True, "max_msgs": 1}
+    increments = send(*(Message(f"S.{name}", headers=("Nats-Incr: 5",)) for name in "bab"))
+    steps = [api("STREAM.CREATE.S", stream), replace(increments, number=1)]
+    history = repeat(Programs([followed_server]), Setup(), steps)
+    assert (history.steps, history.mismatch, history.ended) == (steps, None, "")
+
+
 def _with_fault(followed_server: str, fault: str) -> Programs:
     """Our server runs this statement before it starts."""
     main = "from pubsub.__main__ import main; sys.exit(main())"
