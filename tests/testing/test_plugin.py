@@ -105,7 +105,8 @@ def test_missing_program_is_reported_once(
 ) -> None:
     """Not by a traceback for each test."""
     pytester.makepyfile("def test_start(pubsub_server): pass")
-    result = pytester.runpytest_subprocess("--pubsub-command", command)
+    # That plugin prints a warning if it is configured first, which the file system decides.
+    result = pytester.runpytest_subprocess("-p", "no:asyncio", "--pubsub-command", command)
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     assert result.errlines == [f"ERROR: --pubsub-command: {message}", ""]
 
