@@ -82,6 +82,17 @@ cdef enum:
 
 # --- frames -----------------------------------------------------------------------------
 
+cdef inline char* copy_digits(char* at, const char* text, size_t n) noexcept nogil:
+    """Copy a sid or a size; return its end. Most are too short to be worth a call of memcpy."""
+    if 0 < n < 4:
+        at[0] = text[0]
+        at[n >> 1] = text[n >> 1]
+        at[n - 1] = text[n - 1]
+    else:
+        memcpy(at, text, n)
+    return at + n
+
+
 cdef inline int append_client_frame(Conn* dest, Sub* sub, Message* m, bint strip) except -1:
     """``MSG`` or ``HMSG`` for one subscriber; without the headers if ``strip``."""
     cdef const char* payload = m.payload
@@ -103,7 +114,9 @@ cdef inline int append_client_frame(Conn* dest, Sub* sub, Message* m, bint strip
     else:
         at = write_field(start, b"MSG", 3)
     at = write_field(at, m.subject + cut, m.slen - cut)
-    at = write_field(at, sid_of(sub), sub.sid_len)
+    at = copy_digits(at, sid_of(sub), sub.sid_len)
+    at[0] = c' '
+    at += 1
     if m.rlen:
         at = write_field(at, m.reply, m.rlen)
     if strip:
@@ -111,8 +124,7 @@ cdef inline int append_client_frame(Conn* dest, Sub* sub, Message* m, bint strip
     else:
         if m.hdr > 0:
             at = write_field(at, m.hdb, m.hdb_len)
-        memcpy(at, m.szb, m.szb_len)
-        at += m.szb_len
+        at = copy_digits(at, m.szb, m.szb_len)
     return finish_frame(dest, m, start, at, payload, body)
 
 
@@ -225,7 +237,7 @@ cdef int send_to_link(Core* core, Conn* origin, Conn* dest, Sub* sub, Message* m
     append_client_frame(dest, sub, m, strip)
     if dest.allowed_replies != NULL and m.rlen:
         expect_answer(dest, m.reply, m.rlen)
-    if is_congested(core, dest):
+    if unlikely(is_congested(core, dest)):
         if dest.pending > core.max_pending and dest.capabilities & LIMITED:
             report_slow_consumer(dest)
         elif sub.conn != NULL and is_reported(dest, before, m):
