@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 __all__ = ["Subscribers", "is_catch_all"]
 
 _WILDCARDS = (b"*", b">")
+_SERVERS = (PeerKind.ROUTE, PeerKind.GATEWAY)
 #: The first tokens of reply subjects: those of clients, also with a suffix as in ``_INBOX_eu``,
 #: and of imported services.
 _INBOXES = (b"_INBOX", b"_R_")
@@ -134,7 +135,12 @@ class Subscribers:
 
     def changed(self, link: ILink | None, account: str, pattern: bytes, change: int) -> None:
         """Note ``change`` more subscriptions, or fewer if it is negative."""
+        is_announced = link is not None and link.kind in _SERVERS
         if not has_wildcard(pattern):
+            if is_announced and change < 0 and self._accounts is not None:
+                # If its shadow has ended first, this subscription still counted at that time.
+                for shadow in self._accounts.shadows(account, pattern):
+                    self._notify(shadow.account, shadow.subject)
             return
         # Each cluster has such subscriptions in its system account.
         self.has_gateways |= link is not None and link.kind == PeerKind.GATEWAY
@@ -145,7 +151,7 @@ class Subscribers:
                 del self.catch_alls[account]
         if self._accounts is None:
             return
-        if link is not None and link.kind in (PeerKind.ROUTE, PeerKind.GATEWAY):
+        if is_announced:
             self._count((account, pattern), change, is_watcher)
         if is_watcher and change > 0:
             return

@@ -161,6 +161,22 @@ def test_an_imported_catch_all_of_another_server_is_no_subscriber(
     assert _state(importing) == (True, 0)
 
 
+@pytest.mark.parametrize("kind", ["ROUTE", "GATEWAY"])
+@pytest.mark.parametrize("watcher", [("B >", "A d.*"), ("A >",)])
+@pytest.mark.parametrize("own", [("A d.x", "B in.d.x"), ("B in.d.x", "A d.x")])
+def test_a_subscription_and_its_shadow_may_end_in_any_order(
+    importing: World, kind: str, watcher: tuple[str, ...], own: tuple[str, ...]
+) -> None:
+    subscribe = _peer(importing, PeerKind[kind])
+    for each in (*watcher, *own):
+        subscribe(each, 1)
+    importing.advance(1)
+    assert _state(importing) == (True, 0)
+    for each in own:
+        subscribe(each, -1)
+    assert _state(importing) == (False, 0)
+
+
 @pytest.mark.parametrize("order", ["watcher first", "watcher last", "same server", "here"])
 def test_an_importer_that_watches_does_not_stop_the_exporters_own_wildcard(
     importing: World, order: str
