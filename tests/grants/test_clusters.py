@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from twisted.logger import capturedLogs, formatEvent
 
 from pubsub.jetstream.api import labelled, routing
 from pubsub.values.levels import LEVEL
@@ -115,11 +116,12 @@ def test_leaf_node(domain):
 
 def test_cluster_with_an_earlier_release_rejects_labelled_requests(monkeypatch):
     monkeypatch.setattr(routing, "LEVEL_4", LEVEL + 1)
-    with Cluster(2, start=False) as cluster:
+    with Cluster(2, start=False) as cluster, capturedLogs() as events:
         _begin(cluster, num_replicas=1)
-        for each in cluster:
+        for each in [*cluster] * 2:
             error = cluster.client(each, "a").request("STREAM.INFO.S")["error"]
             assert "until all servers are upgraded" in error["description"]
+    assert sum("until all servers are upgraded" in formatEvent(each) for each in events) == 2
 
 
 @pytest.mark.parametrize("knows_grants", [True, False])

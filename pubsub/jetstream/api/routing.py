@@ -25,6 +25,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
 from twisted.internet.defer import Deferred, succeed
+from twisted.logger import Logger
 
 from pubsub.gojson import InvalidJson, decode_object, go_json
 from pubsub.grants.labels import LABELLED
@@ -120,6 +121,8 @@ class RequestRouter:
     :param announced: see :meth:`pubsub.jetstream.clustered.ClusteredJetStream.announced`.
     """
 
+    _log = Logger()
+
     def __init__(
         self,
         server: IServerAccess,
@@ -143,6 +146,7 @@ class RequestRouter:
         self._held_bytes = 0
         self._timer: IDelayedCall | None = None
         self._is_closed = False
+        self._has_refused_grants = False
         self._subscribers = Subscribers(server.router, server.clock)
         self._client = client = server.internal_client(server.system_account)
         self._forwarding = Forwarding(
@@ -331,6 +335,9 @@ class RequestRouter:
         if verdict and self._meta.level < LEVEL_4 and passage.message.subject.startswith(LABELLED):
             # An earlier release would drop the request, and would not protect an own consumer.
             verdict = partial(_refuse, _NO_GRANTS)
+            if not self._has_refused_grants:
+                self._has_refused_grants = True
+                self._log.warn("Requests fail: {reason}", reason=_NO_GRANTS.text)
         if isinstance(verdict, int):
             may_pass = bool(verdict) and (was_held or passage.hops < _HOPS)
             if may_pass and self._forwarding.send(passage, verdict):
