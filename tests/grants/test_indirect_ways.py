@@ -150,14 +150,15 @@ def test_body_does_not_widen_a_get_of_one_subject():
 
 @needs_engine
 @pytest.mark.parametrize(
-    "config",
+    ("config", "update"),
     [
-        {"mirror": {"name": "S", "subject_transforms": [RENAME]}},
-        {"mirror": {"name": "S"}, "subject_transform": RENAME},
+        ({"mirror": {"name": "S", "subject_transforms": [RENAME]}}, {}),
+        ({"mirror": {"name": "S"}, "subject_transform": RENAME}, {}),
+        ({"mirror": {"name": "S"}, "subject_transform": RENAME}, {"subject_transform": None}),
     ],
-    ids=["of the mirror", "of the stream"],
+    ids=["of the mirror", "of the stream", "removed"],
 )
-def test_mirror_with_a_transform_does_not_answer_for_its_origin(config):
+def test_mirror_with_a_transform_does_not_answer_for_its_origin(config, update):
     with Cluster(3, start=False) as cluster:
         _turn_off(cluster["n3"])
         importer = """I {
@@ -171,6 +172,8 @@ def test_mirror_with_a_transform_does_not_answer_for_its_origin(config):
         admin.publish("S.b.1", b"S.b.1")
         admin.stream("M", subjects=[], mirror_direct=True, num_replicas=1, **config)
         cluster.advance(3)
+        updated = admin.request("STREAM.INFO.M")["config"] | update
+        assert "error" not in admin.request("STREAM.UPDATE.M", updated)
         for name, expected in (("A", {b"S.a.1", b"S.b.1"}), ("a", {b"S.a.1"}), ("i", {b"S.a.1"})):
             clients = [cluster.client(each, name) for each in cluster] * 10
             found = {each.send("$JS.API.DIRECT.GET.S.S.a.1")[0].payload for each in clients}
@@ -183,6 +186,10 @@ def test_mirror_with_a_transform_does_not_answer_for_its_origin(config):
             assert (got.payload or got.headers) == (
                 ["NATS/1.0 503"] if each.name == "n3" else b"S.a.1"
             )
+        admin.request("STREAM.DELETE.S")
+        for each in cluster:
+            (got,) = cluster.client(each, "a").send("$JS.API.DIRECT.GET.S.S.a.1")
+            assert got.headers == ["NATS/1.0 503"]
 
 
 @needs_engine

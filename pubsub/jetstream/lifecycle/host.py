@@ -308,10 +308,9 @@ class HostedStream:
         )
 
     def _get_for_origin(self, start: int, message: InternalMessage) -> None:
-        config, reply = self.stream.config, message.reply
-        renames = config.subject_transform or (config.mirror and config.mirror.subject_transforms)
-        if renames and (namespace_of(reply) or is_marked(message.headers)):
-            # Grants name the subjects of the origin, which can be those of other messages here.
+        if namespace_of(reply := message.reply) or is_marked(message.headers):
+            # Grants name the subjects of the origin. A transform, even one that an update has
+            # removed since, can have given them to other messages here.
             subject, headers = label_get(message.subject, reply)
             self._client.publish(subject, message.payload, reply, headers)
         else:
