@@ -117,7 +117,8 @@ CATCHING_UP = _row(
     "catching_up",
     (STARTUP, ALERT),
     "The catalog or a replica has not caught up since the start, stays behind, or is rebuilt.",
-    "Wait, and stop no other server meanwhile. If it lasts, check the network and the disk.",
+    "Wait, and stop no other server meanwhile. If it lasts, check the network and the disk, and "
+    "start missing servers or peer-remove those that are gone for good.",
 )
 PART_BUSY = _row(
     "part_busy",
@@ -156,7 +157,8 @@ STORE_FAULT = _row(
     "store_fault",
     (ALERT,),
     "A store or a stream reports a fault, such as corrupt data or an unreachable database.",
-    "Remove the cause that the error names. For corrupt data, run pubsub-admin repair.",
+    "Remove the cause that the error names. A corrupt replica is rebuilt automatically; for other "
+    "corrupt data, stop the server and run pubsub-admin repair.",
 )
 STREAM_UNOPENED = _row(
     "stream_unopened",
@@ -196,6 +198,12 @@ STREAM_UNAVAILABLE = _row(
     (),
     "A replica, a declared stream or MQTT sessions wait for other servers.",
     "Start or repair those servers, or peer-remove the ones that are gone for good.",
+)
+LIMIT_REACHED = _row(
+    "limit_reached",
+    (),
+    "In the last minute, a message was rejected at the storage limit of the server or an account.",
+    "Purge or delete streams, or raise the limit and reload.",
 )
 CHANGE_REJECTED = _row(
     "change_rejected",

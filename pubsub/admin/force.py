@@ -130,7 +130,7 @@ class StoppedServer:
             raise StoreFailed(self.unopened[account, name])
         stream, notes = self.streams.get((account, name)), self._log.notes
         if stream is None:
-            raise ConfigError(f"this server has no stream {name} of account {account} in files")
+            raise ConfigError(f"this server has no stream {name} of account {account} on disk")
         group, is_incomplete = stream.group, bool(stream.group and not stream.applied)
         if group:
             group = self._log.complete(stream, self._progress)

@@ -249,7 +249,7 @@ def _print_table(streams: Sequence[StreamReport]) -> None:
 
 def _print_faults(found: Survey) -> None:
     if found.faults or found.cluster_faults or found.notes:
-        sys.stdout.write("the next start of the server will report:\n")
+        sys.stdout.write("problems found:\n")
     for fault in (*found.faults, *found.cluster_faults, *found.notes):
         sys.stdout.write(f"  {fault}\n")
 

@@ -13,7 +13,13 @@ from zope.interface import implementer
 
 from pubsub.accounts.registry import Accounts
 from pubsub.connection.rate_limited_log import RateLimitedLog
-from pubsub.health import ACCOUNT_UNKNOWN, DEAD_LETTERS_BLOCKED, PART_FAILED, STORE_FAULT
+from pubsub.health import (
+    ACCOUNT_UNKNOWN,
+    DEAD_LETTERS_BLOCKED,
+    LIMIT_REACHED,
+    PART_FAILED,
+    STORE_FAULT,
+)
 from pubsub.interfaces import ISubscriptionListener
 from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import Advisories, describe_client
@@ -253,6 +259,9 @@ class JetStream:
         problems += self.singles.problems()
         for account in self.accounts.values():
             problems += account.blocked_origins.problems(account.name)
+            problems += [
+                LIMIT_REACHED.problem(text, account.name) for text in account.reached_limits()
+            ]
             for hosted in filter(None, map(account.streams.get, account.serviced | account.failed)):
                 text = hosted.service.problem if hosted.service is not None else ""
                 condition = STORE_FAULT if hosted.stream.problem and not text else PART_FAILED

@@ -231,10 +231,11 @@ def recover_streams(service: JetStream, options: JetStreamOptions) -> None:
         IUpgradableStore(store).upgrade()
     service.open()
     most = service.usage.most = space_limits(options, service.usage)
+    count = sum(len(account.streams) for account in service.accounts.values())
     _log.info(
-        "JetStream: {streams} streams in {path}, up to {disk:.1f} GiB on disk "
-        "and {memory:.1f} GiB in memory",
-        streams=sum(len(account.streams) for account in service.accounts.values()),
+        "JetStream: {what} in {path}, up to {disk:.1f} GiB on disk and {memory:.1f} GiB in memory",
+        # A cluster member starts its streams later, so a count would look like a total loss.
+        what="store" if service.has_peers else f"{count} streams",
         path=service.directory,
         disk=most[FILE] / _GIB,
         memory=most[MEMORY] / _GIB,

@@ -69,6 +69,9 @@ if TYPE_CHECKING:
 
 __all__ = ["JetStreamAccount"]
 
+#: Seconds for which a rejection at a storage limit shows in ``/healthz``.
+_REPORTED = 60.0
+
 
 @implementer(IStreamAccount)
 class JetStreamAccount:
@@ -134,6 +137,7 @@ class JetStreamAccount:
         self.slices, self.faults = slices, faults
         self.clock, self.clock_watch = clock, clock_watch
         self.usage = AccountUsage(limits)
+        self._reported_until: dict[str, float] = {}
         self.streams: dict[str, HostedStream] = {}
         #: their sorted names, and the number of their consumers by whether lists include them
         self.names: list[str] = []
@@ -197,10 +201,27 @@ class JetStreamAccount:
         """
         check_tier(self.limits, replicas)
         is_full = self._is_full.get(storage)
-        if (is_full is not None and is_full()) or size > self.server_usage.free_space(storage):
+        if is_full is not None and is_full():
+            raise ApiError(errors.INSUFFICIENT_RESOURCES)
+        # Both texts are those of nats-server, which alerts may match.
+        if size > self.server_usage.free_space(storage):
+            self._report_limit(f"JetStream {storage} resource limits exceeded for server")
             raise ApiError(errors.INSUFFICIENT_RESOURCES)
         if size > self.usage.free_space(storage, replicas):
+            self._report_limit(
+                f'JetStream {storage} resource limits exceeded for account: "{self.name}"'
+            )
             raise ApiError(errors.ACCOUNT_RESOURCES_EXCEEDED)
+
+    def _report_limit(self, text: str) -> None:
+        if text not in self.reached_limits() and self.faults.admits(text):
+            self._log.warn("{text}", text=text)
+        self._reported_until[text] = self.clock.seconds() + _REPORTED
+
+    def reached_limits(self) -> list[str]:
+        """Describe the storage limits at which messages were recently rejected."""
+        now = self.clock.seconds()
+        return [text for text, until in self._reported_until.items() if now < until]
 
     def hook(self) -> IStreamHook | None:
         """The hook that checks messages before they are stored, ``None`` if there is none."""

@@ -6,6 +6,7 @@ from random import Random
 from typing import Any
 
 import pytest
+from twisted.logger import capturedLogs, formatEvent
 
 from pubsub.jetstream.streams.config import FILE
 from tests.jetstream.world import World
@@ -30,6 +31,31 @@ def fill(world: World, subjects: str = "abc", **config: Any) -> None:
     for subject in subjects:
         world.publish(f"S.{subject}", _VALUE)
     limit(world, state(world)["bytes"])
+
+
+@pytest.mark.parametrize(
+    ("of_server", "text"),
+    [
+        (False, 'JetStream file resource limits exceeded for account: "A"'),
+        (True, "JetStream file resource limits exceeded for server"),
+    ],
+)
+def test_a_reached_limit_is_logged_once_and_warns_while_it_rejects(
+    world: World, of_server: bool, text: str
+) -> None:
+    world.stream()
+    limit(world, 200, of_server)
+    assert world.publish("S.a", _VALUE)["seq"] == 1
+    for _ in range(2):
+        assert not world.jetstream.problems()
+        with capturedLogs() as events:
+            for _ in range(3):
+                assert "error" in world.publish("S.a", _VALUE)
+                world.advance(40)
+                (problem,) = world.jetstream.problems()
+                assert (problem.text, problem.condition.fails) == (text, ())
+        assert [*map(formatEvent, events)] == [text]
+        world.advance(30)
 
 
 @pytest.mark.parametrize("of_server", [False, True])

@@ -31,7 +31,7 @@ _TOGETHER = 100
 _FROM_PEERS = "this replica needs a copy from the other ones"
 _ACCEPT_LOSS = (
     "to accept the loss, stop the server and run pubsub-admin repair, "
-    "or discard all older messages too: purge the stream up to"
+    "or discard all older messages too: nats stream purge --seq"
 )
 
 

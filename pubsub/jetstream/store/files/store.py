@@ -348,7 +348,7 @@ class FileStore:
             else:
                 self._manifest.discard(id_of(path))
                 problem = self._reports.problems[path]
-                accepted.append(f"{problem.account} > {problem.stream} is given up")
+                accepted.append(f"{problem.account} > {problem.stream} was dropped")
             del self._reports.problems[path]
         self._disk.sync_directory(self._directories.journals)
         self._manifest.write(sync=True)
