@@ -13,13 +13,7 @@ from zope.interface import implementer
 
 from pubsub.accounts.registry import Accounts
 from pubsub.connection.rate_limited_log import RateLimitedLog
-from pubsub.health import (
-    ACCOUNT_UNKNOWN,
-    DEAD_LETTERS_BLOCKED,
-    LIMIT_REACHED,
-    PART_FAILED,
-    STORE_FAULT,
-)
+from pubsub.health import ACCOUNT_UNKNOWN
 from pubsub.interfaces import ISubscriptionListener
 from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import Advisories, describe_client
@@ -34,7 +28,6 @@ from pubsub.jetstream.lifecycle.owners import StreamOwners
 from pubsub.jetstream.lifecycle.singles import SingleStreams, problems_of
 from pubsub.jetstream.lifecycle.unserved import UnservedStream
 from pubsub.jetstream.limits import API_LEVEL
-from pubsub.jetstream.service_rules import stored_conflict
 from pubsub.jetstream.streams.config import FILE
 from pubsub.jetstream.subscribers import Subscribers
 from pubsub.jetstream.usage import Usage
@@ -258,22 +251,7 @@ class JetStream:
         problems += self.disk.problems()
         problems += self.singles.problems()
         for account in self.accounts.values():
-            problems += account.blocked_origins.problems(account.name)
-            problems += [
-                LIMIT_REACHED.problem(text, account.name) for text in account.reached_limits()
-            ]
-            for hosted in filter(None, map(account.streams.get, account.serviced | account.failed)):
-                text = hosted.service.problem if hosted.service is not None else ""
-                condition = STORE_FAULT if hosted.stream.problem and not text else PART_FAILED
-                if text := text or hosted.stream.problem or stored_conflict(hosted.stream.config):
-                    problems.append(condition.problem(text, account.name, hosted.stream.name))
-                problems += [
-                    DEAD_LETTERS_BLOCKED.problem(
-                        f"consumer {consumer.name}: {text}", account.name, hosted.stream.name
-                    )
-                    for consumer in hosted.consumers.values()
-                    if (text := consumer.dead_letters.problem())
-                ]
+            problems += account.problems()
         problems += self.cluster.homes.problems() if assigned and self.cluster else ()
         for name in self._absent_owners():
             if name not in self._owners.ended and self._server.accounts.find(name) is None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -13,6 +13,7 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub.gojson import decode_plain
+from pubsub.health import DEAD_LETTERS_BLOCKED, LIMIT_REACHED, PART_FAILED, STORE_FAULT
 from pubsub.jetstream import errors
 from pubsub.jetstream.claims import SubjectClaims
 from pubsub.jetstream.consumers.inbox import ConsumerInbox
@@ -27,6 +28,7 @@ from pubsub.jetstream.lifecycle.unserved import UnservedStreams
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.origins.held import BlockedOrigins
 from pubsub.jetstream.origins.stream import StreamOrigins
+from pubsub.jetstream.service_rules import stored_conflict
 from pubsub.jetstream.streams.config import ASYNC, StreamConfig
 from pubsub.jetstream.streams.stream import Stream
 from pubsub.jetstream.streams.subject_pages import SubjectPages
@@ -61,7 +63,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.lifecycle.interfaces import IStreamHomes
     from pubsub.jetstream.limits import ServerLimits
     from pubsub.steps import Slices, Steps
-    from pubsub.store_interfaces import IStore
+    from pubsub.store_interfaces import IStore, StoreProblem
     from pubsub.values.jetstream import JetStreamLimits
 
     #: returns the service of a stream, if it has one
@@ -192,6 +194,22 @@ class JetStreamAccount:
         self.limits = limits
         self.usage.change_limits(limits)
 
+    def problems(self) -> Iterator[StoreProblem]:
+        """What ``/healthz`` shows about the streams that run here."""
+        yield from self.blocked_origins.problems(self.name)
+        for text in self._reached_limits():
+            yield LIMIT_REACHED.problem(text, self.name)
+        for hosted in filter(None, map(self.streams.get, self.serviced | self.failed)):
+            stream = hosted.stream
+            text = hosted.service.problem if hosted.service is not None else ""
+            condition = STORE_FAULT if stream.problem and not text else PART_FAILED
+            if text := text or stream.problem or stored_conflict(stream.config):
+                yield condition.problem(text, self.name, stream.name)
+            for consumer in hosted.consumers.values():
+                if text := consumer.dead_letters.problem():
+                    text = f"consumer {consumer.name}: {text}"
+                    yield DEAD_LETTERS_BLOCKED.problem(text, self.name, stream.name)
+
     # methods for streams (IStreamAccount)
 
     def check_space(self, storage: str, size: int, replicas: int = 1) -> None:
@@ -214,11 +232,11 @@ class JetStreamAccount:
             raise ApiError(errors.ACCOUNT_RESOURCES_EXCEEDED)
 
     def _report_limit(self, text: str) -> None:
-        if text not in self.reached_limits() and self.faults.admits(text):
+        if text not in self._reached_limits() and self.faults.admits(text):
             self._log.warn("{text}", text=text)
         self._reported_until[text] = self.clock.seconds() + _REPORTED
 
-    def reached_limits(self) -> list[str]:
+    def _reached_limits(self) -> list[str]:
         """Describe the storage limits at which messages were recently rejected."""
         now = self.clock.seconds()
         return [text for text, until in self._reported_until.items() if now < until]
