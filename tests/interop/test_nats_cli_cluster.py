@@ -23,7 +23,7 @@ import pytest
 from tests.consensus.kit import needs_engine
 from tests.interop.conftest import program
 from tests.jetstream.processes.clients import Site
-from tests.patience import PATIENCE, wait_for
+from tests.patience import PATIENCE, WaitTimedOut, wait_for
 from tests.ports import free_port
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, needs_engine]
@@ -284,7 +284,12 @@ def _observed(directory: Path, kind: str, lines: str) -> list[str]:
 def test_output_is_the_same_as_with_nats_server(tmp_path: Path, lines: str) -> None:
     with ThreadPoolExecutor() as threads:
         ours = threads.submit(_observed, tmp_path, "native", lines)
-        theirs = threads.submit(_observed, tmp_path, "newer", lines)
-        difference = unified_diff(theirs.result(), ours.result(), "nats-server", "ours", n=8)
+        try:
+            theirs = _observed(tmp_path, "newer", lines)
+        except WaitTimedOut:
+            # In a busy cluster of nats-server, a restore sometimes stalls before its first chunk.
+            (again := tmp_path / "again").mkdir()
+            theirs = _observed(again, "newer", lines)
+        difference = unified_diff(theirs, ours.result(), "nats-server", "ours", n=8)
         report = "\n".join(difference)
     assert not report, report

@@ -23,11 +23,13 @@ from contextlib import ExitStack
 from functools import cache
 from pathlib import Path
 from typing import Any
+from urllib.error import URLError
 from urllib.request import ProxyHandler, Request, build_opener
 
 import bcrypt
 
 from pubsub.credentials.nkeys import KeyPair
+from pubsub.monitor.ports import REQUEST_SECONDS
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.certs import Authority, Issued
 from tests.cluster.processes import until
@@ -389,7 +391,15 @@ class Deployment:
         """Send a request to the monitoring port; raise HTTPError for the status of an error."""
         url = f"http://{self.address(server, 'http')}{path}"
         request = Request(url, headers=HTTP_LOGIN | headers, method=method)
-        return build_opener(ProxyHandler({})).open(request, timeout=PATIENCE)
+        opener, began = build_opener(ProxyHandler({})), time.monotonic()
+        try:
+            return opener.open(request, timeout=PATIENCE)
+        except URLError as error:
+            # If this process stalls between connecting and sending, the server rightly hangs up.
+            is_late = time.monotonic() - began >= REQUEST_SECONDS
+            if not (is_late and isinstance(error.reason, ConnectionError)):
+                raise
+        return opener.open(request, timeout=PATIENCE)
 
     async def read(self, server: str, path: str, **headers: str) -> bytes:
         def read() -> bytes:

@@ -160,7 +160,8 @@ def test_input_that_was_read_is_not_kept() -> None:
     codec = FrameCodec(100_000)
     tracemalloc.start()
     try:
-        assert len(received(codec, masked(bytes(60_000)))) == 60_000
+        # Zeros would unmask to the integer 0, whose whole buffer Python 3.14 keeps in a free list.
+        assert len(received(codec, masked(b"x" * 60_000))) == 60_000
         assert tracemalloc.get_traced_memory()[0] < 10_000
     finally:
         tracemalloc.stop()
