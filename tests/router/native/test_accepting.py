@@ -61,9 +61,11 @@ def test_error_has_the_errno_of_the_system() -> None:
 def test_waiting_connections_are_counted() -> None:
     with listen(socket.AF_INET, "127.0.0.1") as listening:
         peers = [socket.create_connection(listening.getsockname()) for _ in range(3)]
-        assert accepting.count_waiting(listening.fileno()) == 3
+        # QEMU's user mode truncates each TCP option to an int.
+        is_reported = len(listening.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 32)) == 32
+        assert accepting.count_waiting(listening.fileno()) == (3 if is_reported else 0)
         descriptor, _ = accepting.accept(listening.fileno())
-        assert accepting.count_waiting(listening.fileno()) == 2
+        assert accepting.count_waiting(listening.fileno()) == (2 if is_reported else 0)
         os.close(descriptor)
         for peer in peers:
             peer.close()
