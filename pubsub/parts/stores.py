@@ -236,6 +236,7 @@ def recover_streams(service: JetStream, options: JetStreamOptions) -> None:
         "JetStream: {what} in {path}, up to {disk:.1f} GiB on disk and {memory:.1f} GiB in memory",
         # A cluster member starts its streams later, so a count would look like a total loss.
         what="store" if service.has_peers else f"{count} streams",
+        streams=count,
         path=service.directory,
         disk=most[FILE] / _GIB,
         memory=most[MEMORY] / _GIB,
