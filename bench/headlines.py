@@ -30,6 +30,7 @@ _CORE = Line("Publish and subscribe, 128 B", "latest", "flow-1-1-128")
 _PIPELINED = Line("Publish to a stream, 4,096 messages in flight", "latest", "store-4096")
 _SINGLE = Line("Publish to a stream, one message at a time", "latest", "store-1")
 _JOBS = Line("Work queue, 32 clients, 3 replicas, TLS", "everyday", "three-tls jobs")
+_CROWD = Line("Work queue, 256 clients, 3 replicas, TLS", "everyday", "three-256 jobs")
 _CLOUD = Line("Publish to a stream, 32 clients, emulated cloud disk", "cloud", "one publish")
 _OBJECTS = Line(
     "Object store, 1 MiB, 3 replicas, TLS, emulated cloud disk", "cloud", "three-tls objects"
@@ -41,9 +42,13 @@ _FAILOVER = Line(
     "seconds",
     _SECONDS,
 )
+_RESTART = _FAILOVER._replace(
+    title="Restart with 1,000 replicated streams (lower is better)",
+    row="a server with 1,000 streams restarts",
+)
 _MEMORY = Line("Memory of an empty server (lower is better)", "latest", "startup", "rss", _BYTES)
 
-README = (_CORE, _PIPELINED, _SINGLE, _JOBS, _CLOUD, _OBJECTS, _FAILOVER, _MEMORY)
+README = (_CORE, _PIPELINED, _SINGLE, _JOBS, _CROWD, _CLOUD, _OBJECTS, _FAILOVER, _RESTART, _MEMORY)
 
 #: The tables of the performance page, by the name in their marks.
 SECTIONS = {
@@ -51,6 +56,7 @@ SECTIONS = {
         Line("Publish to a stream, 32 clients, one server", "everyday", "one publish"),
         Line("Publish to a stream, 32 clients, 3 replicas, TLS", "everyday", "three-tls publish"),
         _JOBS,
+        _CROWD,
         Line("Object store, 1 MiB, 3 replicas, TLS", "everyday", "three-tls objects"),
     ),
     "cloud": (
@@ -74,6 +80,7 @@ SECTIONS = {
             title="Failover after the leader is killed (lower is better)",
             row="next acknowledgement after kill -9",
         ),
+        _RESTART,
     ),
     "mqtt": (
         Line("QoS 1, 256 messages in flight", "mqtt", "QoS 1, persistent session", "flow per_s"),
