@@ -43,7 +43,7 @@ _FAILOVER = Line(
     _SECONDS,
 )
 _RESTART = _FAILOVER._replace(
-    title="Restart with 1,000 replicated streams (lower is better)",
+    title="Restart 1 of 3 servers, 1,000 streams (lower is better)",
     row="a server with 1,000 streams restarts",
 )
 _MEMORY = Line("Memory of an empty server (lower is better)", "latest", "startup", "rss", _BYTES)

@@ -50,6 +50,8 @@ def table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 def times(value: float) -> str:
     """Return a ratio with at least two significant digits."""
+    if value == 0:
+        return "0×"
     if value >= 10_000:
         # the other one has done next to nothing
         return "≥ 10000×"
