@@ -3,7 +3,7 @@ module pubsub/consensus/engine
 go 1.26
 
 // toolchain.sum has the checksums of this version.
-toolchain go1.26.8
+toolchain go1.26.12
 
 require (
 	go.etcd.io/raft/v3 v3.7.0
