@@ -154,7 +154,12 @@ def write_hint(
         disk.close(descriptor)
     numbers: Iterable[int] | None = new
     if numbers is None:
-        numbers = set[int]().union(*(each.columns[0] for each in hint.slices)) - {0}
+        numbers = set[int]()
+        # One call for all slices would hold the GIL, and so block the reactor.
+        for each in hint.slices:
+            numbers.update(each.columns[0])
+            disk.rest()
+        numbers.discard(0)
     hint = hint._replace(removals=b"".join(entries), subjects=pack_subjects(numbers))
     return store_hint(disk, path, size, hint, pages)
 

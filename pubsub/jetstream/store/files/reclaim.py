@@ -9,6 +9,7 @@ cost no more than the removed messages did. On a full disk, smaller gains are wo
 from __future__ import annotations
 
 import contextlib
+import heapq
 from array import array
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
@@ -61,6 +62,8 @@ _REST_AFTER = 256
 _WINDOW = 1024 * 1024
 #: The number of ranges in an entry that removes messages: damage to it restores all of them.
 _RANGES = 32
+#: The number of ranges that are sorted at once.
+_SORTED = 2048
 #: The number of wrong answers after which a copy in the archive counts as damaged: half a minute.
 _READS = 6
 
@@ -73,6 +76,39 @@ class _Joined(NamedTuple):
     moved: array[int]
     #: the offsets of entries that remove older messages
     removals: list[int]
+
+
+class _Removals:
+    """Ranges of sequences, packed in sorted parts. To sort or free a list of all of them would hold
+    the GIL, and so block the reactor, for over 100 ms per million."""
+
+    def __init__(self, disk: Disk) -> None:
+        self._disk = disk
+        self._parts: list[bytes] = []
+        self._latest: list[tuple[int, int]] = []
+
+    def add(self, first: int, last: int) -> None:
+        """Add a range, which may overlap others."""
+        self._latest.append((first, last))
+        if len(self._latest) == _SORTED:
+            self._parts.append(records.pack_pairs(sorted(self._latest)))
+            self._latest.clear()
+            self._disk.rest()
+
+    def merged(self) -> Iterator[tuple[int, int]]:
+        """The ranges in their order, with adjacent ones combined."""
+        ranges = heapq.merge(sorted(self._latest), *map(records.unpack_ranges, self._parts))
+        if (current := next(ranges, None)) is None:
+            return
+        for count, (first, last) in enumerate(ranges, 1):
+            if first > current[1] + 1:
+                yield current
+                current = first, last
+            elif last > current[1]:
+                current = current[0], last
+            if not count % _SORTED:
+                self._disk.rest()
+        yield current
 
 
 def join_segments(
@@ -90,7 +126,7 @@ def join_segments(
     """
     out = bytearray(header)
     moved = array("Q")
-    older: dict[int, list[tuple[int, int]]] = {records.ERASED: [], records.REMOVED: []}
+    older = {records.ERASED: _Removals(disk), records.REMOVED: _Removals(disk)}
     base, position = -1, b""
     for segment in run:
         for kind, seq, entry in _entries(disk, segment, salt, is_live):
@@ -105,20 +141,19 @@ def join_segments(
                 # it may end the replication that an older segment records
                 position = entry
             elif kind in (records.REMOVED, records.ERASED):
-                ranges = records.unpack_ranges(entry[records.FIXED :])
-                older[kind] += [
-                    (first, min(last, base - 1)) for first, last in ranges if first < base
-                ]
+                # the next start has to find an erased message that is not overwritten yet
+                oldest = first_seq if kind == records.REMOVED else 0
+                for first, last in records.unpack_ranges(entry[records.FIXED :]):
+                    if first < base and (end := min(last, base - 1)) >= oldest:
+                        older[kind].add(first, end)
     out += position
     parsed = records.parse_header(header)
     assert parsed is not None
     number, removals = parsed.end_entry - 1, []
     for kind, found in older.items():
-        # the next start has to find an erased message that is not overwritten yet
-        merged = _merge(found, first_seq if kind == records.REMOVED else 0)
-        for start in range(0, len(merged), _RANGES):
+        merged = found.merged()
+        while payload := records.pack_pairs(islice(merged, _RANGES)):
             removals.append(len(out))
-            payload = records.pack_pairs(merged[start : start + _RANGES])
             records.add_record(out, kind, number, 0, 0, payload=payload, salt=salt)
     # without a last entry, a file that was cut at the end of another one would look complete
     flags = records.CHECKPOINT_ENDS
@@ -163,17 +198,6 @@ def _entries(
                 disk.rest()
     finally:
         disk.close(descriptor)
-
-
-def _merge(ranges: list[tuple[int, int]], first_seq: int) -> list[tuple[int, int]]:
-    """Sort ranges of sequences, combine adjacent ones, and leave out those below a sequence."""
-    merged: list[tuple[int, int]] = []
-    for first, last in sorted(ranges):
-        if merged and first <= merged[-1][1] + 1:
-            merged[-1] = merged[-1][0], max(merged[-1][1], last)
-        elif last >= first_seq:
-            merged.append((first, last))
-    return merged
 
 
 def _write_joined(disk: Disk, path: str, data: bytearray) -> None:

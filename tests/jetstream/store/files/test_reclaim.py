@@ -21,6 +21,7 @@ def _small_segments(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pubsub.jetstream.store.files.reclaim._WINDOW", 333)
     monkeypatch.setattr(stream_module, "RECLAIM_AFTER", 1000)
     monkeypatch.setattr(reclaim, "_LITTLE", 800)
+    monkeypatch.setattr(reclaim, "_SORTED", 3)
 
 
 def size_of(files: Files) -> int:
