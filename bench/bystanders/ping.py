@@ -34,12 +34,17 @@ def receive(sock: socket.socket) -> tuple[bytes, float]:
     return data, seconds + nanoseconds / 1e9
 
 
+def processor_time(pid: int) -> float:
+    """The seconds that all threads of a process have used: any of them can hold the GIL."""
+    # This is the result of clock_getcpuclockid on Linux, which Python has no function for.
+    return time.clock_gettime(~pid << 3 | 2)
+
+
 def main(port: int, connect: bytes, pid: int = 0) -> None:
     """Ping until standard input ends."""
-    schedule = os.open(f"/proc/{pid}/schedstat", os.O_RDONLY) if pid else -1
 
     def used() -> float:
-        return int(os.pread(schedule, 100, 0).split()[0]) / 1e9 if pid else 0.0
+        return processor_time(pid) if pid else 0.0
 
     if not pid:
         # In this mode, other programs affect the result, so this one gets a high priority. Only

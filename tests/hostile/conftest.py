@@ -52,8 +52,8 @@ def measured() -> None:
     """For a test that measures the compiled router's processor time, which other tests affect."""
     if "PUBSUB_MEASURE" not in os.environ:
         pytest.skip("measures processor time: run tox -e hostile, or set PUBSUB_MEASURE=1")
-    if not os.path.exists("/proc/self/schedstat"):
-        pytest.skip("processor time is read from Linux's /proc")
+    if os.uname().sysname != "Linux":
+        pytest.skip("processor time is read from a Linux clock")
 
 
 @pytest.fixture

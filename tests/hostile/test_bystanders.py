@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
-from pathlib import Path
 from tempfile import TemporaryDirectory
 from unittest.mock import Mock
 
@@ -18,6 +17,7 @@ import pytest
 from bench.bystanders.action import STORE, Action
 from bench.bystanders.actions import ACTIONS
 from bench.bystanders.bystander import Bystander
+from bench.bystanders.ping import processor_time
 from tests.hostile.servers import Server, Starter, eventually
 
 #: Milliseconds. The aim is 20, but on a shared machine the same work takes from 5 to 22.
@@ -29,12 +29,11 @@ ATTEMPTS = 3
 def quiet(server: Server) -> None:
     """Wait until the server is idle, that is, until it uses no more processor time than for a
     PING."""
-    schedule = Path(f"/proc/{server.child.pid}/schedstat")
 
     def idle() -> bool:
-        before = int(schedule.read_text().split()[0])
+        before = processor_time(server.child.pid)
         threading.Event().wait(0.25)
-        return int(schedule.read_text().split()[0]) - before < 100_000_000
+        return processor_time(server.child.pid) - before < 0.1
 
     eventually(lambda: idle() and idle(), "the server has nothing left to do")
 
