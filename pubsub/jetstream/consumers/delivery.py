@@ -414,7 +414,10 @@ class Sender:
     def _is_full(self) -> bool:
         """Whether ``max_ack_pending`` messages are waiting for their acknowledgements."""
         most = self._config.max_ack_pending
-        return self._config.ack_policy != ACK_NONE and 0 < most <= self._progress.in_flight
+        # This runs four times per delivery, and the upper bound is cheaper than the count.
+        if not 0 < most <= len(self._progress.pending):
+            return False
+        return self._config.ack_policy != ACK_NONE and most <= self._progress.in_flight
 
     def _next(self) -> tuple[int, bool]:
         """The next message and whether it is a redelivery; 0 if there is none."""
