@@ -289,6 +289,8 @@ def _examine(place: StorePlace) -> Survey:
             lost = _in_words(stream.lost)
             verb = "is a replica that lacks" if stream.replica else "has lost"
             sys.stdout.write(f"{stream.account} > {stream.name} {verb} {lost}\n")
+    if any(stream.lost for stream in found.streams):
+        sys.stdout.write("these sequences can include messages that had already been deleted\n")
     return found
 
 

@@ -25,7 +25,7 @@ def test_damage_is_found_and_repaired(tmp_path: Path, capsys: pytest.CaptureFixt
     assert main(["verify", place]) == 3
     output = capsys.readouterr().out
     assert f"{path} is damaged at " in output
-    assert "A > S has lost 3 messages: 4-5, 9\n" in output
+    assert "A > S has lost 3 messages: 4-5, 9\nthese sequences can include" in output
     assert "pubsub-admin repair" in output
     assert main(["repair", place]) == 0
     output = capsys.readouterr().out

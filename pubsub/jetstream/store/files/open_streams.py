@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
@@ -29,10 +30,17 @@ DIRECTORY = "{directory}"
 #: The number of streams in one step: half a millisecond.
 _TOGETHER = 100
 _FROM_PEERS = "this replica needs a copy from the other ones"
-_ACCEPT_LOSS = (
-    "to accept the loss, stop the server and run pubsub-admin repair, "
-    "or discard all older messages too: nats stream purge --seq"
-)
+
+
+def _accept_loss(name: str, seq: int) -> str:
+    """The advice for a stream that has lost messages below a sequence, which is its last word."""
+    # The CLI would take such a name for an option or a file. Without a name, it asks for one.
+    stream = [] if name.startswith(("-", "@")) else [name]
+    purge = shlex.join(["nats", "stream", "purge", *stream, "--seq", str(seq)])
+    return (
+        "to accept the loss, stop the server and run pubsub-admin repair, "
+        f"or discard every message below sequence {seq}, including intact ones: {purge}"
+    )
 
 
 def _synced_end(log: StreamLog) -> int:
@@ -174,8 +182,8 @@ class OpenStreams:
         for stream in self._damaged.values():
             losses = stream.losses
             if losses.text:
-                advice = _ACCEPT_LOSS
-                advice = _FROM_PEERS if stream.group else f"{advice} {losses.last_seq + 1}"
+                accept = _accept_loss(stream.name, losses.last_seq + 1)
+                advice = _FROM_PEERS if stream.group else accept
                 text = f"{losses.text} (lost: {len(losses.lost)}); {advice}"
                 yield StoreProblem(text, stream.account, stream.name)
             for text in losses.unreadable.values():
