@@ -210,8 +210,9 @@ def backup_and_restore(v: Visit) -> None:
     v.publish(Random(1).randbytes(5000))
     request = {"deliver_subject": v.to, "chunk_size": 1024, "window_size": 2048}
     v.subscribe(v.to)
-    snapshot = v.api(f"STREAM.SNAPSHOT.{v.name}", request)
+    # A transfer is aborted after five idle seconds, which settling can take on a busy machine.
     v.settle()
+    snapshot = v.api(f"STREAM.SNAPSHOT.{v.name}", request)
     chunks = []
     while (chunk := v.take(v.to)).payload:
         chunks.append(chunk.payload)
@@ -221,7 +222,7 @@ def backup_and_restore(v: Visit) -> None:
     v.api(f"STREAM.DELETE.{v.name}")
     body = {"config": snapshot["config"], "state": snapshot["state"]}
     target = v.api(f"STREAM.RESTORE.{v.name}", body)["deliver_subject"]
-    v.settle()
+    v.settle(both_ways=False)
     answers = [v.ask(target, each).payload for each in [*chunks, b""]]
     assert json.loads(answers[-1])["state"]["messages"] == 1, answers
 

@@ -40,11 +40,12 @@ class Visit(ExitStack):
         self.callback(connection.close)
         return connection
 
-    def settle(self) -> None:
-        """Wait until both ends know the subscriptions of the other."""
+    def settle(self, *, both_ways: bool = True) -> None:
+        """Wait until both ends, or only the client's, know the subscriptions of the other."""
         for home in self._homes:
             await_interest(self.client, home, "sync")
-            await_interest(home, self.client, "to.sync")
+            if both_ways:
+                await_interest(home, self.client, "to.sync")
 
     # messages
 
