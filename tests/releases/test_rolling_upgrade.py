@@ -24,7 +24,7 @@ import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ServerFailed
 from pubsub.testing.cluster import ChildCluster, ClusterServer
-from pubsub.values.levels import LEVEL, LEVEL_1, LEVEL_2, LEVEL_3
+from pubsub.values.levels import LEVEL, LEVEL_1, LEVEL_2, LEVEL_3, LEVEL_4
 from tests.consensus.kit import needs_engine
 from tests.mqtt.device import Device
 from tests.mqtt.fleet import Fleet
@@ -34,7 +34,7 @@ from tests.releases.load import Caller, Load
 pytestmark = [needs_engine, pytest.mark.slow, pytest.mark.time_limit(900)]
 
 #: the commit of each release, and its level
-RELEASES = {"7773f4eb": LEVEL_1, "bde7eefa": LEVEL_2, "41a81a87": LEVEL_3}
+RELEASES = {"7773f4eb": LEVEL_1, "bde7eefa": LEVEL_2, "41a81a87": LEVEL_3, "e140adc9": LEVEL_4}
 ROOT = Path(__file__).parents[2]
 _CONFIG = 'mqtt { listen: "127.0.0.1:-1", stream_replicas: 3 }'
 #: a server logs these when it cannot read what another one has sent, or what it has stored
