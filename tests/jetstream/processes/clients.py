@@ -49,6 +49,7 @@ class Client:
         self.messages: list[tuple[str, bytes]] = []
         self.replies: list[str] = []
         info = json.loads(self._file.readline()[5:])
+        self._is_nats_server = info.get("go", "").startswith("go")
         connect: dict[str, Any] = {"verbose": False, "headers": True, "no_responders": True}
         if isinstance(user, Key):
             key = Key("U")
@@ -97,6 +98,18 @@ class Client:
             self.read()
         self.messages.remove(found[0])
         return json.loads(found[0][1] or b"{}")
+
+    def store(self, subject: str, payload: str = "") -> Any:
+        """Publish to a new stream, and return the answer. A cluster of nats-server can confirm the
+        creation before the client's server knows the subject, so this retries there."""
+        answers = []
+
+        def is_answered() -> bool:
+            answers.append(self.request(subject, payload))
+            return code(answers[-1]) != NO_RESPONDERS or not self._is_nats_server
+
+        wait_for(is_answered, f"a responder on {subject}")
+        return answers[-1]
 
     def api(self, subject: str, body: Any = None) -> Any:
         return self.request(f"$JS.API.{subject}", "" if body is None else json.dumps(body))

@@ -60,7 +60,7 @@ def test_limits_with_and_without_tiers(site: Site, kind: str) -> None:
     assert update(c, "T", num_replicas=3, max_bytes=1500) == 10047
     assert [update(c, "S", num_replicas=3, max_bytes=n) for n in (2501, 2500)] == [10047, 0]
     assert c.create("U") == 10047
-    assert [code(a.request(name, "x" * 1000)) for name in "ST"] == [0, 0]
+    assert [code(a.store(name, "x" * 1000)) for name in "ST"] == [0, 0]
     expected = 3 * size(a, "S") + size(a, "T"), 9000, 2, 0
     wait_for(lambda: usage(b.api("INFO")) == expected, "the sum of all replicas")
 
@@ -74,7 +74,7 @@ def test_limits_with_and_without_tiers(site: Site, kind: str) -> None:
     assert update(a, "T", num_replicas=2) == 10120
     assert [b.consumer(name) for name in "cd"] == [0, 10026]
     assert [b.consumer(name, num_replicas=1) for name in "efg"] == [0, 0, 10026]
-    assert [code(a.request(name, "x" * 2400)) for name in "TTU"] == [0, 0, 0]
+    assert [code(a.store(name, "x" * 2400)) for name in "TTU"] == [0, 0, 0]
     r1, r3 = (size(a, "U"), 0, 1, 2), (3 * size(a, "T"), 4000, 2, 1)
     wait_for(lambda: [*map(usage, c.api("INFO")["tiers"].values())] == [r1, r3], "the tiers")
     assert usage(c.api("INFO")) == (r1[0] + r3[0], 4000, 3, 3)
@@ -95,7 +95,7 @@ def test_a_new_jwt_changes_the_tiers_of_existing_streams(site: Site, kind: str) 
 
     client = site.client(key)
     assert [client.create("T"), client.create(num_replicas=3)] == [10120, 0]
-    assert code(client.request("S", "x")) == 0
+    assert code(client.store("S", "x")) == 0
     client = replace(1)
     wait_for(lambda: code(client.request("S", "x")) == 10120, "the end of the tier")
     assert [client.create("T"), client.create("U", num_replicas=3)] == [0, 10120]

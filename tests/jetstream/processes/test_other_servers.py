@@ -50,7 +50,7 @@ def nats_cluster(site: Site, how: str, config: str = ACCOUNTS) -> None:
     wait_for(lambda: not site.health("n") and not site.health("m"), "the election")
     client = site.client("a" if config else "", "n")
     wait_for(lambda: client.create() == 0, "the stream")
-    assert client.request("S")["seq"] == 1
+    assert client.store("S")["seq"] == 1
 
 
 def uses_stream(client: Client) -> None:
