@@ -51,7 +51,8 @@ def _built() -> TemporaryDirectory[str]:
 
 
 def violation(history: Iterable[Operation]) -> str:
-    """Return the history of a key that is not linearizable; ``""`` if all are.
+    """Return the history of a key that is not linearizable; ``""`` if all are. Logs truncate it, so
+    the operation at fault comes first, and again last with its context.
 
     :raises TimeoutError: too many writes without an answer left Porcupine undecided.
     """
@@ -63,10 +64,19 @@ def violation(history: Iterable[Operation]) -> str:
         text=True,
         check=True,
     )
-    verdict, _, key = done.stdout.strip().partition(" ")
+    verdict, _, index = done.stdout.strip().partition(" ")
     if verdict == "unknown":
         raise TimeoutError("Porcupine could not decide in time")
     if verdict == "ok":
         return ""
-    lines = [" ".join(map(str, each)) for each in operations if each.key == key]
-    return "\n".join([f"key {key} is not linearizable:", " ".join(Operation._fields), *lines])
+    misfit = operations[int(index)]
+    of_key = [each for each in operations if each.key == misfit.key]
+    at, values = of_key.index(misfit), (misfit.value, misfit.expected)
+    context = [
+        each
+        for place, each in enumerate(of_key)
+        if abs(place - at) <= 6 or (each.kind != "get" and each.value in values)
+    ]
+    title = (f"key {misfit.key} is not linearizable at", *misfit)
+    rows = [title, Operation._fields, *of_key, title, *context]
+    return "\n".join(" ".join(map(str, row)) for row in rows)

@@ -1,5 +1,5 @@
 // Judges a history of key-value operations with Porcupine. checker.py describes the input.
-// The output is "ok", "unknown", or "illegal" and a key whose history is not linearizable.
+// The output is "ok", "unknown", or "illegal" and the index of an operation that fits no order.
 package main
 
 import (
@@ -49,6 +49,23 @@ func step(state, input, _ any) (bool, any) {
 	return write(before, op)
 }
 
+// misfit returns the first operation to end among those that the longest legal order lacks.
+func misfit(ops []porcupine.Operation, info porcupine.LinearizationInfo) operation {
+	var longest []int
+	for _, order := range info.PartialLinearizations()[0] {
+		if len(order) > len(longest) {
+			longest = order
+		}
+	}
+	first := -1
+	for index, op := range ops {
+		if !slices.Contains(longest, index) && (first < 0 || op.Return < ops[first].Return) {
+			first = index
+		}
+	}
+	return ops[first].Input.(operation)
+}
+
 func main() {
 	var history []operation
 	if err := json.NewDecoder(os.Stdin).Decode(&history); err != nil {
@@ -67,7 +84,8 @@ func main() {
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		switch porcupine.CheckOperationsTimeout(model, keys[key], time.Minute) {
 		case porcupine.Illegal:
-			fmt.Println("illegal", key)
+			_, info := porcupine.CheckOperationsVerbose(model, keys[key], 0)
+			fmt.Println("illegal", slices.Index(history, misfit(keys[key], info)))
 			return
 		case porcupine.Unknown:
 			verdict = "unknown"

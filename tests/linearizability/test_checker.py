@@ -46,3 +46,10 @@ def test_allowed_histories():
 @pytest.mark.parametrize("name", FORBIDDEN)
 def test_forbidden_history(name):
     assert violation(FORBIDDEN[name]).startswith("key k is not linearizable")
+
+
+def test_both_ends_of_a_long_report_show_the_operation_at_fault():
+    puts = [Operation("put", "k", f"v{n}", 4 * n, 4 * n + 1, revision=n) for n in range(1, 200)]
+    lines = violation([FIRST._replace(key="other"), *puts, get("v3", 3, 402)]).splitlines()
+    assert lines[0] == "key k is not linearizable at get k v3 402 403 ok 3 "
+    assert {lines[0], "put k v3 12 13 ok 3 ", "put k v100 400 401 ok 100 "} <= {*lines[-20:]}
