@@ -22,10 +22,14 @@ from tests.interop.json_differences import Names
 from tests.patience import PATIENCE, wait_for
 from tests.ports import free_port
 
-__all__ = ["PlainClient", "System", "running"]
+__all__ = ["PlainClient", "System", "read_page", "running"]
 
 #: Seconds without an answer after which no more are expected; each answer takes milliseconds.
 _QUIET = 3.0
+#: The health check of nats-server has a deadline of 1 ms. If it is preempted for that long, it
+#: fails without looking at any listener, and so names none. Such a request is retried.
+_PREEMPTED = b'"failed to be ready for connections after 1ms: "'
+_ATTEMPTS = 3
 
 _ACCOUNTS = """
 accounts {
@@ -115,6 +119,22 @@ leafnodes {
 }
 
 
+def read_page(server: ChildServer, page: str) -> tuple[int, Any]:
+    """Return the status and the JSON of a monitoring page, or its text if it is not JSON."""
+    for _ in range(_ATTEMPTS):
+        try:
+            with urlopen(f"{server.http_url}/{page}", timeout=PATIENCE) as answer:
+                code, body = answer.status, answer.read()
+        except HTTPError as error:
+            code, body = error.code, error.read()
+        if _PREEMPTED not in body:
+            break
+    try:
+        return code, json.loads(body)
+    except ValueError:
+        return code, body.decode()
+
+
 class PlainClient:
     """A blocking client that sends lines and answers PINGs.
 
@@ -146,15 +166,20 @@ class PlainClient:
         others have answers from several servers.
         """
         self.send("SUB _INBOX.* 9")
-        numbered = [(f"_INBOX.{number}", *each) for number, each in enumerate(requests)]
-        lines = (f"PUB {to} {inbox} {len(data)}\r\n{data}" for inbox, to, data in numbered)
-        self.send(*lines)
-        self._read_all()
+        due, answers = dict(enumerate(requests)), {}
+        for attempt in range(_ATTEMPTS):
+            inbox = f"_INBOX.{'r' * attempt}"
+            self.send(*(f"PUB {to} {inbox}{n} {len(it)}\r\n{it}" for n, (to, it) in due.items()))
+            self._read_all()
+            answers |= {n: self.received(f"{inbox}{n}") for n in due}
+            due = {n: each for n, each in due.items() if _PREEMPTED in b"".join(answers[n])}
+            if not due:
+                break
         self.send("UNSUB 9")
         # the server itself sends an empty answer if there is no subscriber
         return [
-            [json.loads(answer or '{"name": "nobody"}') for answer in self.received(inbox)]
-            for inbox, *_ in numbered
+            [json.loads(answer or '{"name": "nobody"}') for answer in each]
+            for each in answers.values()
         ]
 
     def received(self, subject: str) -> list[bytes]:
@@ -222,16 +247,8 @@ class System:
         self.ids = {self.page(name, "varz")[1]["server_id"]: name for name in self.servers}
 
     def page(self, name: str, page: str) -> tuple[int, Any]:
-        """Return the status and the JSON of a monitoring page, or its text if it is not JSON."""
-        try:
-            with urlopen(f"{self.servers[name].http_url}/{page}", timeout=PATIENCE) as answer:
-                code, body = answer.status, answer.read()
-        except HTTPError as error:
-            code, body = error.code, error.read()
-        try:
-            return code, json.loads(body)
-        except ValueError:
-            return code, body.decode()
+        """See :func:`read_page`."""
+        return read_page(self.servers[name], page)
 
     def client(self, server: str, user: str, **connect: Any) -> PlainClient:
         """Connect a client that stays connected."""

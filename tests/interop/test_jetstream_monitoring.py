@@ -6,15 +6,12 @@ import json
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
-from urllib.error import HTTPError
-from urllib.request import urlopen
 
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.interop.json_differences import Allowed, Names, assert_alike
-from tests.interop.monitored_system import PlainClient
-from tests.patience import PATIENCE
+from tests.interop.monitored_system import PlainClient, read_page
 
 pytestmark = pytest.mark.interop
 
@@ -66,12 +63,8 @@ _ALLOWED = (
 
 
 def _page(server: ChildServer, page: str) -> Any:
-    try:
-        with urlopen(f"{server.http_url}/{page}", timeout=PATIENCE) as answer:
-            code, body = answer.status, answer.read()
-    except HTTPError as error:
-        code, body = error.code, error.read()
-    return {"code": code, "body": json.loads(body)}
+    code, body = read_page(server, page)
+    return {"code": code, "body": body}
 
 
 def _observed(directory: Path, command: Sequence[str]) -> Mapping[str, Any]:

@@ -8,14 +8,13 @@ import ssl
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
-from urllib.request import urlopen
 
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.certs import Authority
 from tests.interop.json_differences import Allowed, Names, assert_alike
-from tests.interop.monitored_system import PlainClient
+from tests.interop.monitored_system import PlainClient, read_page
 from tests.patience import PATIENCE, wait_for
 from tests.ports import free_port
 from tests.server.auth_nsc import Key, Operator, user_token
@@ -134,8 +133,9 @@ class _Scene:
 
 
 def _page(server: ChildServer, page: str) -> Any:
-    with urlopen(f"{server.http_url}/{page}", timeout=PATIENCE) as answer:
-        return json.load(answer)
+    code, body = read_page(server, page)
+    assert code == 200, body
+    return body
 
 
 @pytest.mark.slow
