@@ -150,6 +150,8 @@ class MarkerRelay:
             _SILENCE * _ROUNDS,
         )
         del self._answers[number]
+        for each in requested:
+            each.has_silent_source = not answers.get(each, Flushed()).is_answered
         return Flushed(
             is_answered and all(each.is_answered for each in answers.values()),
             all(answers.get(each, Flushed()).has_markers for each in upstream)

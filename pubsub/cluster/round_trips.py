@@ -26,6 +26,8 @@ class SynchronizedConnection(Connection):
     _counted = NEVER
     #: the last PING for which a round trip has given up
     overdue: Deferred[None] | None = None
+    #: whether the last round trip has given up on a server behind the other one
+    has_silent_source = False
     #: whether the other server has confirmed a request, and the number of its own in flight
     knows_signals, requests = False, 0
     #: the path of the messages that arrive now, and of those that are sent

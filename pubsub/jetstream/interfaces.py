@@ -90,6 +90,12 @@ class LinkFlush(Protocol):
         :return: whether all have answered in time, and whether all can write such markers.
         """
 
+    def silent(self) -> Collection[object]:
+        """The connections for which that has given up, whose earlier messages may still arrive."""
+
+    def caught_up(self, connection: Any) -> Deferred[None]:
+        """Fires when those of one have arrived; never if they are delayed at a further server."""
+
     def complete_deliveries(self) -> None:
         """Complete the deliveries that the router has interrupted. A stream and a tap may change
         places only between two messages."""

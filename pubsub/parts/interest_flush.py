@@ -69,6 +69,15 @@ class InterestFlush:
 
         return self._far.run(flush) if upstream else ensureDeferred(flush())
 
+    def silent(self) -> list[SynchronizedConnection]:
+        """The connections for which a round trip has given up."""
+        return [each for each in self.relay.sources() if each.is_overdue or each.has_silent_source]
+
+    def caught_up(self, connection: SynchronizedConnection) -> Deferred[None]:
+        """Fires when a silent connection has delivered its backlog, if a PONG can show that."""
+        is_direct = not (connection.has_silent_source or connection.closed_state)
+        return connection.synchronize() if is_direct else Deferred()
+
     def routes(self, account: str) -> Deferred[Any]:
         """Fires when the other servers of the cluster have the interest of an account."""
         routes = self._state.cluster.members.routes()

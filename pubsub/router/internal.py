@@ -317,6 +317,7 @@ class BatchClient(InternalClient, ABC):
     If they take too long, the rest is processed in the next turns, before later messages.
 
     :param slices: processes the rest.
+    :ivar filter_next: called once, with the next batch; returns the messages to process.
     """
 
     _kind = PeerKind.SINK
@@ -328,6 +329,7 @@ class BatchClient(InternalClient, ABC):
         super().__init__(router, account, clock)
         self._slices = slices
         self._pace = BacklogPace(self)
+        self.filter_next: Callable[[Iterable[Any]], list[Any]] | None = None
         #: the messages that wait for later turns; the router keeps those that arrive meanwhile
         self._rest: Batch = deque()
         #: those that :meth:`collect` has taken from the router, in batches with their sizes
@@ -353,6 +355,10 @@ class BatchClient(InternalClient, ABC):
 
     def batch_received(self, messages: Sequence[tuple[bytes, bytes, bytes, bytes, bytes]]) -> None:
         """Process the first messages of a turn, unless the answers to earlier ones still wait."""
+        if self.filter_next is not None:
+            messages, self.filter_next = self.filter_next(messages), None
+            if not messages:
+                return
         batch: Any = deque(messages) if isinstance(messages, list) else messages
         if self._rest:
             self._later.append((batch, sum(map(len, chain.from_iterable(batch)))))

@@ -423,7 +423,9 @@ class Handover:
     def _take_over(self, hosted: HostedStream, tap: Tap, record: dict[str, Any]) -> Steps[None]:
         stream, clients = hosted.stream, record["clients"]
         if self._predecessor != self._site.host.server:
-            yield self._site.taps.links.everywhere(is_far=tap.is_far)
+            yield from tap.flush(
+                lambda: self._replica.hosted is not hosted, self._warn_of_duplicates
+            )
             digests = (bytes.fromhex(record.get(key, "")) for key in ("taken", "early"))
             if not (yield from tap.skip(*digests)):
                 self._warn_of_duplicates()

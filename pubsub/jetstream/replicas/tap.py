@@ -15,6 +15,10 @@ round trip. The successor also gets all that follows the old leader's checkpoint
 the old leader takes all up to there. So the successor skips those, and no later one for an early
 digest. Nothing is lost, and only equal messages can be taken twice.
 
+A partition can delay the successor's copies until its stream runs. So if a connection is silent,
+that tap *lingers* beside the stream, and has it skip each message of the connection for which a
+digest is left. Its marker may be delayed too, so the messages before a marker are also early ones.
+
 A queue group delivers a message only once, so such a message is never skipped. If no stream takes
 it here, it is published again.
 """
@@ -27,14 +31,15 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from hashlib import blake2b
+from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from twisted.internet.defer import DeferredSemaphore
+from twisted.internet.defer import Deferred, DeferredSemaphore, ensureDeferred
 
 from pubsub.interfaces import PeerKind
 from pubsub.jetstream.streams.headers import MSG_ID, without_prefixes
-from pubsub.router.internal import InternalClient
-from pubsub.steps import for_each
+from pubsub.router.internal import InternalClient, MessageSink
+from pubsub.steps import for_each, wait_until
 from pubsub.wire.headers import get_header
 from pubsub.wire.traces import DEST, disable_trace
 
@@ -56,6 +61,8 @@ _OBJECTS = 320
 _DIGEST = 8
 #: The streams that a stopping server hands over at a time. Each pause would grow with more.
 _AT_ONCE = 32
+#: Seconds between the round trips of a tap that lingers.
+_AGAIN = 1.0
 #: The headers that servers add or change on the way, so that the copies of a message differ.
 _CHANGED = (
     b"Nats-Trace-",
@@ -139,6 +146,14 @@ class Tap:
         self._taken: defaultdict[_Path, list[bytes]] = defaultdict(list)
         self._early = b""
         self._markers: dict[_Path, _Marker] = {}
+        #: of a successor: the unused digests, and the unused early ones
+        self._unused: Sequence[Counter[object]] = ()
+        #: the silent connections, each with the number of its last message that may be delayed
+        self._silent: dict[object, float] = {}
+        #: while it lingers: the stream's sinks, the end, and the warning that is still unused
+        self._sinks: dict[Interest, MessageSink] = {}
+        self._lingering: Deferred[None] | None = None
+        self._warn: Callable[[], object] | None = None
         site.links.markers.watchers[token] = self._route_marked
         site.links.relay.watchers[token] = self._marked
 
@@ -157,7 +172,7 @@ class Tap:
     def _marked(self, connection: Any, relayed: bytes | None, server: bytes) -> None:
         path = _Path(connection, relayed)
         self._markers[path] = _Marker(self._count, server)
-        self._taken.pop(path, None)
+        self._early += b"".join(self._taken.pop(path, ()))
 
     def checkpoint(self) -> None:
         """Note that the early messages of the senders without a marker have all arrived."""
@@ -202,13 +217,18 @@ class Tap:
         return b"" if reply.startswith(_IMPORTED) and (is_own or path in self._markers) else reply
 
     def _received(self, interest: Interest, message: InternalMessage) -> None:
-        if self.is_closed and not interest[1]:
+        sink = self._sinks.get(interest)
+        if self.is_closed and not interest[1] and sink is None:
             return
         if _TRACED in message.headers:
             # as the stream stores it
             message = message._replace(headers=disable_trace(message.headers))
         self._count += 1
         copy, size = _Copy(self._count, self._path(), message), _OBJECTS
+        if sink is not None:
+            if self._is_delayed_duplicate(interest, copy):
+                _Duplicates.of(sink).add(message)
+            return
         if self.is_buffering:
             size += sum(map(len, message))
         if self._site.size + size > self.account.server_limits.max_buffered_size:
@@ -246,11 +266,63 @@ class Tap:
 
     # the next leader
 
+    def flush(self, has_stopped: Callable[[], bool], warn: Callable[[], object]) -> Steps[None]:
+        """Wait for the copies of all that the old leader has taken, or else begin to linger.
+
+        :param has_stopped: whether this server's stream has.
+        :param warn: called once if the stream gets a delayed message that may be a duplicate.
+        """
+        links, clock = self._site.links, self.account.clock
+        answers: list[bool] = []
+
+        def ask() -> Deferred[None]:
+            answers.clear()
+            return links.everywhere(is_far=self.is_far).addCallback(
+                lambda it: answers.append(it[0])
+            )
+
+        def is_over() -> bool:
+            return any(answers) or has_stopped() or (self.is_closed and not self._sinks)
+
+        async def linger() -> None:
+            while not await wait_until(clock, is_over, _AGAIN):
+                if answers:
+                    ask()
+
+        def caught_up(_: None, connection: object) -> None:
+            self._silent[connection] = self._count
+
+        # A round trip leaves such a connection out, even if it recovers meanwhile.
+        silent = links.silent()
+        yield ask()
+        if not any(answers):
+            self._silent = dict.fromkeys([*silent, *links.silent()], inf)
+            for each in self._silent:
+                links.caught_up(each).addCallback(caught_up, each)
+            self._warn, self._lingering = warn, ensureDeferred(linger())
+
+    def _is_delayed_duplicate(self, interest: Interest, copy: _Copy) -> bool:
+        number, path, message = copy
+        if number > self._silent.get(path.connection, 0) or interest[1]:
+            return False
+        if (marker := self._markers.get(path)) and number <= marker.number:
+            return True
+        (taken, early), digest = self._unused, self._digest(interest, copy)
+        if digest not in early:
+            return _use(taken, digest)
+        # A route's marker is still to come. On other paths, this may be a later, equal message.
+        if path.relayed is None or self._common_reply(path, message.reply):
+            return _use(taken, digest) or _use(early, digest)
+        warn, self._warn = self._warn, None
+        if warn is not None:
+            warn()
+        return _use(taken, digest)
+
     def skip(self, digests: bytes, early_digests: bytes) -> Steps[bool]:
-        """Drop the messages that the old leader has taken, which have all arrived; return whether
-        it is certain that none of them is left."""
+        """Drop the messages that the old leader has taken, after :meth:`flush`; return whether it
+        is certain that the stream gets none of them."""
         taken, early = (yield from _count(digests)), (yield from _count(early_digests))
-        is_certain = True
+        self._unused, is_certain = (taken, early), True
 
         def sift(interest: Interest, kept: list[_Copy], copy: _Copy) -> None:
             nonlocal is_certain
@@ -262,7 +334,7 @@ class Tap:
                 return
             if not marker and copy.number <= self._checkpoint:
                 _use(early, digest)
-            else:
+            elif not (self._silent and self._is_delayed_duplicate(interest, copy)):
                 is_certain &= digest != b"" and digest not in early
                 kept.append(copy)
 
@@ -272,18 +344,24 @@ class Tap:
                 count = len(copies)
                 yield from for_each(copies[:count], partial(sift, interest, kept))
                 copies[:count] = kept
-        # A digest is left over if its message has changed on the way, or in version 1 if it is
-        # an early one.
-        return is_certain and (not taken or self.version == 1)
+        # A digest is left over if its message has changed on the way or is delayed, or in version
+        # 1 if it is an early one.
+        return is_certain and (not taken or bool(self._silent) or self.version == 1)
 
     def replay(self, entrances: Sequence[Entrance]) -> None:
         """Give way to subscriptions that were made in this very step, and pass them their messages
         in order."""
         found: defaultdict[InternalClient, list[tuple[int, Any]]] = defaultdict(list)
         for client, sid, subject, queue in () if self.is_closed else entrances:
-            for number, _, message in self._buffered.pop((subject, queue), ()):
-                found[client].append((number, (sid, *message)))
-            self._client.unsubscribe(self.sids.pop((subject, queue), b""))
+            interest = subject, queue
+            for copy in self._buffered.pop(interest, ()):
+                if not (self._silent and self._is_delayed_duplicate(interest, copy)):
+                    found[client].append((copy.number, (sid, *copy.message)))
+            own = self.sids.pop(interest, b"")
+            if self._silent and any(self._unused) and isinstance(client, MessageSink) and not queue:
+                self._sinks[interest] = client
+            else:
+                self._client.unsubscribe(own)
         for client, messages in found.items():
             client.replay([message for _, message in sorted(messages)])
 
@@ -293,9 +371,13 @@ class Tap:
         :param refuse: answer the remaining requests with "no responders", as no stream takes them.
         """
         self.is_closed = True
+        if not self._sinks:
+            self._unwatch()
+        return self._leave(refuse)
+
+    def _unwatch(self) -> None:
         del self._site.links.markers.watchers[self.token]
         del self._site.links.relay.watchers[self.token]
-        return self._leave(refuse)
 
     def _leave(self, refuse: bool) -> Steps[None]:
         client, links = self._client, self._site.links
@@ -319,7 +401,33 @@ class Tap:
             if queue or refuse:
                 yield from for_each(copies, partial(pass_on, queue))
         self._site.size -= self._size
+        if self._sinks:
+            yield self._lingering
+            self._unwatch()
         client.close()
+
+
+class _Duplicates:
+    """Removes messages from the next batch of a sink, which has got them together with a tap."""
+
+    def __init__(self) -> None:
+        self._counts: Counter[object] = Counter()
+
+    @classmethod
+    def of(cls, sink: MessageSink) -> _Duplicates:
+        if not isinstance(sink.filter_next, _Duplicates):
+            sink.filter_next = cls()
+        return sink.filter_next
+
+    def add(self, message: InternalMessage) -> None:
+        self._counts[self._key(*message)] += 1
+
+    def __call__(self, batch: Iterable[Any]) -> list[Any]:
+        return [it for it in batch if not (self._counts and _use(self._counts, self._key(*it[1:])))]
+
+    @staticmethod
+    def _key(subject: bytes, reply: bytes, headers: bytes, payload: bytes) -> object:
+        return subject, reply, headers and without_prefixes(headers, (b"Nats-Trace-",)), payload
 
 
 def _count(digests: bytes) -> Steps[Counter[object]]:
