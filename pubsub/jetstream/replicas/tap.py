@@ -275,7 +275,7 @@ class Tap:
         links, clock = self._site.links, self.account.clock
         answers: list[bool] = []
 
-        def ask() -> Deferred[None]:
+        def round_trip() -> Deferred[None]:
             answers.clear()
             return links.everywhere(is_far=self.is_far).addCallback(
                 lambda it: answers.append(it[0])
@@ -287,14 +287,14 @@ class Tap:
         async def linger() -> None:
             while not await wait_until(clock, is_over, _AGAIN):
                 if answers:
-                    ask()
+                    round_trip()
 
         def caught_up(_: None, connection: object) -> None:
             self._silent[connection] = self._count
 
         # A round trip leaves such a connection out, even if it recovers meanwhile.
         silent = links.silent()
-        yield ask()
+        yield round_trip()
         if not any(answers):
             self._silent = dict.fromkeys([*silent, *links.silent()], inf)
             for each in self._silent:
