@@ -166,6 +166,9 @@ def logged_failures() -> Iterator[LoggedFailures]:
         # never collect the oldest generation. A simulated cluster leaves 7 MB there.
         if platform.python_implementation() == "CPython" and gc.get_count()[2] > 200:
             gc.collect()
+            # Twisted's log buffer and unclosed links of the compiled router keep whole servers
+            # alive, and each later collection would traverse them again.
+            gc.freeze()
     left = observed.flush()
     if left:
         pytest.fail("logged during this test:\n" + "\n".join(map(_describe, left)), pytrace=False)

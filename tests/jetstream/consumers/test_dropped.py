@@ -18,9 +18,10 @@ SECOND = 10**9
 
 @pytest.fixture
 def without_collector() -> Iterator[None]:
+    # What the test freezes stays frozen: gc.unfreeze() would also undo the work of conftest.py.
+    gc.collect()
     gc.disable()
     yield
-    gc.unfreeze()
     gc.set_debug(0)
     gc.garbage.clear()
     gc.enable()
