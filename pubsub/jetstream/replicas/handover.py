@@ -423,9 +423,7 @@ class Handover:
     def _take_over(self, hosted: HostedStream, tap: Tap, record: dict[str, Any]) -> Steps[None]:
         stream, clients = hosted.stream, record["clients"]
         if self._predecessor != self._site.host.server:
-            yield from tap.flush(
-                lambda: self._replica.hosted is not hosted, self._warn_of_duplicates
-            )
+            yield from tap.flush(lambda: stream.context.closed, self._warn_of_duplicates)
             digests = (bytes.fromhex(record.get(key, "")) for key in ("taken", "early"))
             if not (yield from tap.skip(*digests)):
                 self._warn_of_duplicates()

@@ -18,6 +18,8 @@ digest. Nothing is lost, and only equal messages can be taken twice.
 A partition can delay the successor's copies until its stream runs. So if a connection is silent,
 that tap *lingers* beside the stream, and has it skip each message of the connection for which a
 digest is left. Its marker may be delayed too, so the messages before a marker are also early ones.
+A digest that names no server could match another sender's message, so it counts only for a request
+that the old leader has taken exactly once.
 
 A queue group delivers a message only once, so such a message is never skipped. If no stream takes
 it here, it is published again.
@@ -144,10 +146,14 @@ class Tap:
         self._buffered: defaultdict[Interest, list[_Copy]] = defaultdict(list)
         #: the digests since the marker of each path, or since the checkpoint
         self._taken: defaultdict[_Path, list[bytes]] = defaultdict(list)
+        #: the digests before the marker of each route, which name its server
+        self._unmarked: defaultdict[_Path, list[bytes]] = defaultdict(list)
         self._early = b""
         self._markers: dict[_Path, _Marker] = {}
         #: of a successor: the unused digests, and the unused early ones
         self._unused: Sequence[Counter[object]] = ()
+        #: all digests, if a connection is silent
+        self._totals: Counter[object] = Counter()
         #: the silent connections, each with the number of its last message that may be delayed
         self._silent: dict[object, float] = {}
         #: while it lingers: the stream's sinks, the end, and the warning that is still unused
@@ -172,7 +178,7 @@ class Tap:
     def _marked(self, connection: Any, relayed: bytes | None, server: bytes) -> None:
         path = _Path(connection, relayed)
         self._markers[path] = _Marker(self._count, server)
-        self._early += b"".join(self._taken.pop(path, ()))
+        self._early += b"".join(self._unmarked.pop(path, self._taken.pop(path, [])))
 
     def checkpoint(self) -> None:
         """Note that the early messages of the senders without a marker have all arrived."""
@@ -191,8 +197,11 @@ class Tap:
             return _Path(handler, handler.path)
         return _Path(handler if handler.link.kind == PeerKind.ROUTE else None, None)
 
-    def _digest(self, interest: Interest, copy: _Copy) -> bytes:
-        """Return ``b""`` for a message that must not be skipped."""
+    def _digest(self, interest: Interest, copy: _Copy, *, named: bool = False) -> bytes:
+        """Return ``b""`` for a message that must not be skipped.
+
+        :param named: include the sender on a route whose marker is still to come.
+        """
         _, path, (subject, reply, headers, payload) = copy
         marker = self._markers.get(path)
         if self.version == 1:
@@ -203,6 +212,9 @@ class Tap:
                 return b""
         else:
             server = marker.server if marker else b""
+            if named:
+                # An equal message after the marker must have another digest.
+                server = b"early " + self._server_at(path.connection)
             headers = headers and without_prefixes(headers, _CHANGED)
             if path.relayed is not None:
                 reply = self._common_reply(path, reply)
@@ -240,7 +252,10 @@ class Tap:
         if self.is_buffering:
             self._buffered[interest].append(copy)
         else:
-            self._taken[copy.path].append(self._digest(interest, copy))
+            path = copy.path
+            self._taken[path].append(self._digest(interest, copy))
+            if path.relayed is None and path not in self._markers:
+                self._unmarked[path].append(self._digest(interest, copy, named=True))
 
     # the old leader
 
@@ -286,6 +301,7 @@ class Tap:
 
         async def linger() -> None:
             while not await wait_until(clock, is_over, _AGAIN):
+                self._leave_removed_subjects()
                 if answers:
                     round_trip()
 
@@ -301,28 +317,36 @@ class Tap:
                 links.caught_up(each).addCallback(caught_up, each)
             self._warn, self._lingering = warn, ensureDeferred(linger())
 
+    def _leave_removed_subjects(self) -> None:
+        """Their publishers expect "no responders", unless a new subject has taken their place."""
+        kept = {each[2:] for sink in {*self._sinks.values()} for each in sink.entrances()}
+        for each in self._client.entrances() if kept <= self._sinks.keys() else ():
+            if each[2:] in self._sinks and each[2:] not in kept:
+                self._client.unsubscribe(each.sid)
+
     def _is_delayed_duplicate(self, interest: Interest, copy: _Copy) -> bool:
         number, path, message = copy
         if number > self._silent.get(path.connection, 0) or interest[1]:
             return False
-        if (marker := self._markers.get(path)) and number <= marker.number:
-            return True
         (taken, early), digest = self._unused, self._digest(interest, copy)
-        if digest not in early:
-            return _use(taken, digest)
-        # A route's marker is still to come. On other paths, this may be a later, equal message.
-        if path.relayed is None or self._common_reply(path, message.reply):
+        if marker := self._markers.get(path):
+            return number <= marker.number or _use(taken, digest)
+        if path.relayed is None and _use(early, self._digest(interest, copy, named=True)):
+            return True
+        if self._totals[digest] == 1 and self._common_reply(path, message.reply):
             return _use(taken, digest) or _use(early, digest)
-        warn, self._warn = self._warn, None
-        if warn is not None:
-            warn()
-        return _use(taken, digest)
+        if self._warn is not None and (digest in taken or digest in early):
+            self._warn()
+            self._warn = None
+        return False
 
     def skip(self, digests: bytes, early_digests: bytes) -> Steps[bool]:
         """Drop the messages that the old leader has taken, after :meth:`flush`; return whether it
         is certain that the stream gets none of them."""
         taken, early = (yield from _count(digests)), (yield from _count(early_digests))
         self._unused, is_certain = (taken, early), True
+        if self._silent:
+            self._totals = yield from _count(digests + early_digests)
 
         def sift(interest: Interest, kept: list[_Copy], copy: _Copy) -> None:
             nonlocal is_certain

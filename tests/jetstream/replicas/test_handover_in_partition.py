@@ -26,15 +26,27 @@ def prepare(cluster):
     return operator, *(cluster[each["name"]] for each in followers)
 
 
-def hand_over(cluster, operator, successor, sender, *, to=None, begin=0.0, seconds=6.0, pause=0.25):
+def hand_over(
+    cluster,
+    operator,
+    successor,
+    sender,
+    *,
+    to=None,
+    begin=0.0,
+    seconds=6.0,
+    pause=0.25,
+    publisher=None,
+    reply="",
+):
     """Publish on both sides of a one-way partition; return the number of messages per subject."""
-    clients, sent, start = [operator, cluster.client(sender)], 0, cluster.scheduler.now
+    clients, sent, start = [operator, cluster.client(publisher or sender)], 0, cluster.scheduler.now
     cluster.scheduler.after(begin, cluster.block, [sender], [to or successor])
     body = b'{"placement":{"preferred":"%b"}}' % successor.name.encode()
     operator.begin("$JS.API.STREAM.LEADER.STEPDOWN.S", body)
     while (elapsed := cluster.scheduler.now - start) < seconds:
         for each in clients:
-            each.connection.publish("S.equal")
+            each.connection.publish("S.equal", reply=reply)
             each.begin("S.request", b"", ["Nats-Trace-Dest: t"] * (sent % 3 == 0))
             sent += 1
         cluster.advance(0.005 if elapsed < 0.15 else pause)
@@ -116,3 +128,44 @@ def test_the_successor_does_not_wait_for_ever(end):
             operator.begin(f"$JS.API.STREAM.{verb}.S")
         cluster.advance(5)
         assert_clean(cluster)
+
+
+def test_the_stream_can_change_during_the_partition():
+    with Cluster(3) as cluster:
+        operator, successor, sender = prepare(cluster)
+        config = operator.request("STREAM.INFO.S")["config"]
+        operator.request("STREAM.UPDATE.S", config | {"subjects": [*config["subjects"], "gone"]})
+        sent = hand_over(cluster, operator, successor, sender)
+        operator.request("STREAM.UPDATE.S", config | {"num_replicas": 1})
+        cluster.advance(5)
+        assert successor.server.jetstream.cluster.homes.replica("A", "S") is None
+        assert operator.send("gone")[0].headers[0].startswith("NATS/1.0 503")
+        assert stored_after_healing(cluster, operator) == (sent, sent)
+
+
+def test_the_digests_of_one_server_do_not_match_the_messages_of_another():
+    with Cluster(3) as cluster:
+        operator, successor, isolated = prepare(cluster)
+        publish, others = cluster.client(isolated).connection.publish, cluster.others(isolated)
+        cluster.links(delay=0.01)
+        cluster.scheduler.after(0.025, cluster.block, [isolated], others)
+        cluster.scheduler.after(0.025, cluster.block, others, [isolated])
+        sent = hand_over(cluster, operator, successor, isolated, publisher=operator.machine)
+        for _ in range(20):
+            publish("S.equal")
+        cluster.advance(0.1)
+        assert stored_after_healing(cluster, operator) == (sent, sent + 20)
+
+
+@pytest.mark.parametrize("reply", ["", "fixed"])
+def test_a_healthy_hub_loses_nothing_while_another_one_is_silent(reply):
+    with behind("cluster") as (cluster, hubs):
+        operator, successor, third = prepare(cluster)
+        silent, healthy = (hubs[cluster.machines.index(each)] for each in (third, successor))
+        publish = cluster.client(healthy).connection.publish
+        hand_over(cluster, operator, successor, silent, to=healthy, reply=reply)
+        before = operator.request("STREAM.INFO.S")["state"]["messages"]
+        for _ in range(20):
+            publish("S.equal", reply=reply)
+        cluster.advance(1)
+        assert operator.request("STREAM.INFO.S")["state"]["messages"] == before + 20
