@@ -14,7 +14,7 @@ a stream that is offline, or long leaderless   answers with that error
 =============================================  =================================================
 
 So any server answers what nats-server leaves to its meta leader, and has the client's account and
-cluster for it. A request that is held for too long gets no answer, as in nats-server.
+cluster for it. A request that is held too long gets no answer, as in nats-server, and is logged.
 """
 
 from __future__ import annotations
@@ -27,8 +27,9 @@ from typing import TYPE_CHECKING, Any, cast
 from twisted.internet.defer import Deferred, succeed
 from twisted.logger import Logger
 
+from pubsub.connection.rate_limited_log import RateLimitedLog
 from pubsub.gojson import InvalidJson, decode_object, go_json
-from pubsub.grants.labels import LABELLED
+from pubsub.grants.labels import LABELLED, original_subject
 from pubsub.interfaces import PeerKind
 from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import describe_client
@@ -69,6 +70,7 @@ _MOST_HELD = 64 * 1024 * 1024
 #: A request reaches the leader of a new stream within so many hops. After more, the servers
 #: disagree about the leader, and each one holds it for a moment.
 _HOPS = 3
+_TIMEOUT = "timeout while waiting for a leader"
 _NO_GRANTS = errors.CLUSTER_NOT_AVAIL._replace(
     text=f"grants can not be used until all servers are upgraded (cluster level {LEVEL_4})"
 )
@@ -147,6 +149,7 @@ class RequestRouter:
         self._timer: IDelayedCall | None = None
         self._is_closed = False
         self._has_refused_grants = False
+        self._drops = RateLimitedLog(server.clock.seconds, "dropped JetStream requests")
         self._subscribers = Subscribers(server.router, server.clock)
         self._client = client = server.internal_client(server.system_account)
         self._forwarding = Forwarding(
@@ -266,8 +269,20 @@ class RequestRouter:
         if key in self._held or not self._try(passage):
             self._hold(key, passage)
 
+    def _drop(self, passage: Passage, reason: str) -> bool:
+        """Log a request that gets no answer; return true."""
+        if not self._is_closed and self._drops.admits(passage.account):
+            self._log.warn(
+                "JetStream request {subject!r} of account {account} gets no response: {reason}",
+                subject=original_subject(passage.message.subject)[:300].decode(errors="replace"),
+                account=passage.account,
+                reason=reason,
+            )
+        return True
+
     def _hold(self, key: tuple[str, str], passage: Passage) -> None:
         if self._held_bytes >= _MOST_HELD or self._is_closed:
+            self._drop(passage, "too many requests are waiting")
             return
         self._held_bytes += _size(passage)
         waiting = self._held.setdefault(key, deque())
@@ -327,10 +342,10 @@ class RequestRouter:
         # a request that is only late, as the servers are busy, gets its answer
         is_late = self._clock.seconds() > passage.deadline
         if is_late and passage.hops > 2 * _HOPS:
-            return True
+            return self._drop(passage, _TIMEOUT)
         if dispatcher is None:
             self._fetch(passage.account)
-            return is_late
+            return is_late and self._drop(passage, "the account has no JetStream on this server")
         verdict = self._decide(passage, row, name, dispatcher)
         if verdict and self._meta.level < LEVEL_4 and passage.message.subject.startswith(LABELLED):
             # An earlier release would drop the request, and would not protect an own consumer.
@@ -342,7 +357,7 @@ class RequestRouter:
             may_pass = bool(verdict) and (was_held or passage.hops < _HOPS)
             if may_pass and self._forwarding.send(passage, verdict):
                 return True
-            return is_late and not passage.is_refreshing
+            return is_late and not passage.is_refreshing and self._drop(passage, _TIMEOUT)
         if verdict is not row.answer:
             row = row._replace(answer=verdict)
         request = _RoutedRequest(row, dispatcher.account, found[1], passage.message)
@@ -438,7 +453,8 @@ class RequestRouter:
         has had no effect."""
         passage = request.passage
         if isinstance(error, Unavailable):
-            return error.is_uncertain or self._meta.leaderless < NO_QUORUM
+            is_silent = error.is_uncertain or self._meta.leaderless < NO_QUORUM
+            return is_silent and self._drop(passage, f"{_TIMEOUT}; a change may still take effect")
         passage.may_be_stale = False
         if isinstance(error, MayBeStale):
             self._hold((passage.account, request.names[0]), passage)

@@ -21,6 +21,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from twisted.internet.defer import (
+    CancelledError,
     Deferred,
     DeferredLock,
     FirstError,
@@ -29,8 +30,7 @@ from twisted.internet.defer import (
     gatherResults,
     succeed,
 )
-from twisted.internet.defer import TimeoutError as TimedOut
-from twisted.internet.task import deferLater
+from twisted.internet.task import LoopingCall, deferLater
 from twisted.logger import Logger
 from zope.interface import implementer
 
@@ -80,6 +80,9 @@ _piece = struct.Struct("<QQ")
 _PIECE = 256 * 1024
 #: Seconds between two attempts to read while there is no leader.
 _PAUSE = 0.05
+#: Seconds to wait for a leader that is reachable. Under load, its responses queue behind the data
+#: of streams, and a client with a long timeout still expects its own.
+_BUSY = 20.0
 #: Nanoseconds between two snapshots of a catalog that changes, unless the Raft log needs one.
 _STORED = 60 * 10**9
 #: Seconds between two lines of the log about a snapshot that does not arrive.
@@ -173,7 +176,7 @@ class MetaGroup:
         self._slices = Slices(clock)
         self._queue: deque[tuple[Steps[Any], Deferred[Any]]] = deque()
         self._storing = DeferredLock()
-        self._writes = Writes(self.server, clock, self._latest_write, self._send)
+        self._writes = Writes(self.server, clock, self._latest_write, self._send, self._timeout)
         #: what the changes in ``_writes`` will add
         self._placed = Load()
         self._has_read = self._is_reading = self._is_fetching = self.is_stopped = False
@@ -268,21 +271,31 @@ class MetaGroup:
 
     # reading and writing
 
+    def _timeout(self) -> float:
+        """The seconds that a read or a write may take, as the group is now."""
+        leader, host = self.leader, self.host
+        if not leader or host is None or host.silence(leader) is None or self.is_stopped:
+            return PATIENCE
+        # Later requests avoid this server's slow disk, and must not queue behind this one.
+        return PATIENCE if self.is_slow(self.server) and not self.is_slow(leader) else _BUSY
+
     def refresh(self) -> Deferred[None]:
         """Fires when the catalog has all changes that were committed before this call. Waits for
         an election; fails with :class:`~pubsub.jetstream.catalog.writes.Unavailable`."""
         return ensureDeferred(self._refresh())
 
     async def _refresh(self) -> None:
-        deadline = self._clock.seconds() + PATIENCE
-        while (left := deadline - self._clock.seconds()) > 0 and self.leaderless < PATIENCE:
+        began = self._clock.seconds()
+        while self._clock.seconds() - began < self._timeout() and self.leaderless < PATIENCE:
             group = self.group
             if group is None or not group.leader or not self.is_known:
                 await deferLater(self._clock, _PAUSE)
                 continue
             try:
-                await group.read().addTimeout(left, self._clock)
-            except (NotLeader, TimedOut):
+                await self._read(group, began)
+            except CancelledError:
+                break
+            except NotLeader:
                 await deferLater(self._clock, _PAUSE)
             else:
                 if self._queue:
@@ -291,6 +304,21 @@ class MetaGroup:
                     return
                 break
         raise Unavailable
+
+    async def _read(self, group: IGroup, began: float) -> None:
+        """Cancel a read when its time is over. A new one would start behind the same backlog."""
+
+        def check() -> None:
+            if self._clock.seconds() - began >= self._timeout():
+                read.cancel()
+
+        read, checks = group.read(), LoopingCall(check)
+        checks.clock = self._clock
+        checks.start(PATIENCE / 16, now=False)
+        try:
+            await read
+        finally:
+            checks.stop()
 
     def write(self, change: Change, quota: Quota = NO_QUOTA) -> Deferred[None]:
         """Propose a change; the Deferred fires when ``catalog`` has it.
@@ -332,7 +360,7 @@ class MetaGroup:
 
         async def attempts() -> StreamRecord | None:
             await self._refresh()
-            deadline = self._clock.seconds() + PATIENCE
+            began = self._clock.seconds()
             while (wanted := change(self.catalog.find(account, name))) is not None:
                 seen = self.catalog.version, {**self.catalog.servers}
                 try:
@@ -341,7 +369,7 @@ class MetaGroup:
                 except Conflict:
                     if seen == (self.catalog.version, self.catalog.servers):
                         raise
-                    if self._clock.seconds() > deadline:
+                    if self._clock.seconds() - began > self._timeout():
                         raise Unavailable from None
             return self.catalog.find(account, name)
 

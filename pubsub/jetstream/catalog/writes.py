@@ -85,6 +85,7 @@ class Writes:
 
     :param latest: returns the index of its last entry that it has applied.
     :param send: passes an entry to the leader; returns false if there is none.
+    :param timeout: returns the seconds without progress after which a change fails.
     """
 
     def __init__(
@@ -93,11 +94,13 @@ class Writes:
         clock: IReactorTime,
         latest: Callable[[], int],
         send: Callable[[bytes], bool],
+        timeout: Callable[[], float] = lambda: PATIENCE,
     ) -> None:
         self._server = server
         self._clock = clock
         self._latest = latest
         self._send = send
+        self._timeout = timeout
         self._waiting: deque[_Write] = deque()
         #: those in ``_body``, which has been sent
         self._sent: list[_Write] = []
@@ -126,7 +129,7 @@ class Writes:
 
     def _flush(self) -> None:
         self._timer = None
-        self._expire(self._clock.seconds() - PATIENCE)
+        self._expire(self._clock.seconds() - self._timeout())
         batch, size = [*self._sent], 0
         for write in () if self._sent else self._waiting:
             batch.append(write)

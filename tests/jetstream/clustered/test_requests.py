@@ -180,6 +180,43 @@ def test_a_burst_of_creations_is_answered_however_long_it_takes(
     assert {answers[0].json["cluster"]["leader"] for answers in sent} == {"n1", "n2", "n3"}
 
 
+def _dropped(cluster):
+    return [line for line in cluster.log if "gets no response" in line]
+
+
+def _lag_behind_meta_leader(cluster):
+    """Let a round trip grow to 5 s, as behind a backlog; return a client of the late server."""
+    leader = next(each for each in cluster if each.meta.leads)
+    late = cluster.others(leader)[0]
+    for step in range(1, 51):
+        cluster.network.shape(leader.address, late.address, step / 10, 0)
+        cluster.advance(0.3)
+    assert late.meta.leader == leader.meta.server
+    return cluster.client(late)
+
+
+@pytest.mark.parametrize("waits", [True, False])
+@pytest.mark.parametrize(
+    ("api", "expected"), [("NAMES", 0), ("INFO.T", 10059), ("CREATE.T", 0), ("DELETE.T", 10059)]
+)
+def test_a_request_waits_for_a_slow_meta_leader(cluster, api, expected, waits):
+    if not waits:
+        cluster.patch.setattr("pubsub.jetstream.catalog.meta._BUSY", 4)
+    client = _lag_behind_meta_leader(cluster)
+    answers = ask(client, f"STREAM.{api}", config("T") if api == "CREATE.T" else None)
+    cluster.advance(30)
+    assert [code([each]) for each in answers] == [expected] * waits
+    assert [f"STREAM.{api}' of account A" in it for it in _dropped(cluster)] == [True] * (not waits)
+
+
+def test_a_request_stops_waiting_when_a_slow_meta_leader_becomes_unreachable(cluster):
+    client = _lag_behind_meta_leader(cluster)
+    cluster.partition(client.machine)
+    answers = ask(client, "STREAM.NAMES")
+    cluster.until(lambda: _dropped(cluster), 15)
+    assert answers == []
+
+
 def test_audits_name_the_client_of_another_server(cluster: Cluster) -> None:
     cluster.client().stream()
     entry = cluster.others(cluster.leader_of())[0]
@@ -236,6 +273,7 @@ def test_without_a_quorum_nothing_is_acknowledged(cluster: Cluster) -> None:
     early += ask(client, "STREAM.CREATE.T", config("T")), ask(client, "STREAM.INFO.T")
     cluster.advance(15)
     assert early == [[]] * 5
+    assert len(_dropped(cluster)) == 4
     for api, body in [
         *((api, None) for api in ("INFO", "STREAM.NAMES", "STREAM.INFO.T", "STREAM.PURGE.S")),
         ("STREAM.DELETE.S", None),
