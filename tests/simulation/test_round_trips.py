@@ -126,7 +126,7 @@ def test_a_hundred_requests_take_a_few_round_trips(cluster: Cluster) -> None:
 
 def test_control_lookups_that_share_nothing_take_many(cluster: Cluster) -> None:
     refresh = SharedCatalog.refresh
-    cluster.patch.setattr(SharedCatalog, "refresh", lambda self, since: refresh(self))
+    cluster.patch.setattr(SharedCatalog, "refresh", lambda self, since, **_: refresh(self))
     cluster.links(delay=ROUND_TRIP / 2)
     assert _burst(cluster, "STREAM.NAMES", None)[1] > COUNT / 3
 

@@ -144,7 +144,8 @@ def _change(request: ApiRequest, change: Callable[[StreamRecord], StreamRecord])
         wanted = change(record)
         return None if wanted == record else wanted
 
-    yield from awaited(_homes(request).meta.update(request.account.name, request.names[0], changed))
+    meta = _homes(request).meta
+    yield from awaited(meta.update(request.account.name, request.names[0], changed, urgent=True))
 
 
 def _peer(request: ApiRequest) -> str:

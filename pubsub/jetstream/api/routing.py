@@ -71,6 +71,7 @@ _MOST_HELD = 64 * 1024 * 1024
 #: disagree about the leader, and each one holds it for a moment.
 _HOPS = 3
 _TIMEOUT = "timeout while waiting for a leader"
+_UNCERTAIN = "the change may or may not take effect"
 _NO_GRANTS = errors.CLUSTER_NOT_AVAIL._replace(
     text=f"grants can not be used until all servers are upgraded (cluster level {LEVEL_4})"
 )
@@ -97,6 +98,11 @@ class _RoutedRequest(ApiRequest):
 
     def describe_requester(self) -> Mapping[str, Any]:
         return self.passage.client
+
+    def check(self) -> None:
+        super().check()
+        if self.names and self.router.is_obsolete(self.passage, self.row, self.names[0]):
+            raise Misdirected
 
     def is_taken_back(self, error: object) -> bool:
         return self.router.takes_back(self, error)
@@ -266,6 +272,7 @@ class RequestRouter:
         if server and self._forwarding.is_duplicate(passage, server):
             return
         key = passage.account, found[1][0] if found[1] else ""
+        passage.incarnation = self.homes.incarnation(*key)
         if key in self._held or not self._try(passage):
             self._hold(key, passage)
 
@@ -329,6 +336,14 @@ class RequestRouter:
 
     # deciding
 
+    def is_obsolete(self, passage: Passage, row: Row, name: str) -> bool:
+        """Whether a request would change a stream that its client may have created after its
+        timeout."""
+        if self._clock.seconds() <= passage.deadline or row.is_reading:
+            return False
+        is_new = self.homes.incarnation(passage.account, name) not in (0, passage.incarnation)
+        return is_new and row.type != "stream_create"
+
     def _try(self, passage: Passage, *, was_held: bool = False) -> bool:
         """Answer a request, pass it on or drop it; return False to hold it."""
         if passage.is_refreshing:
@@ -343,6 +358,8 @@ class RequestRouter:
         is_late = self._clock.seconds() > passage.deadline
         if is_late and passage.hops > 2 * _HOPS:
             return self._drop(passage, _TIMEOUT)
+        if is_late and self.is_obsolete(passage, row, name):
+            return self._drop(passage, "a new stream has taken the name while it waited")
         if dispatcher is None:
             self._fetch(passage.account)
             return is_late and self._drop(passage, "the account has no JetStream on this server")
@@ -454,7 +471,8 @@ class RequestRouter:
         passage = request.passage
         if isinstance(error, Unavailable):
             is_silent = error.is_uncertain or self._meta.leaderless < NO_QUORUM
-            return is_silent and self._drop(passage, f"{_TIMEOUT}; a change may still take effect")
+            reason = _TIMEOUT if request.row.is_reading else f"{_TIMEOUT}; {_UNCERTAIN}"
+            return is_silent and self._drop(passage, reason)
         passage.may_be_stale = False
         if isinstance(error, MayBeStale):
             self._hold((passage.account, request.names[0]), passage)
@@ -465,7 +483,7 @@ class RequestRouter:
                 return True
             passage.cluster = cluster
         elif not isinstance(error, ApiError) or not self._is_void(request, error):
-            return isinstance(error, OutcomeUnknown)
+            return isinstance(error, OutcomeUnknown) and self._drop(passage, _UNCERTAIN)
         elif passage.cluster is None:
             # another stream may have taken the room for which this server was chosen
             passage.cluster = str(passage.client.get("cluster", ""))

@@ -271,28 +271,36 @@ class MetaGroup:
 
     # reading and writing
 
-    def _timeout(self) -> float:
+    def _timeout(self, urgent: bool = False) -> float:
         """The seconds that a read or a write may take, as the group is now."""
         leader, host = self.leader, self.host
-        if not leader or host is None or host.silence(leader) is None or self.is_stopped:
+        if urgent or not leader or host is None or host.silence(leader) is None or self.is_stopped:
             return PATIENCE
         # Later requests avoid this server's slow disk, and must not queue behind this one.
         return PATIENCE if self.is_slow(self.server) and not self.is_slow(leader) else _BUSY
 
-    def refresh(self) -> Deferred[None]:
+    def refresh(self, *, urgent: bool = False) -> Deferred[None]:
         """Fires when the catalog has all changes that were committed before this call. Waits for
-        an election; fails with :class:`~pubsub.jetstream.catalog.writes.Unavailable`."""
-        return ensureDeferred(self._refresh())
+        an election; fails with :class:`~pubsub.jetstream.catalog.writes.Unavailable`.
 
-    async def _refresh(self) -> None:
+        :param urgent: do not wait longer for a slow leader, as requests that need no catalog queue
+            behind the caller, or as it must not act late.
+        """
+        return ensureDeferred(self._refresh(urgent))
+
+    async def _refresh(self, urgent: bool = False) -> None:
         began = self._clock.seconds()
-        while self._clock.seconds() - began < self._timeout() and self.leaderless < PATIENCE:
+
+        def is_late() -> bool:
+            return self._clock.seconds() - began >= self._timeout(urgent)
+
+        while not is_late() and self.leaderless < PATIENCE:
             group = self.group
             if group is None or not group.leader or not self.is_known:
                 await deferLater(self._clock, _PAUSE)
                 continue
             try:
-                await self._read(group, began)
+                await self._read(group, is_late)
             except CancelledError:
                 break
             except NotLeader:
@@ -305,14 +313,10 @@ class MetaGroup:
                 break
         raise Unavailable
 
-    async def _read(self, group: IGroup, began: float) -> None:
+    async def _read(self, group: IGroup, is_late: Callable[[], bool]) -> None:
         """Cancel a read when its time is over. A new one would start behind the same backlog."""
-
-        def check() -> None:
-            if self._clock.seconds() - began >= self._timeout():
-                read.cancel()
-
-        read, checks = group.read(), LoopingCall(check)
+        read = group.read()
+        checks = LoopingCall(lambda: read.cancel() if is_late() else None)
         checks.clock = self._clock
         checks.start(PATIENCE / 16, now=False)
         try:
@@ -320,7 +324,9 @@ class MetaGroup:
         finally:
             checks.stop()
 
-    def write(self, change: Change, quota: Quota = NO_QUOTA) -> Deferred[None]:
+    def write(
+        self, change: Change, quota: Quota = NO_QUOTA, *, urgent: bool = False
+    ) -> Deferred[None]:
         """Propose a change; the Deferred fires when ``catalog`` has it.
 
         It fails with what :meth:`~pubsub.jetstream.catalog.state.Catalog.apply` raises, or with
@@ -328,10 +334,11 @@ class MetaGroup:
         at least as new as the reason for it.
 
         :param quota: the limits of the account, if the change adds or updates a stream.
+        :param urgent: as for :meth:`refresh`.
         """
         if self.leaderless >= PATIENCE:
             return fail(Unavailable())
-        done = self._writes.add(change, quota)
+        done = self._writes.add(change, quota, urgent=urgent)
         if isinstance(change, StreamRecord):
             before, more = self.catalog.find(change.account, change.name), Load()
             count_load(more, change)
@@ -351,6 +358,8 @@ class MetaGroup:
         name: str,
         change: Callable[[StreamRecord | None], Change | None],
         quota: Quota = NO_QUOTA,
+        *,
+        urgent: bool = False,
     ) -> Deferred[StreamRecord | None]:
         """Change a stream whatever others do meanwhile; the result is its record afterwards.
 
@@ -359,17 +368,17 @@ class MetaGroup:
         """
 
         async def attempts() -> StreamRecord | None:
-            await self._refresh()
+            await self._refresh(urgent)
             began = self._clock.seconds()
             while (wanted := change(self.catalog.find(account, name))) is not None:
                 seen = self.catalog.version, {**self.catalog.servers}
                 try:
-                    await self.write(wanted, quota)
+                    await self.write(wanted, quota, urgent=urgent)
                     break
                 except Conflict:
                     if seen == (self.catalog.version, self.catalog.servers):
                         raise
-                    if self._clock.seconds() - began > self._timeout():
+                    if self._clock.seconds() - began > self._timeout(urgent):
                         raise Unavailable from None
             return self.catalog.find(account, name)
 

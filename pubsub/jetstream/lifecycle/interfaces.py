@@ -53,6 +53,8 @@ class Passage:
     from_hub_at: int = 0
     #: that of its ``ApiRequest``, once it has one
     refreshes: int | None = None
+    #: that of its stream when it arrived at this server; 0 if there was none
+    incarnation: int = 0
 
     @cached_property
     def client(self) -> Mapping[str, Any]:

@@ -214,7 +214,7 @@ class LocalHomes:
         """Return ``None``: the account knows all its streams."""
         return None
 
-    def refresh(self, since: int | None = None) -> Steps[None]:
+    def refresh(self, since: int | None = None, *, urgent: bool = False) -> Steps[None]:
         """Do nothing."""
         yield from ()
 

@@ -93,7 +93,7 @@ def update_stream(
     :raises StoreFailed: it could not be stored, and has no effect.
     """
     limits = account.limits, account.server_limits
-    yield from account.homes.refresh(since)
+    yield from account.homes.refresh(since, urgent=True)
     requested = yield from _completed(account, requested, pedantic=pedantic)
     if requested.name != name:
         raise ApiError(errors.STREAM_MISMATCH)

@@ -28,15 +28,15 @@ class SharedCatalog(ABC):
     #: the numbers of the last read that has begun, and of the latest one that has succeeded
     refreshes = _refreshed = 0
 
-    def refresh(self, since: int | None = None) -> Steps[None]:
+    def refresh(self, since: int | None = None, *, urgent: bool = False) -> Steps[None]:
         """Read the latest changes, unless a read that began after ``since`` has done so."""
         if since is None or since >= self._refreshed:
             number = self.refreshes = self.refreshes + 1
-            yield from self._read_changes()
+            yield from self._read_changes(urgent)
             self._refreshed = max(self._refreshed, number)
 
     @abstractmethod
-    def _read_changes(self) -> Steps[None]:
+    def _read_changes(self, urgent: bool) -> Steps[None]:
         """Read the latest changes of the other servers."""
 
     @abstractmethod

@@ -19,7 +19,7 @@ from pubsub.health import CATCHING_UP
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog.records import Delete, StreamRecord
 from pubsub.jetstream.catalog.state import Conflict
-from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.errors import ApiError, Misdirected
 from pubsub.jetstream.replicas.adoption import Adoption
 from pubsub.jetstream.replicas.balance import LeaderBalance
 from pubsub.jetstream.replicas.creation import FOUNDING
@@ -292,12 +292,23 @@ class Assignments:
             # fewer looks when it takes long, as it does for thousands of requests at once
             await deferLater(self.clock, max(_GLANCE, waited / 4))
 
+    def incarnation(self, account: str, name: str) -> int:
+        """When the stream of a name was created, as this server knows it; 0 if there is none."""
+        record = self.meta.catalog.find(account, name)
+        return record.created if record is not None else 0
+
     async def delete(self, account: str, name: str, force: bool = False) -> None:
-        """Delete a stream, wherever it is. Its account may be unknown."""
+        """Delete a stream, wherever it is. Its account may be unknown.
+
+        :raises Misdirected: another stream has its name by now.
+        """
+        meant = self.incarnation(account, name)
 
         def deletion(record: StreamRecord | None) -> Delete:
             if record is None:
                 raise ApiError(errors.STREAM_NOT_FOUND)
+            if record.created != meant:
+                raise Misdirected
             if not force:
                 protection.check_stored_deletion(name, record.config)
             # With the version, an update that protects the stream meanwhile is a conflict.
@@ -330,7 +341,7 @@ class Assignments:
             ]
             return gatherResults(deletions, consumeErrors=True)
 
-        return self.meta.refresh().addCallback(delete_all)
+        return self.meta.refresh(urgent=True).addCallback(delete_all)
 
     # health, and the end
 
@@ -373,5 +384,7 @@ def _is_tried_again(failure: Failure) -> None:
 
 def _is_gone(failure: Failure) -> None:
     """Another request may have deleted the stream."""
+    if failure.check(Misdirected):
+        return
     if not isinstance(failure.value, ApiError) or failure.value.problem != errors.STREAM_NOT_FOUND:
         failure.raiseException()

@@ -98,9 +98,9 @@ class ClusterHomes(SharedCatalog):
 
     # the catalog
 
-    def _read_changes(self) -> Steps[None]:
+    def _read_changes(self, urgent: bool) -> Steps[None]:
         """Read the latest changes of the other servers."""
-        yield from awaited(self._meta.refresh())
+        yield from awaited(self._meta.refresh(urgent=urgent))
 
     def find(self, stream: str) -> StreamConfig | None:
         """Return the configuration of a stream on any server."""
@@ -166,7 +166,7 @@ class ClusterHomes(SharedCatalog):
         behind. It has to be current only for a refusal, and for what comes from other streams."""
         assert passage is not None
         if requested.name in self._account.streams:
-            yield from self.refresh(passage.refreshes)
+            yield from self.refresh(passage.refreshes, urgent=True)
             return (yield from creating)
         if passage.is_refreshed or not (requested.mirror or requested.sources):
             try:
@@ -327,7 +327,7 @@ class ClusterHomes(SharedCatalog):
                 # a deposed leader must not undo what its successor has written
                 yield from awaited(stream.context.commits.outcome())
             try:
-                yield from awaited(self._meta.write(changed, quota))
+                yield from awaited(self._meta.write(changed, quota, urgent=True))
             except Conflict:
                 continue
             return

@@ -10,6 +10,7 @@ import pytest
 from twisted.internet.defer import fail
 
 from pubsub.jetstream.api import forwarding
+from pubsub.jetstream.api.routing import RequestRouter
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.clustered.looking import (
@@ -184,12 +185,11 @@ def _dropped(cluster):
     return [line for line in cluster.log if "gets no response" in line]
 
 
-def _lag_behind_meta_leader(cluster):
-    """Let a round trip grow to 5 s, as behind a backlog; return a client of the late server."""
-    leader = next(each for each in cluster if each.meta.leads)
-    late = cluster.others(leader)[0]
-    for step in range(1, 51):
-        cluster.network.shape(leader.address, late.address, step / 10, 0)
+def _lag_behind_meta_leader(cluster, source="n1", target="n2"):
+    """Let a round trip grow to 6 s, as behind a backlog; return a client of the late server."""
+    leader, late = cluster["n1"], cluster["n2"]
+    for step in range(1, 61):
+        cluster.network.shape(cluster[source].address, cluster[target].address, step / 10, 0)
         cluster.advance(0.3)
     assert late.meta.leader == leader.meta.server
     return cluster.client(late)
@@ -215,6 +215,35 @@ def test_a_request_stops_waiting_when_a_slow_meta_leader_becomes_unreachable(clu
     answers = ask(client, "STREAM.NAMES")
     cluster.until(lambda: _dropped(cluster), 15)
     assert answers == []
+
+
+@pytest.mark.parametrize("checks", [True, False])
+@pytest.mark.parametrize(
+    ("api", "way"),
+    [("DELETE", ("n1", "n2")), *((api, ("n2", "n1")) for api in ("DELETE", "PURGE", "UPDATE"))],
+)
+def test_a_late_request_spares_a_newer_stream(api, way, checks):
+    with Cluster(3, more="server_tags: [{name}]") as cluster:
+        if not checks:
+            cluster.patch.setattr(RequestRouter, "is_obsolete", lambda *_: False)
+        place, other = {"num_replicas": 1, "placement": {"tags": ["n3"]}}, cluster.client("n3")
+        body = config(max_msgs=1, **place) if api == "UPDATE" else None
+        ask(_lag_behind_meta_leader(cluster, *way), f"STREAM.{api}.S", body)
+        cluster.advance(5)
+        other.stream(**place)
+        assert [other.publish("S.a")["seq"] for _ in range(2)] == [1, 2]
+        cluster.advance(30)
+        assert (other.request("STREAM.INFO.S").get("state", {}).get("messages") == 2) == checks
+        assert any("has taken the name" in line for line in _dropped(cluster)) == checks
+
+
+@pytest.mark.parametrize("api", ["UPDATE", "CREATE"])
+def test_a_stream_does_not_wait_for_a_slow_meta_leader(api):
+    with Cluster(3, more="server_tags: [{name}]") as cluster:
+        body = cluster.client().stream(num_replicas=1, placement={"tags": ["n2"]})["config"]
+        client = _lag_behind_meta_leader(cluster)
+        ask(client, f"STREAM.{api}.S", body)
+        cluster.until(ask(client, "STREAM.INFO.S").__len__, 5)
 
 
 def test_audits_name_the_client_of_another_server(cluster: Cluster) -> None:
