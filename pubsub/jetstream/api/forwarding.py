@@ -100,6 +100,7 @@ class Forwarding:
             [*map(len, parts)],
             passage.failed,
             passage.from_hub_at,
+            passage.incarnation,
         ]
         payload = b"".join([json.dumps(head).encode(), b"\n", *message])
         return bool(self._client.publish(b"%b.%d" % (self._prefix(server), server), payload))
@@ -116,7 +117,8 @@ class Forwarding:
             describe = {**client}.copy
             passage = Passage(str(account), message, describe, cluster, now + left, is_imported)
             passage.hops, passage.failed = int(hops), [*map(int, failed)]
-            passage.from_hub_at = int(more[0]) if more else 0
+            # Earlier releases send fewer fields.
+            passage.from_hub_at, passage.incarnation = map(int, [*more, 0, 0][:2])
         except (ValueError, TypeError, RecursionError):
             self._log.warn("Another server has passed on a request that is unreadable")
             return

@@ -63,6 +63,8 @@ __all__ = ["RequestRouter"]
 
 #: Seconds for which a request is held. Client libraries wait five.
 _PATIENCE = 4.5
+#: Further seconds in which it may be retried. With slow disks, each attempt can take as long.
+_RETRYING = 60.0
 #: Seconds between two looks at the held requests.
 _PAUSE = 0.01
 #: The bytes of held requests above which further ones are dropped; each counts as 1 KiB more.
@@ -272,7 +274,7 @@ class RequestRouter:
         if server and self._forwarding.is_duplicate(passage, server):
             return
         key = passage.account, found[1][0] if found[1] else ""
-        passage.incarnation = self.homes.incarnation(*key)
+        passage.incarnation = passage.incarnation or self.homes.incarnation(*key)
         if key in self._held or not self._try(passage):
             self._hold(key, passage)
 
@@ -342,7 +344,7 @@ class RequestRouter:
         if self._clock.seconds() <= passage.deadline or row.is_reading:
             return False
         is_new = self.homes.incarnation(passage.account, name) not in (0, passage.incarnation)
-        return is_new and row.type != "stream_create"
+        return is_new and not row.type.endswith("_create")
 
     def _try(self, passage: Passage, *, was_held: bool = False) -> bool:
         """Answer a request, pass it on or drop it; return False to hold it."""
@@ -355,11 +357,11 @@ class RequestRouter:
         assert found is not None, "route has checked that"
         row, name = found[0], found[1][0] if found[1] else ""
         # a request that is only late, as the servers are busy, gets its answer
-        is_late = self._clock.seconds() > passage.deadline
-        if is_late and passage.hops > 2 * _HOPS:
+        is_late = (overdue := self._clock.seconds() - passage.deadline) > 0
+        if is_late and (passage.hops > 2 * _HOPS or overdue > _RETRYING):
             return self._drop(passage, _TIMEOUT)
         if is_late and self.is_obsolete(passage, row, name):
-            return self._drop(passage, "a new stream has taken the name while it waited")
+            return self._drop(passage, "it is late, and the stream may be newer than the request")
         if dispatcher is None:
             self._fetch(passage.account)
             return is_late and self._drop(passage, "the account has no JetStream on this server")

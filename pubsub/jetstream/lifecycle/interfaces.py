@@ -53,7 +53,7 @@ class Passage:
     from_hub_at: int = 0
     #: that of its ``ApiRequest``, once it has one
     refreshes: int | None = None
-    #: that of its stream when it arrived at this server; 0 if there was none
+    #: that of its stream when it arrived at the first server that knew one; else 0
     incarnation: int = 0
 
     @cached_property

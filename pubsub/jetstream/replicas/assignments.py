@@ -297,24 +297,26 @@ class Assignments:
         record = self.meta.catalog.find(account, name)
         return record.created if record is not None else 0
 
-    async def delete(self, account: str, name: str, force: bool = False) -> None:
+    async def delete(
+        self, account: str, name: str, force: bool = False, incarnation: int | None = None
+    ) -> None:
         """Delete a stream, wherever it is. Its account may be unknown.
 
-        :raises Misdirected: another stream has its name by now.
+        :param incarnation: the one to delete. Without it, the deletion must not act late.
+        :raises Misdirected: another incarnation has the name by now.
         """
-        meant = self.incarnation(account, name)
 
         def deletion(record: StreamRecord | None) -> Delete:
             if record is None:
                 raise ApiError(errors.STREAM_NOT_FOUND)
-            if record.created != meant:
+            if incarnation not in (None, record.created):
                 raise Misdirected
             if not force:
                 protection.check_stored_deletion(name, record.config)
             # With the version, an update that protects the stream meanwhile is a conflict.
             return Delete(account, name, record.created, record.version)
 
-        await self.meta.update(account, name, deletion)
+        await self.meta.update(account, name, deletion, urgent=incarnation is None)
         tombstones = {**self.meta.catalog.tombstones.get((account, name), {})}
 
         def is_gone() -> bool:
@@ -384,7 +386,5 @@ def _is_tried_again(failure: Failure) -> None:
 
 def _is_gone(failure: Failure) -> None:
     """Another request may have deleted the stream."""
-    if failure.check(Misdirected):
-        return
     if not isinstance(failure.value, ApiError) or failure.value.problem != errors.STREAM_NOT_FOUND:
         failure.raiseException()

@@ -280,7 +280,8 @@ class ClusterHomes(SharedCatalog):
     def delete(self, stream: str, force: bool = False) -> Steps[Deferred[None]]:
         """Delete the record of a stream. Its servers delete the messages then."""
         yield from ()
-        return ensureDeferred(self.assignments.delete(self._account.name, stream, force))
+        homes, key = self.assignments, (self._account.name, stream)
+        return ensureDeferred(homes.delete(*key, force, homes.incarnation(*key)))
 
     def scaled(self, stream: str) -> Deferred[None]:
         """Fires when a stream has its new number of replicas, or after a short time."""

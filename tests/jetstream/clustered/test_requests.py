@@ -234,7 +234,32 @@ def test_a_late_request_spares_a_newer_stream(api, way, checks):
         assert [other.publish("S.a")["seq"] for _ in range(2)] == [1, 2]
         cluster.advance(30)
         assert (other.request("STREAM.INFO.S").get("state", {}).get("messages") == 2) == checks
-        assert any("has taken the name" in line for line in _dropped(cluster)) == checks
+        assert any("may be newer" in line for line in _dropped(cluster)) == checks
+
+
+def test_a_late_request_keeps_its_incarnation_when_it_is_forwarded():
+    with Cluster(3, more="server_tags: [{name}]") as cluster:
+        place, other = {"num_replicas": 1, "placement": {"tags": ["n3"]}}, cluster.client("n3")
+        client = _lag_behind_meta_leader(cluster)
+        other.stream(**place)
+        cluster.advance(5)
+        # The deletion queues behind this request, whose server does not know the stream yet.
+        body = {"stream_name": "S", "config": {"durable_name": "c"}}
+        created = ask(client, "CONSUMER.CREATE.S.c", body)
+        cluster.until(lambda: client.machine.meta.catalog.find("A", "S"))
+        ask(client, "STREAM.DELETE.S")
+        other.request("STREAM.DELETE.S")
+        other.stream(**place)
+        other.publish("S.a")
+        cluster.advance(30)
+        assert (code(created), messages(other), len(_dropped(cluster))) == (0, 1, 1)
+
+
+def test_a_creation_is_not_retried_for_long_on_slow_disks(cluster):
+    for each in cluster:
+        each.slow_syncs(5)
+    answers = ask(cluster.client("n2"), "STREAM.CREATE.S", config())
+    cluster.until(lambda: answers or _dropped(cluster), 200)
 
 
 @pytest.mark.parametrize("api", ["UPDATE", "CREATE"])
