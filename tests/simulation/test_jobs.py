@@ -18,7 +18,10 @@ _PATHS = ("jobs moved", "jobs kept", "jobs terminated", "retries timed", "retrie
 
 def test_histories_keep_all_invariants_and_have_each_kind_of_failure() -> None:
     totals: Counter[str] = Counter()
-    for seed in range(1, rounds(3, 30)):
+    for seed in range(1, 30):
+        # Any change of timing gives a seed another history, which may miss a rare path.
+        if seed >= rounds(3, 30) and all(totals[path] for path in _PATHS):
+            break
         simulation = JobSimulation(seed)
         # the trials take most of the time, and other histories have them
         simulation.trial, simulation.seconds = "", 5
