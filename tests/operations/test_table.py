@@ -63,6 +63,7 @@ async def _failed_rows(directory: Path, command: Sequence[str], go: str, cli: st
 
 @pytest.mark.slow
 @pytest.mark.interop
+@pytest.mark.time_limit(900)
 @needs_engine
 @pytest.mark.usefixtures("_many_files")
 def test_no_action_hurts_more_than_it_names(
