@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
+from threading import Thread
 from typing import Any
 from urllib.request import Request, urlopen
 
-from moto.server import ThreadedMotoServer
+from moto.server import DomainDispatcherApplication, create_backend_app
+from werkzeug.serving import make_server
 
 from pubsub.jetstream.store.s3_archive import connect
 
@@ -19,16 +21,19 @@ KEYS = {"access_key": "the-name", "secret_key": "the-secret", "region": "us-east
 @contextmanager
 def s3_server() -> Iterator[str]:
     """Run the server, which has a bucket ``streams``; return its address."""
-    server = ThreadedMotoServer("127.0.0.1", 0, verbose=False)
-    server.start()
+    # It takes one request at a time, because moto fails to list a bucket during a deletion.
+    server = make_server("127.0.0.1", 0, DomainDispatcherApplication(create_backend_app))
+    thread = Thread(target=server.serve_forever, daemon=True)
+    thread.start()
     try:
-        address = "http://{}:{}".format(*server.get_host_and_port())
+        address = f"http://127.0.0.1:{server.port}"
         # all servers of a process have the same buckets
         urlopen(Request(f"{address}/moto-api/reset", method="POST")).close()
         client_of(address).create_bucket(Bucket="streams")
         yield address
     finally:
-        server.stop()
+        server.shutdown()
+        thread.join()
 
 
 @cache
