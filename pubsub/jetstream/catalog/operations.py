@@ -203,6 +203,11 @@ class MetaOperations:
             answer |= await operation(message.payload.strip())
         except ApiError as error:
             if isinstance(error, Unavailable) and error.is_uncertain:
+                self._log.warn(
+                    "JetStream request {subject!r} gets no response: timeout while waiting for the"
+                    " meta group; the change may or may not take effect",
+                    subject=message.subject.decode(errors="replace"),
+                )
                 return
             answer["error"] = error.to_json()
         if kind == "meta_rescue":

@@ -36,7 +36,7 @@ _VERSION = 1
 
 
 class Unavailable(ApiError):
-    """The meta group has no leader, or no quorum.
+    """The meta group has no leader or no quorum, or does not respond in time.
 
     :ivar is_uncertain: whether a change may take effect all the same.
     """
@@ -102,7 +102,7 @@ class Writes:
         clock: IReactorTime,
         latest: Callable[[], int],
         send: Callable[[bytes], bool],
-        timeout: Callable[[], float] = lambda: PATIENCE,
+        timeout: Callable[[], float],
     ) -> None:
         self._server = server
         self._clock = clock

@@ -255,6 +255,14 @@ def test_a_late_request_keeps_its_incarnation_when_it_is_forwarded():
         assert (code(created), messages(other), len(_dropped(cluster))) == (0, 1, 1)
 
 
+def test_an_operation_with_an_unknown_outcome_is_logged(cluster):
+    cluster.partition("n1")
+    answers = ask(cluster.client("n1", "SYS"), "SERVER.EVACUATE", {"peer": "n3"})
+    (line,) = cluster.until(lambda: _dropped(cluster))
+    assert "SERVER.EVACUATE" in line
+    assert answers == []
+
+
 def test_a_creation_is_not_retried_for_long_on_slow_disks(cluster):
     for each in cluster:
         each.slow_syncs(5)
