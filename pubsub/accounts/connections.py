@@ -137,7 +137,12 @@ class AccountMembers:
             if limit != -1 and limit <= place:
                 client.fault(MaximumAccountConnectionsExceeded())
                 continue
-            client.account_changed(account)
+            try:
+                client.account_changed(account)
+            except Exception:  # noqa: BLE001  the change must still reach the others
+                _log.failure("A change could not be applied to connection {cid}", cid=client.cid)
+                client.close(ClosedState.AUTHENTICATION_VIOLATION)
+                continue
             fault = _objection(client.identity, account)
             if fault is not None:
                 client.fault(fault)

@@ -78,6 +78,8 @@ class AuthenticatorChain:
     :param proxy_required: refuse clients that did not connect through one of these.
     :param users: if given, the requirements of the authenticators change only together with these
         users.
+    :param built_in: the names of this package's authenticators. They report an outage as such, so
+        an exception closes even a connected client. That of a plugin is retried.
     """
 
     _log = Logger()
@@ -90,6 +92,7 @@ class AuthenticatorChain:
         proxies: TrustedProxies | None = None,
         proxy_required: bool = False,
         users: IUsers | None = None,
+        built_in: Iterable[str] = (),
     ) -> None:
         self._authenticators = tuple(authenticators)
         self._clock = clock
@@ -97,6 +100,7 @@ class AuthenticatorChain:
         self._proxies = TrustedProxies(()) if proxies is None else proxies
         self._proxy_required = proxy_required
         self._users = users
+        self._built_in = frozenset(built_in)
         self._policy_version = -1
         self._policy = ClientPolicy(True, False, None)
         self._last_logged: dict[str, float] = {}
@@ -278,7 +282,7 @@ class AuthenticatorChain:
     def _failed(self, name: str, failure: Failure, connected: bool = False) -> AuthenticationFailed:
         """Log a failure, and return the error for the client."""
         error = f"{getattr(failure.type, '__name__', failure.type)}: {failure.getErrorMessage()}"
-        now = self._clock.seconds()
+        now, is_final = self._clock.seconds(), connected and name in self._built_in
         if now - self._last_logged.get(name, -_LOG_INTERVAL) >= _LOG_INTERVAL:
             self._last_logged[name] = now
             where = ""
@@ -288,11 +292,12 @@ class AuthenticatorChain:
             self._log.error(
                 "Authenticator {name} failed and {effect} a client: {error}{where}",
                 name=name,
-                effect="could not check" if connected else "refused",
+                effect="could not check" if connected and not is_final else "refused",
                 error=error,
                 where=where,
             )
-        return temporary(AuthenticationFailed(f"{name} failed: {error}"))
+        refusal = AuthenticationFailed(f"{name} failed: {error}")
+        return refusal if is_final else temporary(refusal)
 
 
 def _methods_of(authenticator: IAuthenticator) -> Sequence[str]:
@@ -334,6 +339,7 @@ def create_chain(
         TrustedProxies(options.trusted_proxies, AllowedAlgorithms(options.allowed_algorithms)),
         options.authorization.proxy_required,
         server.users if server is not None and all(built_in for *_, built_in in made) else None,
+        [each.name for each in made if each.built_in],
     )
     try:
         for name, authenticator, built_in in made:

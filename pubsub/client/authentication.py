@@ -41,7 +41,10 @@ def authenticate(connection: AuthenticatedConnection, decided: Decided) -> None:
         return
     # The usual answer is tested first: the test for a Deferred calls Python code.
     if isinstance(outcome, Identity):
-        decided(outcome, None)
+        try:
+            decided(outcome, None)
+        except Exception:  # noqa: BLE001 - the peer may be in its account, without its permissions
+            _broken(Failure(), connection)
     elif isinstance(outcome, Deferred):
         _await_answer(connection, authenticator, outcome, decided)
     else:

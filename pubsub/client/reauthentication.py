@@ -15,13 +15,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from pubsub.accounts.users import user_key
 from pubsub.client.authentication import identity_in, reason_of
-from pubsub.errors import ClosedState
+from pubsub.errors import AuthenticationFailed, ClosedState
 
 if TYPE_CHECKING:
     from pubsub.client.authentication import Decided
@@ -57,6 +57,11 @@ class _Queue:
 
     def is_ready(self) -> bool:
         return bool(self.waiting) and len(self.in_flight) < IN_FLIGHT
+
+
+def _is_expected(failure: Failure) -> bool:
+    """The chain converts the exceptions of plugins, so any other is a defect of a check."""
+    return isinstance(failure.value, AuthenticationFailed | CancelledError)
 
 
 class Reauthentication:
@@ -169,7 +174,7 @@ class Reauthentication:
         try:
             if not isinstance(answer, Failure):
                 check.decided(identity_in(answer, connection), None)
-            elif (fault := reason_of(answer, connection)).is_temporary:
+            elif (fault := reason_of(answer, connection)).is_temporary and _is_expected(answer):
                 check.has_failed = True
                 self._retry(check)
                 self._warn(answer)

@@ -316,9 +316,16 @@ class RegisteredClient(Connection):
         link = self.link
         if link is None or self._predicates().subscribe is None:
             return
-        steps = self._check(link)
+        steps = self._check_or_close(link)
         if next(steps, False) is None:
             self.context.slices.run(steps)
+
+    def _check_or_close(self, link: ILink) -> Steps[None]:
+        try:
+            yield from self._check(link)
+        except Exception as error:  # noqa: BLE001 - forbidden subscriptions must not remain
+            self.log(LogLevel.error, f"The subscriptions could not be checked: {error!r}")
+            self.close(ClosedState.AUTHENTICATION_VIOLATION)
 
     def _check(self, link: ILink) -> Steps[None]:
         first = self._deny_filter

@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from pubsub.client.context import ClientContext
     from pubsub.client.protocol import ClientProtocol
     from pubsub.config.options import Options
+    from pubsub.connection.base import Connection
     from pubsub.interfaces import Identity
     from pubsub.steps import Steps
     from pubsub.values.accounts import UserOptions
@@ -44,7 +45,7 @@ __all__ = ["apply_reload", "login_changes", "update_each", "user_changed"]
 #: Connections that are updated at once: each can need the verification of several signatures.
 _AT_ONCE = 16
 
-_Connection = TypeVar("_Connection")
+_Connection = TypeVar("_Connection", bound="Connection")
 
 _log = Logger()
 
@@ -76,16 +77,24 @@ def login_changes(context: ClientContext, old: Options) -> LoginChanges:
 def update_each(
     context: ClientContext, update: Callable[[_Connection], None], connections: list[_Connection]
 ) -> None:
-    """Update a few connections at once, and the others in later turns."""
+    """Update a few connections at once, and the others in later turns. One whose update fails is
+    closed, since it may have kept rights that it has lost."""
+
+    def update_or_close(connection: _Connection) -> None:
+        try:
+            update(connection)
+        except Exception:  # noqa: BLE001 - the change must still reach the others
+            _log.failure("{peer} - A change could not be applied", peer=connection.label())
+            connection.close(ClosedState.AUTHENTICATION_VIOLATION)
 
     def steps() -> Steps[None]:
         for connection in connections[_AT_ONCE:]:
-            update(connection)
+            update_or_close(connection)
             yield
         context.router.flush()
 
     for connection in connections[:_AT_ONCE]:
-        update(connection)
+        update_or_close(connection)
     if len(connections) > _AT_ONCE:
         context.slices.run(steps())
 

@@ -178,6 +178,10 @@ class MqttPeer(Device):
         return [self.receive().topic.replace("/", ".") for _ in [*self._early]]
 
 
+class ServerError(Exception):
+    """The HTTP gateway could not decide, which is not an ordinary refusal."""
+
+
 class HttpPeer(Caller):
     def __init__(self, port: int, credentials: Credentials) -> None:
         fields = credentials.fields
@@ -190,6 +194,8 @@ class HttpPeer(Caller):
         status = self(f"POST publish/{subject}", payload).status
         if status in (401, 413, 429):
             raise ConnectionError(status)
+        if status >= 500:
+            raise ServerError(status)
         assert status in (204, 403)
 
     def received(self) -> list[str]:
