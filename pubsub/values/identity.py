@@ -128,6 +128,11 @@ class Permissions:
             if not isinstance(given := getattr(self, name), tuple) and given is not None:
                 object.__setattr__(self, name, as_tuple(given))
 
+    @property
+    def has_grants(self) -> bool:
+        """Whether the publish allow list has a ``$GRANT.`` entry, which restricts the user."""
+        return any(entry.startswith("$GRANT.") for entry in self.publish_allow or ())
+
     def added_to(self, other: Permissions | None) -> Permissions:
         """Return other permissions with the deny lists of these, too."""
         other = other or Permissions()

@@ -16,8 +16,11 @@ from pubsub.values.identity import Permissions
 from pubsub.values.templates import PLACEHOLDER, Placeholder
 
 __all__ = [
+    "API_IS_CLOSED",
     "CAUTIONS",
     "GRANT_BLOCKS",
+    "NOT_RESTRICTED",
+    "REPLACED",
     "check_placeholders",
     "check_subscriptions",
     "read_grants",
@@ -35,8 +38,17 @@ _LITERAL = "has no known placeholder, so its braces are literal"
 _BEYOND_GRANTS = (
     "is not limited by grants: it shows what others publish; begin it with a literal token"
 )
+NOT_RESTRICTED = (
+    "has allow lists but no grant, so it is not restricted, and may reach the stored data of "
+    'others; unless you trust it, give it a grant, or add "$GRANT.NONE" to its publish list'
+)
+API_IS_CLOSED = (
+    "does not open the JetStream API, since the issuer has grants; "
+    "use grants, or a role with trusted: true"
+)
+REPLACED = "which is lost with any deny list in it; merge the two"
 #: The ends of the warnings with which a file is still valid.
-CAUTIONS = (_LITERAL, _BEYOND_GRANTS)
+CAUTIONS = (_LITERAL, _BEYOND_GRANTS, NOT_RESTRICTED, API_IS_CLOSED, REPLACED)
 
 _NAME = re.compile(r"[^\s.*>/\\]+")
 _BUCKET = re.compile(r"[\w-]+", re.ASCII)
@@ -49,7 +61,7 @@ def sample_of(text: str) -> str:
 
 def check_subscriptions(permissions: Permissions, token: Token, warn: Warn) -> None:
     """Warn about the subscribe permissions that show a restricted user everybody's messages."""
-    if any(each.startswith("$GRANT.") for each in permissions.publish_allow or ()):
+    if permissions.has_grants:
         for subject in permissions.subscribe_allow or ():
             if re.match(r"[*>]([.\s]|$)", subject):
                 warn(token, f'subscribe "{subject}" {_BEYOND_GRANTS}')

@@ -12,6 +12,7 @@ from functools import partial
 
 from pubsub.config.blocks.authorization.grants import (
     GRANT_BLOCKS,
+    REPLACED,
     check_placeholders,
     check_subscriptions,
     read_grants,
@@ -20,6 +21,7 @@ from pubsub.config.blocks.authorization.grants import (
 from pubsub.config.durations import parse_duration
 from pubsub.config.reading import Problems, entries, map_of, read_each
 from pubsub.config.row import Option
+from pubsub.config.table import children
 from pubsub.config.tokens import Token
 from pubsub.config.values import Warn, convert, invalid
 from pubsub.credentials.nkeys import KeyKind, is_public_key
@@ -119,6 +121,9 @@ def read_permissions(path: str, token: Token, warn: Warn, *, claims: bool = Fals
     :raises ConfigError: or ConfigErrors, if the block is invalid.
     """
     map_of(token, "Expected permissions to be a map/struct")
+    if token.replaces:
+        warn(token, f"this permissions block replaces the one at {token.replaces}, {REPLACED}")
+    _warn_of_repeats(path, token, warn)
     problems = Problems()
     permissions = Permissions()
     with problems.caught():
@@ -134,7 +139,7 @@ def read_permissions(path: str, token: Token, warn: Warn, *, claims: bool = Fals
                 permissions = replace(permissions, subscribe_allow=allow, subscribe_deny=deny)
             elif row.name in GRANT_BLOCKS:
                 grants += read_grants(row, element, partial(_subject, queues=False))
-            else:
+            elif row.name == "allow_responses":
                 permissions = replace(permissions, responses=_responses(row, element, warn))
     problems.raise_all()
     if grants:
@@ -145,6 +150,24 @@ def read_permissions(path: str, token: Token, warn: Warn, *, claims: bool = Fals
         # with allow_responses but without publish, the user may publish nothing else
         permissions = replace(permissions, publish_allow=())
     return permissions
+
+
+def _warn_of_repeats(path: str, token: Token, warn: Warn) -> None:
+    """The last value of a key counts, also if it is written as an alias. nats-server accepts such
+    a file, so this is no error."""
+    if not isinstance(token.value, dict):
+        return
+    rows = children(path)
+    seen: dict[str, str] = {}
+    for key, element in token.value.items():
+        row = rows.get(key.lower()) or rows.get("*")
+        # Grants in two spellings add up.
+        name = row.name if row and (not row.own or row.name == "trusted") else key
+        if earlier := element.replaces or seen.get(name):
+            warn(element, f"{key} replaces the value at {earlier}, {REPLACED}")
+        seen[name] = f"{element.file}:{element.line}"
+        if row is not None:
+            _warn_of_repeats(row.path, element, warn)
 
 
 def _subject_lists(
