@@ -75,6 +75,11 @@ def from_written(
     complete(settings, read_file, places)
     options = _finished(with_flags(settings, flags), path, digest, places)
     validate(options, places)
+    if options.authorization.oidc:
+        # imported here, because most servers have no issuer
+        from pubsub.config.blocks.oidc.cautions import oidc_cautions
+
+        warnings += tuple(oidc_cautions(options))
     return Loaded(options, warnings, places)
 
 

@@ -72,6 +72,9 @@ _ALIKE = {
     "http_gateway.tls": "tls",
 }
 
+#: The key that such a block has in addition.
+_FURTHER = {"authorization.oidc.roles.*": "trusted"}
+
 #: Placeholders for names that the user chooses.
 _CHOSEN = {
     "accounts": "name",
@@ -101,6 +104,9 @@ def options_page() -> str:
         if not any(_inside(parent, block) for block in _ALIKE):
             lines += _heading(_title(parent))
             lines += _table(row for row in supported if row.parent == parent)
+        elif parent in _FURTHER:
+            lines += _heading(_title(parent))
+            lines += _table([by_path(f"{parent}{NESTING}{_FURTHER[parent]}")])
     lines += _heading("Not supported yet")
     lines.append("The server refuses these options of nats-server, and names the line.")
     lines.append("")

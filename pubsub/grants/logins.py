@@ -6,7 +6,7 @@ import re
 from typing import TYPE_CHECKING
 
 from pubsub.errors import AuthenticationFailed, UnusablePermissions, quoted
-from pubsub.grants.rights import is_restricted, parse_grant
+from pubsub.grants.rights import NO_GRANT, is_restricted, parse_grant
 
 if TYPE_CHECKING:
     from pubsub.values.accounts import AccountOptions
@@ -45,6 +45,6 @@ def _reason(identity: Identity, account: AccountOptions | None) -> str:
         if entry.startswith("$GRANT.") and "{{" in entry:
             return f"the placeholder in {entry[:256]!r} is not in a template"
     for entry in allowed:
-        if entry.startswith("$GRANT.") and parse_grant(entry) is None:
+        if entry.startswith("$GRANT.") and entry != NO_GRANT and parse_grant(entry) is None:
             return f"{entry[:256]!r} is not a valid grant"
     return ""

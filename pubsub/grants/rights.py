@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 __all__ = [
     "CONSUME",
     "INBOX",
+    "NO_GRANT",
     "READ",
     "RESERVED",
     "WRITE",
@@ -35,6 +36,9 @@ __all__ = [
 ]
 
 _PREFIX = "$GRANT."
+#: Restricts a user, and grants nothing. In a label, 0.4.0 takes it for an invalid entry, which has
+#: the same effect.
+NO_GRANT = "$GRANT.NONE"
 READ, WRITE, CONSUME = b"READ", b"WRITE", b"CONSUME"
 INBOX = b"_INBOX."
 #: No publish permission opens these to a restricted user.
@@ -63,8 +67,7 @@ def missing(kind: bytes, stream: bytes, rest: bytes) -> NotGranted:
 
 def is_restricted(permissions: Permissions | None) -> bool:
     """Whether permissions contain a grant."""
-    allow = permissions.publish_allow if permissions is not None else None
-    return any(entry.startswith(_PREFIX) for entry in allow or ())
+    return permissions is not None and permissions.has_grants
 
 
 def grants_of(permissions: Permissions | None, login: Sequence[str]) -> Grants | None:

@@ -1,13 +1,22 @@
-"""Derives a user and its permissions from claims, without I/O and without PyJWT."""
+"""Derives a user and its permissions from claims, without I/O and without PyJWT.
+
+A role without a deny list only adds. So the issuer's grants restrict a user, not its own, and a
+trusted role lifts that whatever the other roles are.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from math import inf
 from typing import Any
 
 from pubsub.config.blocks.authorization.options import OidcOptions
+from pubsub.config.blocks.oidc.api_access import opens_api
 from pubsub.errors import AuthenticationFailed
+from pubsub.grants.rights import NO_GRANT
+from pubsub.grants.trust import unrestricted
+from pubsub.router.subjects import overlaps
 from pubsub.values.identity import Identity, Permissions, ResponsePermission
 from pubsub.values.templates import TemplateValues
 
@@ -28,13 +37,25 @@ def identity_from_claims(issuer: OidcOptions, claims: Mapping[str, Any]) -> Iden
         name, subject if isinstance(subject, str) else "", issuer.account, claims=claims
     )
     # The order is fixed, since other grants would mean another inbox after a reconnect.
-    blocks = [issuer.permissions, *(issuer.roles[each] for each in sorted(roles & {*issuer.roles}))]
+    held = sorted(roles & {*issuer.roles})
+    blocks = [issuer.permissions, *(issuer.roles[each] for each in held)]
     permissions = _union([each.filled(values) for each in blocks if each is not None])
     if not (permissions.publish_allow or permissions.subscribe_allow):
         raise AuthenticationFailed(f"the user {name!r} gets no permissions")
+    permissions = _with_restriction(issuer, held, permissions)
     return Identity(
         name, issuer.account, permissions, login_kind="oidc", login_issuer=issuer.issuer
     )
+
+
+def _with_restriction(issuer: OidcOptions, roles: list[str], total: Permissions) -> Permissions:
+    """Only a role can be trusted: the permissions of all users would turn every grant off."""
+    for name in roles:
+        if name in issuer.trusted_roles or opens_api(issuer.roles[name], total.publish_deny):
+            return unrestricted(total)
+    if total.has_grants or not issuer.has_grants:
+        return total
+    return replace(total, publish_allow=(*(total.publish_allow or ()), NO_GRANT))
 
 
 def _claim(claims: Mapping[str, Any], name: str) -> Any:
@@ -80,10 +101,28 @@ def _union(blocks: list[Permissions]) -> Permissions:
     return Permissions(
         joined("publish_allow"),
         joined("publish_deny"),
-        joined("subscribe_allow"),
+        (*joined("subscribe_allow"), *_open_queues(blocks)),
         joined("subscribe_deny"),
         _widest(responses) if responses else None,
     )
+
+
+def _open_queues(blocks: list[Permissions]) -> Iterator[str]:
+    """An entry with a queue group excludes all other groups from its subject. Yield entries that
+    keep it from doing so to the subjects of another block."""
+    limited = [
+        [_subject(each) for each in block.subscribe_allow or () if len(each.split()) > 1]
+        for block in blocks
+    ]
+    for index, block in enumerate(blocks if any(limited) else ()):
+        for entry in block.subscribe_allow or ():
+            limits = [any(overlaps(_subject(entry), each) for each in own) for own in limited]
+            if any(limits) and not limits[index]:
+                yield f"{entry} >"
+
+
+def _subject(entry: str) -> bytes:
+    return entry.encode("utf-8", "surrogatepass").split()[0]
 
 
 def _widest(responses: list[ResponsePermission]) -> ResponsePermission:

@@ -63,6 +63,18 @@ class OidcOptions:
     permissions: Permissions | None = None
     roles_claim: str = ""
     roles: Mapping[str, Permissions] = field(default_factory=dict)
+    #: the names of those with ``trusted: true``
+    trusted_roles: tuple[str, ...] = ()
+
+    @property
+    def blocks(self) -> list[Permissions]:
+        """The permissions of every user, if there are any, and those of each role."""
+        return [each for each in (self.permissions, *self.roles.values()) if each is not None]
+
+    @property
+    def has_grants(self) -> bool:
+        """Whether any block has one. All users without a trusted role are then restricted."""
+        return any(each.has_grants for each in self.blocks)
 
 
 @dataclass(frozen=True)

@@ -11,7 +11,7 @@ from pubsub.config.options import Options
 from pubsub.values.identity import GLOBAL_ACCOUNT, Permissions
 from pubsub.values.templates import PLACEHOLDER, Placeholder
 
-__all__ = ["TemplateOverlap", "template_overlaps"]
+__all__ = ["TemplateOverlap", "listed_permissions", "template_overlaps", "tokens_overlap"]
 
 #: Stands for the value of a placeholder. No subject has it.
 _VALUE = " "
@@ -41,10 +41,11 @@ def template_overlaps(issuer: OidcOptions, options: Options) -> Iterator[Templat
         for each in issuers[: issuers.index(issuer)]
         if each.account == issuer.account
     }
-    others["the configuration"] = _of_users(issuer.account, options)
+    listed = listed_permissions(issuer.account, options)
+    others["the configuration"] = [*_templates(listed.values(), [])]
     for source, templates in others.items():
         for one, other in product(own, templates):
-            if _overlap(one.tokens, other.tokens):
+            if tokens_overlap(one.tokens, other.tokens):
                 yield TemplateOverlap(
                     f'users of {issuer.issuer} ("{one.entry}") and of {source} ("{other.entry}") '
                     "can get the same subjects; use separate prefixes or accounts",
@@ -56,15 +57,16 @@ def _of_issuer(issuer: OidcOptions) -> list[_Template]:
     subs = [("subject", ""), ("claim", "sub")]
     if issuer.name_claim == "sub":
         subs.append(("name", ""))
-    return [*_templates((issuer.permissions, *issuer.roles.values()), subs)]
+    return [*_templates(issuer.blocks, subs)]
 
 
-def _of_users(account: str, options: Options) -> list[_Template]:
+def listed_permissions(account: str, options: Options) -> dict[str, Permissions | None]:
+    """Return the own or the default permissions of an account's listed users, by name or key."""
     default = next((a.default_permissions for a in options.accounts if a.name == account), None)
     if default is None and account == GLOBAL_ACCOUNT:
         default = options.authorization.default_permissions
-    blocks = (user.permissions or default for user in options.users if user.account == account)
-    return [*_templates(blocks, [])]
+    users = (user for user in options.users if user.account == account)
+    return {user.user or user.nkey: user.permissions or default for user in users}
 
 
 def _templates(
@@ -87,7 +89,8 @@ def _templates(
             yield _Template(entry, (start, *tokens), any(each in subs for each in calls))
 
 
-def _overlap(one: tuple[str, ...], other: tuple[str, ...]) -> bool:
+def tokens_overlap(one: tuple[str, ...], other: tuple[str, ...]) -> bool:
+    """Whether a subject can match both patterns."""
     for first, second in zip(one, other, strict=False):
         if ">" in (first, second):
             return True

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from pubsub.config.blocks.authorization.grants import REPLACED
 from pubsub.config.blocks.authorization.options import OidcOptions
 from pubsub.config.blocks.authorization.users import read_permissions
-from pubsub.config.reading import Fields, Read, Settings, map_of, read_fields
+from pubsub.config.reading import Fields, Problems, Read, Settings, entries, map_of, read_fields
 from pubsub.config.row import Option
 from pubsub.config.tokens import Token
-from pubsub.config.values import Warn, invalid, string_list
+from pubsub.config.values import Warn, convert, invalid, string_list
 
 __all__ = ["READERS"]
 
@@ -37,10 +38,24 @@ def _permissions(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
 
 def _roles(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
     roles = map_of(token, "roles must be a map from names to permissions")
+    if token.replaces:
+        warn(token, f"roles replaces the value at {token.replaces}, {REPLACED}")
     fields["roles"] = {
         name: read_permissions(f"{row.path}.*", each, warn, claims=True)
         for name, each in roles.items()
     }
+    fields["trusted_roles"] = tuple(
+        name for name in sorted(roles) if _is_trusted(row, roles[name], warn)
+    )
+
+
+def _is_trusted(row: Option, role: Token, warn: Warn) -> bool:
+    is_trusted = False
+    # read_permissions has reported the problems of the block
+    for inner, _, element in entries(f"{row.path}.*", role, Problems()):
+        if inner.name == "trusted":
+            is_trusted = bool(convert(inner, element, warn))
+    return is_trusted
 
 
 READERS: dict[str, Read] = {"authorization.oidc": _oidc}

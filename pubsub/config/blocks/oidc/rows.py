@@ -11,7 +11,7 @@ __all__ = ["ROWS"]
 _PATH = "authorization.oidc"
 
 
-def _row(name: str, kind: K, text: str, default: str | None = None) -> Option:
+def _row(name: str, kind: K, text: str, default: str | bool | None = None) -> Option:
     path = f"{_PATH}.{name}"
     return Option(path, kind, text, default=default, own=True, reloadable=True, attribute=None)
 
@@ -28,4 +28,6 @@ ROWS = (
     _row("roles_claim", K.STRING, "Claim with the roles of the user; a.b for a nested one"),
     _row("roles", K.MAP, "Further permissions, by role"),
     *permissions_rows(f"{_PATH}.roles.*", description="Permissions of one role"),
+    _row("roles.*.trusted", K.BOOL,
+         "The users of this role are not restricted, although the issuer has grants", False),
 )  # fmt: skip
