@@ -13,6 +13,7 @@ from collections.abc import Iterable
 from urllib.parse import urlsplit
 
 from pubsub.auth.certnames import read_names
+from pubsub.values.addresses import matches_host
 
 __all__ = ["is_known_server", "matches_known_urls"]
 
@@ -22,13 +23,7 @@ def matches_known_urls(dns_name: str, urls: Iterable[str]) -> bool:
 
     :param urls: ``nats-route://host:port`` or ``host:port``; invalid ones match nothing.
     """
-    labels = dns_name.lower().split(".")
-    first = 1 if labels[0] == "*" else 0
-    for url in urls:
-        host = _host(url).split(".")
-        if len(host) == len(labels) and host[first:] == labels[first:]:
-            return True
-    return False
+    return any(matches_host(dns_name, _host(url)) for url in urls)
 
 
 def is_known_server(certificate: bytes, urls: Iterable[str], user: str = "") -> bool:

@@ -10,6 +10,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from twisted.logger import LogLevel
+
 from pubsub.errors import AuthenticationFailed, AuthorizationViolation, quoted
 
 if TYPE_CHECKING:
@@ -122,7 +124,21 @@ def reconsider(connection: ServerConnection, terms: Terms) -> None:
 
 
 def _check_credentials(connection: ServerConnection, terms: Terms) -> bool | Deferred[bool]:
-    """Whether the credentials are correct; hashes are computed in another thread."""
+    """Whether the credentials are correct. A check that fails is logged, and refuses them."""
+
+    def failed(error: object) -> bool:
+        connection.log(LogLevel.error, f"The credentials could not be checked: {error!r}")
+        return False
+
+    try:
+        result = _compare(connection, terms)
+    except Exception as error:  # noqa: BLE001  otherwise a reload would keep the connection
+        return failed(error)
+    return result if isinstance(result, bool) else result.addErrback(lambda it: failed(it.value))
+
+
+def _compare(connection: ServerConnection, terms: Terms) -> bool | Deferred[bool]:
+    """Compare the credentials with the terms; hashes are computed in another thread."""
     certified = has_known_certificate(connection, terms)
     if certified is not None:
         return certified
@@ -137,8 +153,7 @@ def _check_credentials(connection: ServerConnection, terms: Terms) -> bool | Def
     secret = Secret(terms.password, terms.option)
     if not secret.slow:
         return secret.matches(password)
-    checked = secret.matches_later(password, connection.context.defer_to_thread)
-    return checked.addErrback(lambda failure: False)
+    return secret.matches_later(password, connection.context.defer_to_thread)
 
 
 def _refuse(connection: ServerConnection) -> None:

@@ -142,11 +142,8 @@ class ServerConnection(SynchronizedConnection):
 
     def interrupted(self, reason: Failure) -> None:
         """Log that the transport was lost while the connection was open, and close."""
-        if self.link is None or (self.tls.version and _is_refused_certificate(reason)):
-            text = loss_text(reason) if self.tls_options() is not None else ""
-            if text:
-                self.log(LogLevel.error, f"{self.kind.tls_handshake} error: {text}")
-            self.close(ClosedState.TLS_HANDSHAKE_ERROR)
+        if self.link is None:
+            self.fail_tls(loss_text(reason))
         else:
             super().interrupted(reason)
 
@@ -203,13 +200,4 @@ class ServerConnection(SynchronizedConnection):
 
 def _handshake_timeout(connection: ServerConnection) -> None:
     connection.auth_deadline = None
-    connection.log(LogLevel.error, f"{connection.kind.tls_handshake} error: timeout")
-    connection.close(ClosedState.TLS_HANDSHAKE_ERROR)
-
-
-def _is_refused_certificate(reason: Failure) -> bool:
-    """A certificate for another name ends a connection just after its handshake."""
-    # imported here, because OpenSSL is slow to import
-    from pubsub.transport.verification import CertificateRefused
-
-    return isinstance(reason.value, CertificateRefused)
+    connection.fail_tls("timeout")

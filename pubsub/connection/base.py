@@ -31,7 +31,7 @@ from zope.interface import implementer
 from pubsub.connection import keepalive, tracing
 from pubsub.connection.closing import WITHOUT_FLUSH, hang_up
 from pubsub.connection.congestion import Congestion
-from pubsub.connection.handshake_settings import TlsDetails
+from pubsub.connection.handshake_settings import TlsDetails, loss_text
 from pubsub.errors import (
     AuthenticationTimeout,
     AuthorizationViolation,
@@ -272,8 +272,18 @@ class Connection(Protocol):
 
     def interrupted(self, reason: Failure) -> None:
         """Close the connection after its transport was lost unexpectedly."""
-        done = isinstance(reason.value, ConnectionDone)
-        self.close(ClosedState.CLIENT_CLOSED if done else ClosedState.READ_ERROR)
+        if isinstance(reason.value, ConnectionDone):
+            self.close(ClosedState.CLIENT_CLOSED)
+        elif self.tls.version and "certificate" in (alert := loss_text(reason)):
+            # In TLS 1.3, the peer refuses our certificate after our side of the handshake.
+            self.fail_tls(alert)
+        else:
+            self.close(ClosedState.READ_ERROR)
+
+    def fail_tls(self, reason: str) -> None:
+        """Log why the TLS handshake has failed, and close."""
+        self.log(LogLevel.error, f"{self.kind.tls_handshake} error: {reason}")
+        self.close(ClosedState.TLS_HANDSHAKE_ERROR)
 
     def check_tls(self) -> bool:
         """Close the connection if the current TLS options would refuse it; return whether it stays
@@ -284,8 +294,7 @@ class Connection(Protocol):
         """
         refusal = self.tls_refusal()
         if refusal:
-            self.log(LogLevel.error, f"{self.kind.tls_handshake} error: {refusal}")
-            self.close(ClosedState.TLS_HANDSHAKE_ERROR)
+            self.fail_tls(refusal)
         return not refusal
 
     # deadlines of the handshake and of credentials

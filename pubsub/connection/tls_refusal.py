@@ -46,8 +46,11 @@ def tls_refusal(
         return ""
     if not details.version:
         return "TLS is required"
-    if not (details.is_pinned(options.pinned_certs) and details.is_pinned(pinned)):
-        return "certificate not pinned"
-    if details.version < options.min_version:
-        return f"tls: version {details.version} is older than min_version"
-    return chain_refusal(details, options if dialled else None)
+    try:
+        if not (details.is_pinned(options.pinned_certs) and details.is_pinned(pinned)):
+            return "certificate not pinned"
+        if details.version < options.min_version:
+            return f"tls: version {details.version} is older than min_version"
+        return chain_refusal(details, options if dialled else None)
+    except Exception as error:  # noqa: BLE001  otherwise a reload would keep the connection
+        return f"tls: the certificate could not be checked: {error!r}"

@@ -23,7 +23,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
 from twisted.internet.defer import CancelledError, Deferred, ensureDeferred, execute
 from twisted.logger import Logger
 
@@ -38,7 +37,7 @@ from pubsub.ocsp.responses import (
     read_response,
     responders,
 )
-from pubsub.transport.certificates import LoadedCertificate, load_authorities
+from pubsub.transport.certificates import LoadedCertificate, find_issuer_among, load_authorities
 from pubsub.wire.gotime import rfc3339
 
 if TYPE_CHECKING:
@@ -67,10 +66,8 @@ def find_issuer(loaded: LoadedCertificate, ca_file: str) -> x509.Certificate:
     candidates = load_authorities(loaded.cert_file)[1:2]
     if not candidates and ca_file:
         candidates = load_authorities(ca_file)
-    for candidate in candidates:
-        with suppress(ValueError, TypeError, InvalidSignature):
-            loaded.certificate.verify_directly_issued_by(candidate)
-            return candidate
+    if issuer := find_issuer_among(loaded.certificate, candidates):
+        return issuer
     raise OcspError(
         f"no issuers found: append the authority's certificate to {loaded.cert_file!r},"
         " or write its file as ca_file"

@@ -3,26 +3,31 @@
 from __future__ import annotations
 
 import datetime as dt
+from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from hashlib import sha256
+from ipaddress import ip_address
+from typing import Any
 
 from cryptography import x509
-from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import (
     Encoding,
     PublicFormat,
     load_pem_private_key,
 )
-from cryptography.x509.oid import ExtensionOID
 from OpenSSL import SSL
 
 from pubsub.config.options import TlsOptions
 from pubsub.errors import InvalidOption
 from pubsub.text_files import read_as_saved, wide_encoding
+from pubsub.values.addresses import is_address, matches_host
 
 __all__ = [
     "LoadedCertificate",
     "covers",
+    "find_issuer_among",
     "load_authorities",
     "load_pair",
     "load_pairs",
@@ -169,28 +174,44 @@ def _moment(certificate: x509.Certificate, which: str) -> dt.datetime:
     return aware
 
 
+def _alternative_names(certificate: x509.Certificate, kind: type[x509.GeneralName]) -> list[Any]:
+    try:
+        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except x509.ExtensionNotFound:
+        return []
+    return [each.value for each in names if isinstance(each, kind)]
+
+
 def server_names(certificate: x509.Certificate) -> frozenset[str]:
     """Return the names and addresses in the subjectAltName of a certificate."""
-    try:
-        names = certificate.extensions.get_extension_for_oid(
-            ExtensionOID.SUBJECT_ALTERNATIVE_NAME
-        ).value
-    except x509.ExtensionNotFound:
-        return frozenset()
-    assert isinstance(names, x509.SubjectAlternativeName)
     return frozenset(
-        [name.lower().rstrip(".") for name in names.get_values_for_type(x509.DNSName)]
-        + [str(address) for address in names.get_values_for_type(x509.IPAddress)]
+        str(name).lower()
+        for kind in (x509.DNSName, x509.IPAddress)
+        for name in _alternative_names(certificate, kind)
     )
 
 
 def covers(certificate: x509.Certificate, host: str) -> bool:
-    """Whether a certificate is valid for ``host``; a ``*`` matches the whole first label (RFC
-    6125)."""
-    host = host.lower().rstrip(".")
-    label, _, parent = host.partition(".")
-    names = server_names(certificate)
-    return host in names or bool(label and parent and f"*.{parent}" in names)
+    """Whether a certificate is valid for an IP address, or for a DNS name in ASCII.
+
+    As in Go, only the entries of the host's own type count, and a bare ``*`` matches nothing.
+    """
+    if is_address(host):
+        return ip_address(host.partition("%")[0]) in _alternative_names(certificate, x509.IPAddress)
+    patterns = _alternative_names(certificate, x509.DNSName)
+    host = host.removesuffix(".")
+    return any(each != "*" and matches_host(each, host) for each in patterns)
+
+
+def find_issuer_among(
+    certificate: x509.Certificate, candidates: Iterable[x509.Certificate]
+) -> x509.Certificate | None:
+    """Return the first of the candidates that has signed a certificate."""
+    for candidate in candidates:
+        with suppress(ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+            certificate.verify_directly_issued_by(candidate)
+            return candidate
+    return None
 
 
 def must_staple(certificate: x509.Certificate) -> bool:

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from cryptography import x509
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.interfaces import IHandshakeListener
 from twisted.internet.protocol import Protocol, connectionDone
 from twisted.logger import Logger
@@ -21,6 +21,7 @@ from twisted.protocols.tls import TLSMemoryBIOProtocol
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from pubsub.transport.tls_details import verified_chain
 from pubsub.transport.verification import CertificateRefused
 
 __all__ = ["CheckedHandshake", "PeerCheck"]
@@ -53,8 +54,8 @@ class CheckedHandshake(Protocol):
 
     def handshakeCompleted(self) -> None:
         """Begin the check (IHandshakeListener)."""
-        chain = self._layer.getHandle().get_verified_chain(as_cryptography=True)
-        self._checking = self._check(chain or ()).addCallback(self._decided)
+        checked = maybeDeferred(lambda: self._check(verified_chain(self._layer.getHandle())))
+        self._checking = checked.addCallback(self._decided)
         self._checking.addErrback(self._failed)
 
     def dataReceived(self, data: bytes) -> None:

@@ -14,7 +14,7 @@ from twisted.internet.defer import TimeoutError as TimedOut
 from twisted.internet.endpoints import HostnameEndpoint, wrapClientTLS
 from twisted.internet.interfaces import IStreamClientEndpoint
 from twisted.python.failure import Failure
-from twisted.web.client import URI, Agent, BrowserLikePolicyForHTTPS, HTTPConnectionPool
+from twisted.web.client import URI, Agent, HTTPConnectionPool
 from twisted.web.error import SchemeNotSupported
 from twisted.web.iweb import IAgent, IAgentEndpointFactory, IPolicyForHTTPS
 from zope.interface import implementer
@@ -40,7 +40,8 @@ def create_agent(
 
     :param policy: by default, the authorities of the system are trusted.
     """
-    endpoints = _Endpoints(reactor, connect_timeout, policy or BrowserLikePolicyForHTTPS())
+    # Twisted's own policy accepts a certificate for any host if it cannot parse one of its names.
+    endpoints = _Endpoints(reactor, connect_timeout, policy or HttpsPolicy(TlsOptions()))
     agent: IAgent = Agent.usingEndpointFactory(reactor, endpoints, pool)
     return agent
 

@@ -20,15 +20,12 @@ from typing import TYPE_CHECKING, Any
 
 from cryptography import x509
 from OpenSSL import SSL
-from service_identity import CertificateError, VerificationError
-from service_identity.pyopenssl import verify_hostname, verify_ip_address
 from twisted.internet.interfaces import (
     IOpenSSLClientConnectionCreator,
     IOpenSSLServerConnectionCreator,
     IProtocolFactory,
     IReactorTime,
 )
-from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from pubsub.config.options import TlsOptions
@@ -377,8 +374,6 @@ class ClientTls:
 
     def __init__(self, options: TlsOptions, hostname: str, *others: str) -> None:
         self.hostname = hostname
-        self._names = (hostname, *others)
-        self._verify = not options.insecure
         self._ocsp = options.ocsp_peer is not None
         self._staple_wanted = False
         context = SSL.Context(SSL.TLS_CLIENT_METHOD)
@@ -386,18 +381,16 @@ class ClientTls:
         if options.cert_file or options.key_file or options.certs:
             for pair in load_pairs(options):
                 pair.use_in(context)
-        if self._verify:
-            verify_server(context)
+        if not options.insecure:
+            verify_server(context, (hostname, *others))
             trust(context, options.ca_file)
-            context.set_info_callback(self._handshake_progressed)
         self._context = context
 
     def clientConnectionForTLS(self, tlsProtocol: Any) -> SSL.Connection:
         """Create the client side of a new connection (IOpenSSLClientConnectionCreator)."""
         connection = SSL.Connection(self._context, None)
-        connection.set_app_data(tlsProtocol)
         if not is_address(self.hostname):
-            connection.set_tlsext_host_name(self.hostname.encode("idna"))
+            connection.set_tlsext_host_name(self.hostname.removesuffix(".").encode("idna"))
         if self._staple_wanted:
             connection.request_ocsp()
         return connection
@@ -433,15 +426,6 @@ class ClientTls:
         self._context.set_ocsp_client_callback(received)
         self._staple_wanted = True
 
-    def _handshake_progressed(self, connection: SSL.Connection, where: int, ret: int) -> None:
-        """Check at the end of the handshake whether the certificate is for the expected server."""
-        if not where & SSL.SSL_CB_HANDSHAKE_DONE:
-            return
-        if not any(_is_for(connection, name) for name in self._names):
-            names = " or ".join(self._names)
-            text = f"tls: failed to verify certificate: x509: certificate is not for {names}"
-            connection.get_app_data().failVerification(Failure(CertificateRefused(text)))
-
 
 def _insert_check(layer: Any, check: PeerCheck | None) -> None:
     """Delay the protocol above a TLS layer until the check is complete."""
@@ -450,13 +434,3 @@ def _insert_check(layer: Any, check: PeerCheck | None) -> None:
 
     assert check is not None, "ocsp_peer without a check"
     CheckedHandshake(layer, check)
-
-
-def _is_for(connection: SSL.Connection, name: str) -> bool:
-    """Whether the certificate of the other side is valid for ``name``."""
-    check = verify_ip_address if is_address(name) else verify_hostname
-    try:
-        check(connection, name)
-    except (VerificationError, CertificateError):
-        return False
-    return True

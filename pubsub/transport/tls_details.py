@@ -12,9 +12,10 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from OpenSSL import SSL
 
 from pubsub.connection.handshake import PeerCertificate, TlsDetails
+from pubsub.transport.certificates import find_issuer_among
 from pubsub.transport.ciphers import go_cipher_name
 
-__all__ = ["describe_certificate", "distinguished_name", "tls_details"]
+__all__ = ["describe_certificate", "distinguished_name", "tls_details", "verified_chain"]
 
 #: attribute types with a short name, in the order of Go's text (crypto/x509/pkix)
 _SHORT = {
@@ -48,15 +49,31 @@ def tls_details(transport: Any) -> TlsDetails:
         version=(handle.get_protocol_version_name() or "").removeprefix("TLSv"),
         cipher_suite=go_cipher_name(handle.get_cipher_name() or ""),
         peer_certificates=shown,
-        verified_chain=_verified_chain(handle, shown[0].der) if shown else (),
+        verified_chain=_encoded_chain(handle, shown[0].der) if shown else (),
     )
 
 
-def _verified_chain(connection: SSL.Connection, own: bytes) -> tuple[bytes, ...]:
+def verified_chain(connection: SSL.Connection) -> list[x509.Certificate]:
+    """Return the certificates from the peer's own to the topmost trusted authority.
+
+    OpenSSL stops at the first one that is in ``ca_file``. If its issuer is there too, OCSP needs
+    that to notice a revoked intermediate, and authenticators may look for the root.
+    """
+    chain = connection.get_verified_chain(as_cryptography=True) or []
+    trusted = connection.get_context().get_app_data() or ()
+    while chain and chain[-1].issuer != chain[-1].subject:
+        issuer = find_issuer_among(chain[-1], trusted)
+        if issuer is None or issuer in chain:
+            break
+        chain.append(issuer)
+    return chain
+
+
+def _encoded_chain(connection: SSL.Connection, own: bytes) -> tuple[bytes, ...]:
     # Without verification, OpenSSL returns the chain that it has built in vain.
     if not connection.get_verify_mode() & SSL.VERIFY_PEER:
         return ()
-    authorities = (connection.get_verified_chain(as_cryptography=True) or [])[1:]
+    authorities = verified_chain(connection)[1:]
     return (own, *(_shared(each.public_bytes(Encoding.DER)) for each in authorities))
 
 

@@ -15,18 +15,23 @@ from __future__ import annotations
 
 import sys
 from functools import cached_property
+from time import monotonic
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet import tcp
 from twisted.internet.abstract import FileDescriptor
 from twisted.internet.interfaces import IHalfCloseableProtocol, ITransport
 from twisted.internet.protocol import connectionDone
+from twisted.logger import Logger
 from twisted.protocols.tls import TLSMemoryBIOFactory, TLSMemoryBIOProtocol
 from twisted.python.failure import Failure
 from zope.interface import alsoProvides, implementer
 
+from pubsub.connection.handshake_settings import loss_text
+from pubsub.connection.rate_limited_log import RateLimitedLog
 from pubsub.transport.tcp import NativeConnection
 from pubsub.transport.tls_records import PIECE, TlsRecords
+from pubsub.values.addresses import host_port
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IProtocolFactory, IReactorTime
@@ -172,12 +177,14 @@ class TlsProtocol(TLSMemoryBIOProtocol):
         """Do nothing: the server never closes only its own side (IHalfCloseableProtocol)."""
 
     def abortConnection(self) -> None:
-        """Close at once, for example because the peer's certificate is for another name."""
+        """Close at once."""
         self.records.is_open = False
         super().abortConnection()  # type: ignore[no-untyped-call]
 
     def _tlsShutdownFinished(self, reason: Failure | None) -> None:
         """Close after an error of TLS."""
+        if reason is not None and self.records.is_open and not self._handshakeDone:
+            self.factory.report(self, reason)
         self.records.is_open = False
         super()._tlsShutdownFinished(reason)  # type: ignore[no-untyped-call]
 
@@ -201,6 +208,7 @@ class TlsFactory(TLSMemoryBIOFactory):
     """
 
     protocol = TlsProtocol
+    _log = Logger()
 
     def __init__(
         self,
@@ -211,6 +219,16 @@ class TlsFactory(TLSMemoryBIOFactory):
     ) -> None:
         super().__init__(creator, pace is None, wrapped, clock)  # type: ignore[arg-type]
         self.pace = pace
+        self._failures = RateLimitedLog(clock.seconds if clock else monotonic, "TLS handshakes")
+
+    def report(self, layer: TlsProtocol, reason: Failure) -> None:
+        """Log a failed handshake, unless the protocol is one of NATS or MQTT, which do that."""
+        if layer.speaks_http or self.wrappedFactory is not None:
+            address = layer.transport.getPeer()
+            peer = host_port(getattr(address, "host", ""), getattr(address, "port", 0))
+            if self._failures.admits(peer, once=True):
+                text = "{peer} - TLS handshake error: {reason}"
+                self._log.error(text, peer=peer, reason=loss_text(reason))
 
     def insert(self, transport: Any, protocol: Any) -> tuple[TlsProtocol, bytes]:
         """Insert a layer between a connected transport and its protocol.

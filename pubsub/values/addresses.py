@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-__all__ = ["host_port", "is_address", "split_advertised", "split_host_port"]
+__all__ = ["host_port", "is_address", "matches_host", "split_advertised", "split_host_port"]
 
 _MAX_PORT = 65535
 
@@ -38,6 +38,13 @@ def is_address(host: str) -> bool:
     except ValueError:
         return False
     return True
+
+
+def matches_host(pattern: str, host: str) -> bool:
+    """Whether a DNS name in a certificate stands for a host, without regard to case. A ``*``
+    matches the whole first label, and nothing else (RFC 6125, 6.4.3)."""
+    (first, *parents), (label, *others) = pattern.lower().split("."), host.lower().split(".")
+    return bool(label) and first in (label, "*") and parents == others
 
 
 def split_advertised(text: str, port: int) -> tuple[str, int]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -147,3 +148,23 @@ def test_servers_are_checked_too(ca: Authority, check: Check) -> None:
     assert check.chains == [[server.certificate, ca.certificate]]
     check.result.callback("server not OCSP valid")
     assert leaf.lost == "server not OCSP valid"
+
+
+@pytest.mark.parametrize("has_root", [True, False])
+def test_chain_ends_with_the_topmost_authority_of_ca_file(ca, check, tmp_path, has_root) -> None:
+    """With the root there, OCSP also checks an intermediate that is itself trusted."""
+    between = Authority(tmp_path, "between", issuer=ca)
+    own, trusted = between.issue("own", client=True), [between, ca][: 1 + has_root]
+    file = tmp_path / "trusted.pem"
+    file.write_text("".join(Path(each.cert_file).read_text() for each in trusted))
+    options = ca.issue("s").options(ca_file=str(file), verify=True, ocsp_peer=OcspPeerOptions())
+    tls = ServerTls(options, clock := Clock())
+    tls.check_peer = check
+    context = client_context(ca.cert_file, certificate=(own.cert_file, own.key_file))
+    conversation = Conversation(tls, clock, context).handshake()
+    check.result.callback("")
+    chain = [each.certificate for each in (own, *trusted)]
+    assert check.chains == [chain]
+    details = conversation.server.details
+    assert [*map(x509.load_der_x509_certificate, details.verified_chain)] == chain
+    assert tls.chain_refusal(details) == ""

@@ -193,6 +193,10 @@ def _tls(endpoint: Endpoint) -> dict[str, Any]:
     try:
         authority = read_file(ca).decode("ascii", "ignore") if ca else None
         context = ssl.create_default_context(cadata=authority)
+        # Accept what the nats CLI accepts: an intermediate as the authority, and certificates
+        # without the extensions that Python requires since 3.13.
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         if cert or key:
             context.load_cert_chain(cert, key or None)
     except (OSError, ValueError) as error:

@@ -9,6 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.protocol import Factory, Protocol, connectionDone
 from twisted.python.failure import Failure
 
+from pubsub.connection.handshake_settings import loss_text
 from pubsub.errors import HubNotReached
 
 if TYPE_CHECKING:
@@ -119,5 +120,5 @@ class Opening(Protocol):
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         """Fail because the connection was closed too early."""
-        text = f"the connection was closed: {reason.getErrorMessage()}"
+        text = f"the connection was closed: {loss_text(reason)}"
         self.finish(Failure(self.error(text)))

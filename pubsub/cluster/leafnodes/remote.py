@@ -22,6 +22,7 @@ from pubsub.cluster.attempts import reason_of
 from pubsub.cluster.leafnodes.factory import LeafFactory
 from pubsub.cluster.urls import certificate_names
 from pubsub.config.options import LeafRemoteOptions, LeafUrl
+from pubsub.errors import HubNotReached
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -69,6 +70,8 @@ class LeafRemote:
         self._attempts = 0
         #: number of errors that hubs have sent since the last link
         self._refusals = 0
+        #: the last error of TLS, WebSocket or the proxy for each address
+        self._reasons: dict[str, str] = {}
         self._ever = False
         self._started = 0.0
         self._connecting: Deferred[Any] | None = None
@@ -131,6 +134,7 @@ class LeafRemote:
     def linked(self) -> None:
         """Reset the delays after the hub has accepted the link."""
         self._ever = True
+        self._reasons.clear()
         self._attempts = self._refusals = 0
         if self._context.client.clock.seconds() - self._started < self.options.first_info_timeout:
             self.patience = 1
@@ -227,11 +231,15 @@ class LeafRemote:
         options = self._context.options
         every = options.reconnect_error_reports if self._ever else options.connect_error_reports
         loud = self._attempts == 1 or (every and self._attempts % every == 0)
+        # A hub that was down at the first attempt may have a wrong certificate at the second.
+        address, reason = self.url.address, reason_of(failure)
+        if failure.check(HubNotReached) and self._reasons.get(address) != reason:
+            loud, self._reasons[address] = True, reason
         self._log.emit(
             LogLevel.error if loud else LogLevel.debug,
             "Error trying to connect as leafnode to remote server {url} (attempt {attempt}):"
             " {reason}",
-            url=self.url.address,
+            url=address,
             attempt=self._attempts,
-            reason=reason_of(failure),
+            reason=reason,
         )

@@ -18,6 +18,7 @@ from pubsub.cluster.leafnodes.permissions import as_solicited
 from pubsub.cluster.leafnodes.protocol import LeafProtocol
 from pubsub.config.options import TlsOptions
 from pubsub.connection import keepalive
+from pubsub.connection.handshake_settings import loss_text
 from pubsub.errors import (
     ClosedState,
     CredentialsError,
@@ -74,6 +75,7 @@ class SolicitedLeaf(LeafProtocol):
         self._granted: LeafInfo | None = None
         #: TLS protected the first INFO
         self.info_protected = False
+        self._has_begun_tls = False
 
     # start and end
 
@@ -246,14 +248,21 @@ class SolicitedLeaf(LeafProtocol):
         return options.tls
 
     def _start_tls(self, options: TlsOptions) -> None:
+        self._has_begun_tls = True
         self._await_hub(options.timeout or 2.0, _tls_too_late)
         self.debug("Starting TLS leafnode client handshake")
         try:
             names = self.remote.certificate_names()
             self.context.join_tls(self.transport, self, options, names)
         except PubSubError as error:
-            self.log(LogLevel.error, f"TLS leafnode handshake error: {error}")
-            self.close(ClosedState.TLS_HANDSHAKE_ERROR)
+            self.fail_tls(str(error))
+
+    def interrupted(self, reason: Failure) -> None:
+        """Close after the transport was lost, and log the reason if the TLS handshake failed."""
+        if self._has_begun_tls and not self.tls.version:
+            self.fail_tls(loss_text(reason))
+        else:
+            super().interrupted(reason)
 
     def handshakeCompleted(self) -> None:
         """Continue after the TLS handshake (IHandshakeListener)."""
