@@ -200,3 +200,12 @@ def test_grants_of_a_trusted_user_open_only_their_own_keys():
     issuer = issuer_of(rules(OWN, staff="trusted: true"))
     found = {each[1] for each in abilities(issuer, ["staff"]) if each[0] == "publish"}
     assert found == {_KEYS[0], b"$JS.API.DIRECT.GET.KV_b." + _KEYS[0]}
+
+
+@pytest.mark.parametrize(
+    ("common", "more", "warns"),
+    [(OWN, "", True), (OWN, "trusted: true", False), (OWN, OWN, False), (TICKETS, "", False)],
+)
+def test_role_that_lifts_the_grants_of_all_users_gets_a_warning(common, more, warns):
+    text = rules(common, customer=OWN, staff=f'publish: ">"\n{more}')
+    assert ("do not restrict its users" in _verdict(configure(text=text), "")) == warns

@@ -19,6 +19,7 @@ __all__ = [
     "API_IS_CLOSED",
     "CAUTIONS",
     "GRANT_BLOCKS",
+    "LIFTS_GRANTS",
     "NOT_RESTRICTED",
     "REPLACED",
     "check_placeholders",
@@ -46,9 +47,13 @@ API_IS_CLOSED = (
     "does not open the JetStream API, since the issuer has grants; "
     "use grants, or a role with trusted: true"
 )
+LIFTS_GRANTS = (
+    "allows the whole JetStream API, so the grants in permissions do not restrict its users; "
+    "confirm that with trusted: true, or put a grant into the role"
+)
 REPLACED = "which is lost with any deny list in it; merge the two"
 #: The ends of the warnings with which a file is still valid.
-CAUTIONS = (_LITERAL, _BEYOND_GRANTS, NOT_RESTRICTED, API_IS_CLOSED, REPLACED)
+CAUTIONS = (_LITERAL, _BEYOND_GRANTS, NOT_RESTRICTED, API_IS_CLOSED, LIFTS_GRANTS, REPLACED)
 
 _NAME = re.compile(r"[^\s.*>/\\]+")
 _BUCKET = re.compile(r"[\w-]+", re.ASCII)

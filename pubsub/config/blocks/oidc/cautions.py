@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pubsub.config.blocks.authorization.grants import API_IS_CLOSED, NOT_RESTRICTED
+from pubsub.config.blocks.authorization.grants import API_IS_CLOSED, LIFTS_GRANTS, NOT_RESTRICTED
 from pubsub.config.blocks.authorization.options import OidcOptions
 from pubsub.config.blocks.oidc.api_access import opens_api, touches_api
 from pubsub.config.blocks.oidc.namesakes import listed_permissions
@@ -20,7 +20,7 @@ def oidc_cautions(options: Options) -> Iterator[str]:
     for index, issuer in enumerate(options.authorization.oidc):
         if not issuer.has_grants:
             continue
-        texts = [f"{each} {API_IS_CLOSED}" for each in _closed_blocks(issuer)]
+        texts = [*_about_blocks(issuer)]
         if issuer.account not in seen:
             seen.add(issuer.account)
             texts += [
@@ -32,15 +32,18 @@ def oidc_cautions(options: Options) -> Iterator[str]:
             yield str(options.places.error(f"oidc: {text}", (*path, index), path))
 
 
-def _closed_blocks(issuer: OidcOptions) -> Iterator[str]:
+def _about_blocks(issuer: OidcOptions) -> Iterator[str]:
     common = issuer.permissions or Permissions()
     if touches_api(common) and not common.has_grants:
-        yield "the permissions block"
+        yield f"the permissions block {API_IS_CLOSED}"
     for name, role in issuer.roles.items():
-        denied = role.publish_deny + common.publish_deny
-        is_trusted = name in issuer.trusted_roles or opens_api(role, denied)
-        if touches_api(role) and not (is_trusted or role.has_grants):
-            yield f'role "{name}"'
+        if name in issuer.trusted_roles or role.has_grants:
+            continue
+        is_trusted = opens_api(role, role.publish_deny + common.publish_deny)
+        if is_trusted and common.has_grants:
+            yield f'role "{name}" {LIFTS_GRANTS}'
+        elif not is_trusted and touches_api(role):
+            yield f'role "{name}" {API_IS_CLOSED}'
 
 
 def _unrestricted(account: str, options: Options) -> Iterator[str]:
