@@ -195,7 +195,12 @@ class PipeTransport:
         self._drop()
         # like a socket, an end that is closing receives no further data
         if data and peer.connected and not peer.disconnecting:
-            peer.protocol.dataReceived(data)
+            try:
+                peer.protocol.dataReceived(data)
+            except Exception:
+                # The reactor closes a socket in this case. The error may be that of a login.
+                peer.abortConnection()
+                raise
         if self.connected and not self._queue and not self._aborted:
             self._drained()
 

@@ -376,3 +376,12 @@ async def test_socket_pair_serves_a_client_in_another_thread() -> None:
     assert await deferToThread(client) == b"INFO {}\r\nHELLO\r\n"
     assert (repr(echo.peer), repr(echo.host)) == ("pipe", "pipe")
     assert "in-process" in repr(echo.transport)
+
+
+def test_exception_of_a_protocol_closes_the_pipe(ends) -> None:
+    ends.server.dataReceived = lambda data: 1 / 0
+    ends.near.write(b"CONNECT")
+    with pytest.raises(ZeroDivisionError):
+        ends.clock.advance(0)
+    ends.clock.advance(0)
+    assert not (ends.near.connected or ends.far.connected)
