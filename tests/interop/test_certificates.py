@@ -168,8 +168,8 @@ def test_verdicts_on_servers_that_are_dialled(files, command, kind, with_hosts, 
         # nats-server does not stop while it waits for a handshake.
         for each in listeners.values():
             stack.callback(each.close)
-        # For an address, nats-server tries the name of another route first.
-        verdicts = {n: answer(n) or (ROWS[n].host == "127.0.0.1" and answer(n)) for n in ROWS}
+        # For an address, nats-server's first two connections expect the name of another route.
+        verdicts = {n: any(map(answer, [n] * (3 if n == "mkcert, address" else 1))) for n in ROWS}
         assert verdicts == expected("as_server", command)
 
         def logs_reason(name):
