@@ -9,6 +9,7 @@ import yaml
 
 from tests.test_conftest import like_ours
 from tests.tiers import (
+    GATE,
     NO_REPEATS,
     PACKAGING,
     QUICK,
@@ -38,18 +39,34 @@ def test_every_test_is_collected_by_its_tier() -> None:
             assert all(may_contain(each.as_posix(), tier) for tier in tiers), path
 
 
-def test_pytest_selects_each_case_in_one_tier(pytester: pytest.Pytester) -> None:
-    like_ours(pytester, _SUITE)
-    for name in ("wire", "bench"):
-        (pytester.mkdir(f"tests/{name}") / f"test_{name}.py").write_text(_SUITE)
+def _collected(pytester: pytest.Pytester) -> dict[str, list[tuple[str, str]]]:
     found = {}
     for tier in TIERS:
         output = pytester.runpytest_subprocess("--collect-only", "-q", f"--tier={tier}").stdout
         found[tier] = sorted(re.findall(r"test_(\w+)\.py::test_a\[(\w+)", output.str()))
-    assert found == {
+    return found
+
+
+def test_pytest_selects_each_case_in_one_tier(pytester: pytest.Pytester) -> None:
+    like_ours(pytester, _SUITE)
+    for name in ("wire", "bench"):
+        (pytester.mkdir(f"tests/{name}") / f"test_{name}.py").write_text(_SUITE)
+    assert _collected(pytester) == {
         "quick": [("wire", "fast")],
         "rest": [("suite", "fast"), ("suite", "slow"), ("wire", "slow")],
         "release": [("bench", "fast"), ("bench", "slow")],
+    }
+
+
+def test_the_mark_gate_moves_a_case_only_if_the_gate_collects_it(pytester: pytest.Pytester) -> None:
+    suite = _SUITE.replace("slow", "gate")
+    like_ours(pytester, suite)
+    (listed := pytester.path / "tests" / GATE[0]).mkdir(parents=True)
+    (listed / "test_listed.py").write_text(suite)
+    assert _collected(pytester) == {
+        "quick": [],
+        "rest": [("listed", "fast"), ("suite", "fast"), ("suite", "gate")],
+        "release": [("listed", "gate")],
     }
 
 
@@ -70,7 +87,7 @@ def test_no_repeat_imports_a_server_or_a_compiled_twin() -> None:
 
 def test_each_entry_exists() -> None:
     """A renamed test would silently leave its tier."""
-    for entry in (*QUICK, *RELEASE, *PACKAGING, *NO_REPEATS):
+    for entry in (*QUICK, *RELEASE, *PACKAGING, *GATE, *NO_REPEATS):
         path, _, function = entry.partition("::")
         assert (TESTS / path).exists()
         assert not function or f"def {function}(" in (TESTS / path).read_text(), entry

@@ -65,15 +65,19 @@ NO_REPEATS = (
 RELEASE = ("bench", "sanitize", "docs/test_long_commands.py")
 #: Their slow tests build and install distributions, and belong to ``release``.
 PACKAGING = ("test_debian.py", "test_install.py", "test_onefile.py", "test_packaging.py")
+#: Their cases with the mark ``gate`` belong to ``release``. Elsewhere, that mark has no effect.
+GATE = ("auth/restrictions", "jetstream/ways/test_ways.py", "releases/test_rolling_upgrade.py")
 
 
 def _is_within(name: str, *entries: str) -> bool:
     return any(name == each or name.startswith((f"{each}/", f"{each}::")) for each in entries)
 
 
-def tier_of(name: str, *, is_slow: bool) -> str:
+def tier_of(name: str, *, is_slow: bool, is_gate: bool = False) -> str:
     """Return the tier of a test such as ``wire/test_s2.py::test_name``."""
     if _is_within(name, *RELEASE) or (is_slow and _is_within(name, *PACKAGING)):
+        return "release"
+    if is_gate and _is_within(name, *GATE):
         return "release"
     return "quick" if not is_slow and _is_within(name, *QUICK) else "rest"
 
@@ -82,7 +86,7 @@ def may_contain(path: str, tier: str) -> bool:
     """Whether a file or directory has to be collected for a tier."""
     if tier == "rest":
         return not _is_within(path, *RELEASE)
-    entries = QUICK if tier == "quick" else RELEASE + PACKAGING
+    entries = QUICK if tier == "quick" else RELEASE + PACKAGING + GATE
     return _is_within(path, *entries) or any(_is_within(each, path) for each in entries)
 
 
@@ -101,6 +105,10 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "gate: runs in the release gate instead of CI")
+
+
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     if config.option.tier and TESTS in collection_path.parents:
         path = collection_path.relative_to(TESTS).as_posix()
@@ -115,7 +123,8 @@ def _is_selected(item: pytest.Item) -> bool:
     options, is_slow = item.config.option, item.get_closest_marker("slow") is not None
     if options.tier:
         name = item.nodeid.removeprefix("tests/").partition("[")[0]
-        return tier_of(name, is_slow=is_slow) in options.tier
+        is_gate = item.get_closest_marker("gate") is not None
+        return tier_of(name, is_slow=is_slow, is_gate=is_gate) in options.tier
     return not is_slow or bool(options.slow or options.markexpr or THOROUGH)
 
 

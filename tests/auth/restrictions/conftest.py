@@ -6,7 +6,9 @@ from pubsub.testing.child import OWN_COMMAND
 from tests.interop.conftest import followed_server  # noqa: F401
 
 
-@pytest.fixture(params=["pubsub", pytest.param("nats-server", marks=pytest.mark.slow)])
+@pytest.fixture(
+    params=["pubsub", pytest.param("nats-server", marks=[pytest.mark.slow, pytest.mark.gate])]
+)
 def command(request):
     if request.param == "pubsub":
         return OWN_COMMAND

@@ -25,7 +25,7 @@ __all__ = ["followed_server"]
 _KINDS = [
     "compiled",
     pytest.param("python", marks=pytest.mark.slow),
-    pytest.param("nats-server", marks=[pytest.mark.slow, pytest.mark.interop]),
+    pytest.param("nats-server", marks=[pytest.mark.slow, pytest.mark.interop, pytest.mark.gate]),
 ]
 #: Where nats-server fails, and this server does not.
 _LOST_BY_NATS_SERVER = {
