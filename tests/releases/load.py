@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from itertools import count, cycle
 from threading import Event
 from typing import Any
@@ -69,6 +69,37 @@ class Caller:
         answer = self.ask(f"$JS.API.{subject}", fields or b"")
         assert "error" not in answer, (subject, answer)
         return answer
+
+
+@contextmanager
+def plain_publishers(ports: Sequence[int]) -> Iterator[dict[str, int]]:
+    """Publish equal messages to ``plain.PORT`` through each server, without IDs or retries.
+
+    Yields the number of messages by subject. On exit, the stream has processed all of them.
+    """
+    sent: dict[str, int] = {}
+    stop = Event()
+
+    def publish(port: int) -> None:
+        subject = f"plain.{port}"
+        with closing(Nats(port)) as client:
+            # The first acknowledgement shows that this server knows the stream's subscription.
+            client.request(subject, {})
+            sent[subject] = 1
+            while not stop.wait(0.003):
+                client.publish(subject, b"")
+                sent[subject] += 1
+            client.request(subject, {})
+            sent[subject] += 1
+
+    with ThreadPoolExecutor(len(ports)) as pool:
+        results = pool.map(publish, ports)
+        try:
+            wait_for(lambda: len(sent) == len(ports), "the first acknowledgements")
+            yield sent
+        finally:
+            stop.set()
+            list(results)
 
 
 class Load:

@@ -1,4 +1,5 @@
-"""A busy cluster of an earlier release is upgraded one server at a time.
+"""A busy cluster of an earlier release is upgraded one server at a time, and rolled back if that
+release has the current cluster level.
 
 ``PUBSUB_RELEASE_<commit>`` is the path of that release's ``pubsub-server``. Without it, the release
 is built from the history of the repository, with its own Raft library and no compiled modules.
@@ -29,12 +30,23 @@ from tests.consensus.kit import needs_engine
 from tests.mqtt.device import Device
 from tests.mqtt.fleet import Fleet
 from tests.patience import PATIENCE, wait_for
-from tests.releases.load import Caller, Load
+from tests.releases.load import Caller, Load, plain_publishers
 
 pytestmark = [needs_engine, pytest.mark.slow, pytest.mark.time_limit(900)]
 
-#: the commit of each release, and its level
-RELEASES = {"7773f4eb": LEVEL_1, "bde7eefa": LEVEL_2, "41a81a87": LEVEL_3, "e140adc9": LEVEL_4}
+#: the version, commit and level of each release, oldest first
+RELEASES = [
+    ("0.1.0", "7773f4eb", LEVEL_1),
+    ("0.2.0", "bde7eefa", LEVEL_2),
+    ("0.3.0", "41a81a87", LEVEL_3),
+    ("0.4.0", "e140adc9", LEVEL_4),
+]
+#: CI upgrades from this release, and the release gate from all others.
+_LAST_MINOR = [version for version, _, _ in RELEASES if version.endswith(".0")][-1]
+_CASES = [
+    pytest.param(commit, level, id=version, marks=[pytest.mark.gate] * (version != _LAST_MINOR))
+    for version, commit, level in RELEASES
+]
 ROOT = Path(__file__).parents[2]
 _CONFIG = 'mqtt { listen: "127.0.0.1:-1", stream_replicas: 3 }'
 #: a server logs these when it cannot read what another one has sent, or what it has stored
@@ -142,18 +154,32 @@ class Upgrade:
         server.start()
         self.settle()
 
-    def lead(self, server: ClusterServer) -> None:
-        """Let a server lead all streams."""
+    def lead(self, server: ClusterServer, *names: str) -> None:
+        """Let a server lead some streams; by default, all."""
 
         def leads(name: str) -> bool:
             body = {"placement": {"preferred": server.name}}
             self.caller.ask(f"$JS.API.STREAM.LEADER.STEPDOWN.{name}", body)
             return self.cluster.leader(name) is server
 
-        for name in self.caller.api("STREAM.NAMES")["streams"]:
+        for name in names or self.caller.api("STREAM.NAMES")["streams"]:
             # no client uses the added streams
             with nullcontext() if name.startswith("NEW") else self.busy():
                 wait_for(partial(leads, name), f"the move of {name}")
+
+    def hand_over_exactly(self, one: ClusterServer, other: ClusterServer) -> None:
+        """A stream moves to the other server and back, and stores each message once.
+
+        The retries and message IDs of the other clients would hide a misread handover record.
+        """
+        self.caller.api("STREAM.CREATE.PLAIN", name="PLAIN", subjects=["plain.*"], num_replicas=3)
+        self.lead(one, "PLAIN")
+        with plain_publishers([server.port for server in self.cluster.servers]) as sent:
+            for server in (other, one):
+                self.lead(server, "PLAIN")
+        info = self.caller.api("STREAM.INFO.PLAIN", subjects_filter=">")
+        assert info["state"]["subjects"] == sent
+        self.caller.ask("$JS.API.STREAM.DELETE.PLAIN")
 
     def check(self) -> None:
         """Each replica has all that was acknowledged, and each client has got it."""
@@ -198,12 +224,20 @@ def _is_kept_out(upgrade: Upgrade, previous: Sequence[str]) -> None:
     kept.rename(store)
 
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_nothing_is_lost_or_repeated(
-    upgrade: Upgrade, previous: Sequence[str], release: str
-) -> None:
+def _roll_back(upgrade: Upgrade, previous: Sequence[str]) -> None:
+    """Return each server to the earlier release."""
+    last = upgrade.cluster.servers[-1]
+    for server in upgrade.cluster.servers:
+        upgrade.replace(server, previous)
+        if server is not last:
+            upgrade.hand_over_exactly(last, server)
+        upgrade.work()
+
+
+@pytest.mark.parametrize(("release", "level"), _CASES)
+def test_nothing_is_lost_or_repeated(upgrade: Upgrade, previous: Sequence[str], level: int) -> None:
     one, two, three = upgrade.cluster.servers
-    wait_for(lambda: level_of(one) == RELEASES[release], "the level of the earlier release")
+    wait_for(lambda: level_of(one) == level, "the level of the earlier release")
     # a server can go back, also after it has led
     for command in (OWN_COMMAND, previous, OWN_COMMAND):
         upgrade.replace(one, command)
@@ -218,20 +252,17 @@ def test_nothing_is_lost_or_repeated(
     for _ in range(6):
         upgrade.create(3)
     upgrade.work()
-    assert level_of(one) == level_of(two) == RELEASES[release]
+    assert level_of(one) == level_of(two) == level
     upgrade.replace(three, OWN_COMMAND)
     wait_for(lambda: {*map(level_of, (one, two, three))} == {LEVEL}, "the next level")
     upgrade.load.use_level_4(upgrade.caller)
     upgrade.work()
 
-    if RELEASES[release] < LEVEL:
+    if level < LEVEL:
         _is_kept_out(upgrade, previous)
+        upgrade.replace(three, OWN_COMMAND)
     else:
-        # a release of the same level can return at any time
-        upgrade.replace(three, previous)
-        upgrade.lead(three)
-        upgrade.work()
-    upgrade.replace(three, OWN_COMMAND)
+        _roll_back(upgrade, previous)
     upgrade.check()
 
 
