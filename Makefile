@@ -1,7 +1,8 @@
 # make run           a server with JetStream on port 4222 and streams in ./data; FLAGS='-m 8222'
 # make test          the quick tests, in minutes; TESTS=tests/mqtt runs others, PYTEST_FLAGS=-x
-# make test-all      every test once, the slow ones included, except benchmarks and packaging
+# make test-all      every test once, the slow ones included, except those of the release gate
 # make test-release  the release gate: also those, each Python, sanitizers and arm64; it resumes
+# make test-wheel    make dist, and the README's examples with that wheel, outside the checkout
 # make soak          random searches with new seeds; MINUTES=60, SEARCHES='fleet oracle'
 # make install       only what they begin with: the environment .venv, and all that is compiled
 # make dist          a wheel in dist/ that installs without Go or a compiler
@@ -24,7 +25,7 @@ PYTEST = .venv/bin/python -m pytest -n auto $(PYTEST_FLAGS)
 # Each file .venv/with-EXTRA records an installation. The extra "compile" is what setup.py needs.
 INSTALLED = $(addprefix .venv/with-,$(EXTRAS) compile)
 
-.PHONY: run test test-all test-release soak install compile dist
+.PHONY: run test test-all test-release test-wheel soak install compile dist
 # Two runs of pip must not share an environment.
 .NOTPARALLEL:
 
@@ -33,7 +34,7 @@ run: compile
 	exec .venv/bin/pubsub-server --jetstream --store_dir data $(FLAGS)
 
 # tests/tiers.py defines the tiers.
-test: install
+test: .venv/with-$(if $(TESTS),test,quick) compile
 	$(PYTEST) $(or $(TESTS),--tier=quick)
 
 test-all: install
@@ -47,9 +48,10 @@ soak:
 
 install: .venv/with-test compile
 
-dist: .venv/bin/pip
+test-wheel: WHEEL_FLAGS = --readme
+dist test-wheel: .venv/bin/pip
 	@$(PIP) install --quiet 'auditwheel; sys_platform == "linux"' 'patchelf; sys_platform == "linux"'
-	PATH="$(CURDIR)/.venv/bin:$$PATH" .venv/bin/python -m tests.wheels --current
+	PATH="$(CURDIR)/.venv/bin:$$PATH" .venv/bin/python -m tests.wheels --current $(WHEEL_FLAGS)
 
 # Not by pip, which hides the progress. setup.py knows which modules are current.
 compile: $(INSTALLED)
@@ -58,7 +60,7 @@ compile: $(INSTALLED)
 .venv/with-%: setup.py pyproject.toml pubsub/_release.py .venv/bin/pip
 	@echo "pubsub: installing the libraries into .venv ($*)"
 	@PUBSUB_EXTENSIONS=no $(PIP) install --quiet $(PIP_FLAGS) --editable '.[compile,$*]'
-	@touch $@ .venv/with-compile
+	@touch $@ .venv/with-compile $(if $(filter test dev,$*),.venv/with-quick)
 
 .venv/bin/pip:
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 10))' || { \

@@ -1,6 +1,6 @@
 """Builds wheels with the compiled modules and the Raft library, for each supported CPython.
 
-    python -m tests.wheels [--allow-missing | --current] [folder]
+    python -m tests.wheels [--allow-missing | --current [--readme]] [folder]
 
 builds one wheel for each Python of :data:`VERSIONS` on PATH, by default into dist/. Each wheel is
 installed in a separate environment without a compiler, and the server is started from it. On Linux,
@@ -8,7 +8,8 @@ auditwheel adds the oldest supported C library to the name, as PyPI requires. ``
 calls this.
 
 If a Python is missing, it builds nothing and fails. With ``--allow-missing`` it builds the others.
-``make dist`` passes ``--current``, for only the Python that runs this.
+``make dist`` passes ``--current``, for only the Python that runs this. ``make test-wheel`` adds
+``--readme``, which also runs the examples of the README with the installed wheel.
 """
 
 from __future__ import annotations
@@ -48,7 +49,23 @@ def interpreter(version: str) -> str | None:
     return None
 
 
-def build(python: str, target: Path) -> Path:
+def check_readme(python: Path, directory: Path) -> None:
+    """Run the README's tests from tests/docs in a new directory that lacks the server's source."""
+    for name in ("bench", "docs", "examples", "tests"):
+        generated = shutil.ignore_patterns("__pycache__", "_build", "build")
+        shutil.copytree(ROOT / name, directory / name, ignore=generated)
+    for name in ("CONTRIBUTING.md", "README.md", "pyproject.toml"):
+        shutil.copy(ROOT / name, directory)
+    files = "tests/docs/test_commands.py", "tests/docs/test_examples.py"
+    options = "-v", "--slow", "-k", "[README.md", "--junitxml=report.xml"
+    # `.ci/run install` puts the nats CLI there.
+    path = os.pathsep.join([os.environ["PATH"], str(ROOT / ".venv/go")])
+    _run(python, "-m", "pytest", *options, *files, cwd=directory, PATH=path, PYTHONPATH="")
+    if b"<skipped" in (directory / "report.xml").read_bytes():
+        raise SystemExit("an example of the README was skipped; the reason is above")
+
+
+def build(python: str, target: Path, *, readme: bool = False) -> Path:
     """Build a wheel, test it, and return its path."""
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
@@ -64,6 +81,10 @@ def build(python: str, target: Path) -> Path:
         _run(own, "-m", "pip", "install", "-q", wheel, **_NO_COMPILER)
         _run(own, "-c", _CHECK, cwd=directory)
         _run(own.with_name("pubsub-server"), "--version", cwd=directory)
+        if readme:
+            pins = ROOT / "tests/constraints.txt"
+            _run(own, "-m", "pip", "install", "-q", "--no-compile", "-c", pins, f"{wheel}[test]")
+            check_readme(own, directory / "readme")
         target.mkdir(exist_ok=True)
         return Path(shutil.copy(wheel, target))
 
@@ -74,9 +95,13 @@ def main(arguments: list[str]) -> int:
     parser.add_argument("folder", nargs="?", type=Path, default=ROOT / "dist")
     parser.add_argument("--allow-missing", action="store_true", help="skip missing Pythons")
     parser.add_argument("--current", action="store_true", help="only for this Python")
+    parser.add_argument("--readme", action="store_true", help="run the README's examples")
     options = parser.parse_args(arguments)
+    if options.readme and not options.current:
+        parser.error("--readme needs --current")
     if options.current:
-        sys.stdout.write(f"{build(sys.executable, options.folder.absolute())}\n")
+        built = build(sys.executable, options.folder.absolute(), readme=options.readme)
+        sys.stdout.write(f"{built}\n")
         return 0
     pythons = {version: interpreter(version) for version in VERSIONS}
     missing = [f"python{version}" for version, python in pythons.items() if not python]
