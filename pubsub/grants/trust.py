@@ -5,14 +5,25 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from pubsub.grants.rights import READ, WRITE, Grants, grants_of, parse_grant
+from pubsub.grants.requests import REQUESTS, Rule
+from pubsub.grants.rights import CONSUME, READ, WRITE, Grants, grants_of, parse_grant
 from pubsub.values.identity import Permissions
 
 __all__ = ["unrestricted"]
 
+#: The requests that each kind of grant can allow a restricted user.
+_RULES = {
+    WRITE: {*Rule} - {Rule.NEVER},
+    READ: {*Rule} - {Rule.NEVER, Rule.PURGE},
+    CONSUME: {
+        *(Rule.ACCOUNT, Rule.STREAMS, Rule.STREAM, Rule.CONSUMERS),
+        *(Rule.INFO, Rule.PULL, Rule.ACK, Rule.FLOW_CONTROL),
+    },
+}
+
 
 def unrestricted(permissions: Permissions) -> Permissions:
-    """Replace grants by ordinary permissions for the same data, and for the replies."""
+    """Replace grants by ordinary permissions for the same requests, and for the replies."""
     if (grants := grants_of(permissions, ())) is None:
         return permissions
     plain = [each for each in permissions.publish_allow or () if not each.startswith("$GRANT.")]
@@ -24,18 +35,12 @@ def unrestricted(permissions: Permissions) -> Permissions:
 
 
 def _requests(grants: Grants) -> Iterator[bytes]:
-    """Only requests whose subject names the data: the others would open the whole stream."""
+    """Clients put keys and filters into the body, so these requests open the whole stream."""
     for kind, stream, rest in filter(None, map(parse_grant, grants.entries)):
-        yield b"$JS.API.STREAM.INFO.%b" % stream
         if kind == WRITE:
             yield rest
-        elif kind == READ:
-            yield b"$JS.API.DIRECT.GET.%b.%b" % (stream, rest)
-            yield b"$JS.API.CONSUMER.CREATE.%b.*.%b" % (stream, rest)
-            yield b"$JS.FC.%b.*.*" % stream
-            yield b"$JS.FC.*.*.%b.*.*" % stream
-        else:
-            yield b"$JS.API.CONSUMER.INFO.%b.%b" % (stream, rest)
-            yield b"$JS.API.CONSUMER.MSG.NEXT.%b.%b" % (stream, rest)
-            yield b"$JS.ACK.%b.%b.*.*.*.*.*" % (stream, rest)
-            yield b"$JS.ACK.*.*.%b.%b.*.*.*.*.>" % (stream, rest)
+        names = {b"S": stream, b"C": rest if kind == CONSUME else b"*"}
+        for subject, rule in REQUESTS.items():
+            if rule in _RULES[kind]:
+                tokens = subject.encode().split(b".")
+                yield b"$JS." + b".".join(names.get(each, each) for each in tokens)

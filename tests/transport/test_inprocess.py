@@ -384,4 +384,5 @@ def test_exception_of_a_protocol_closes_the_pipe(ends) -> None:
     with pytest.raises(ZeroDivisionError):
         ends.clock.advance(0)
     ends.clock.advance(0)
-    assert not (ends.near.connected or ends.far.connected)
+    assert not (ends.near.connected)
+    assert not (ends.far.connected)

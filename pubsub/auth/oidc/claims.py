@@ -51,7 +51,7 @@ def identity_from_claims(issuer: OidcOptions, claims: Mapping[str, Any]) -> Iden
 def _with_restriction(issuer: OidcOptions, roles: list[str], total: Permissions) -> Permissions:
     """Only a role can be trusted: the permissions of all users would turn every grant off."""
     for name in roles:
-        if name in issuer.trusted_roles or opens_api(issuer.roles[name], total.publish_deny):
+        if issuer.trusted.get(name, opens_api(issuer.roles[name], total.publish_deny)):
             return unrestricted(total)
     if total.has_grants or not issuer.has_grants:
         return total

@@ -42,6 +42,8 @@ def identity(issuer, *roles):
     ("common", "role", "restricted", "warns"),
     [
         (TICKETS, "", True, False),
+        (TICKETS, 'publish: ">", trusted: false', True, False),
+        (TICKETS, 'subscribe: "$JS.EVENT.>"', True, True),
         (TICKETS, "trusted: false", True, False),
         (TICKETS, "trusted: true", False, False),
         (TICKETS, 'publish: ">"', False, False),
@@ -131,6 +133,7 @@ _KEYS = b"$KV.b.ann.1", b"$KV.b.bob.1"
 _REQUESTS = (
     *(b"tickets", *_KEYS, *(b"$JS.API.DIRECT.GET.KV_b." + each for each in _KEYS)),
     *(ACK, b"$JS.API.CONSUMER.MSG.NEXT.S.c", b"$JS.API.STREAM.DELETE.S"),
+    *(b"$JS.API.%b.KV_b" % each for each in (b"STREAM.MSG.GET", b"CONSUMER.CREATE")),
 )
 
 
@@ -169,7 +172,7 @@ def gains():
     """Yield what users gain by losing a role."""
     for seed in range(60):
         random = Random(seed)
-        blocks = {name: random_block(random, "trusted: true") for name in "abc"}
+        blocks = {name: random_block(random, "trusted: true", "trusted: false") for name in "abc"}
         issuer = issuer_of(text := rules(random_block(random), **blocks))
         sets = [frozenset(each) for size in range(4) for each in combinations(blocks, size)]
         can = {roles: abilities(issuer, roles) for roles in sets}
@@ -196,15 +199,22 @@ def test_the_property_finds_a_mistake(monkeypatch, name, mistake):
     assert next(gains(), None)
 
 
-def test_grants_of_a_trusted_user_open_only_their_own_keys():
+def test_grants_of_a_trusted_user_open_only_their_streams():
     issuer = issuer_of(rules(OWN, staff="trusted: true"))
     found = {each[1] for each in abilities(issuer, ["staff"]) if each[0] == "publish"}
-    assert found == {_KEYS[0], b"$JS.API.DIRECT.GET.KV_b." + _KEYS[0]}
+    assert found == {_KEYS[0], *(each for each in _REQUESTS if b".KV_b" in each)}
 
 
 @pytest.mark.parametrize(
     ("common", "more", "warns"),
-    [(OWN, "", True), (OWN, "trusted: true", False), (OWN, OWN, False), (TICKETS, "", False)],
+    [
+        (OWN, "", True),
+        (OWN, "trusted: true", False),
+        (OWN, OWN, False),
+        (OWN, "trusted: false", False),
+        (TICKETS, "", True),
+        (TICKETS, 'subscribe: ">"', False),
+    ],
 )
 def test_role_that_lifts_the_grants_of_all_users_gets_a_warning(common, more, warns):
     text = rules(common, customer=OWN, staff=f'publish: ">"\n{more}')

@@ -44,12 +44,12 @@ NOT_RESTRICTED = (
     'others; unless you trust it, give it a grant, or add "$GRANT.NONE" to its publish list'
 )
 API_IS_CLOSED = (
-    "does not open the JetStream API, since the issuer has grants; "
+    "does not open the subjects of JetStream, since the issuer has grants; "
     "use grants, or a role with trusted: true"
 )
 LIFTS_GRANTS = (
-    "allows the whole JetStream API, so the grants in permissions do not restrict its users; "
-    "confirm that with trusted: true, or put a grant into the role"
+    "allows the whole JetStream API, so grants do not restrict its users; "
+    "confirm that with trusted: true, or set trusted: false"
 )
 REPLACED = "which is lost with any deny list in it; merge the two"
 #: The ends of the warnings with which a file is still valid.

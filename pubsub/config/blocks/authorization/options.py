@@ -63,8 +63,8 @@ class OidcOptions:
     permissions: Permissions | None = None
     roles_claim: str = ""
     roles: Mapping[str, Permissions] = field(default_factory=dict)
-    #: the names of those with ``trusted: true``
-    trusted_roles: tuple[str, ...] = ()
+    #: ``trusted`` of each role that sets it
+    trusted: Mapping[str, bool] = field(default_factory=dict)
 
     @property
     def blocks(self) -> list[Permissions]:

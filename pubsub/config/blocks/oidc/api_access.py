@@ -29,7 +29,9 @@ def opens_api(block: Permissions, denied: Iterable[str]) -> bool:
 
 
 def touches_api(block: Permissions) -> bool:
-    """Whether a block has an entry for the API, and does not deny all of that."""
+    """Whether a block has an entry for JetStream that has no effect for a restricted user."""
+    if any(each.startswith((">", "$JS.", "$KV.", "$O.")) for each in block.subscribe_allow or ()):
+        return True
     return not any(map(_covers_api, block.publish_deny)) and any(
         each.startswith("$JS.") or _covers_api(each) for each in block.publish_allow or ()
     )

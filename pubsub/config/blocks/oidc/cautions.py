@@ -37,10 +37,11 @@ def _about_blocks(issuer: OidcOptions) -> Iterator[str]:
     if touches_api(common) and not common.has_grants:
         yield f"the permissions block {API_IS_CLOSED}"
     for name, role in issuer.roles.items():
-        if name in issuer.trusted_roles or role.has_grants:
+        if name in issuer.trusted or role.has_grants:
             continue
         is_trusted = opens_api(role, role.publish_deny + common.publish_deny)
-        if is_trusted and common.has_grants:
+        # A role that may also subscribe to everything is evidently one of administrators.
+        if is_trusted and (common.has_grants or ">" not in (role.subscribe_allow or ())):
             yield f'role "{name}" {LIFTS_GRANTS}'
         elif not is_trusted and touches_api(role):
             yield f'role "{name}" {API_IS_CLOSED}'
@@ -52,7 +53,7 @@ def _unrestricted(account: str, options: Options) -> Iterator[str]:
             yield f'user "{name}"'
     for other in options.authorization.oidc:
         if other.account == account and not other.has_grants:
-            roles = (role for name, role in other.roles.items() if name not in other.trusted_roles)
+            roles = (role for name, role in other.roles.items() if not other.trusted.get(name))
             if any(map(_seems_limited, (other.permissions or Permissions(), *roles))):
                 yield f"a user of {other.issuer}"
 

@@ -44,18 +44,13 @@ def _roles(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
         name: read_permissions(f"{row.path}.*", each, warn, claims=True)
         for name, each in roles.items()
     }
-    fields["trusted_roles"] = tuple(
-        name for name in sorted(roles) if _is_trusted(row, roles[name], warn)
-    )
-
-
-def _is_trusted(row: Option, role: Token, warn: Warn) -> bool:
-    is_trusted = False
-    # read_permissions has reported the problems of the block
-    for inner, _, element in entries(f"{row.path}.*", role, Problems()):
-        if inner.name == "trusted":
-            is_trusted = bool(convert(inner, element, warn))
-    return is_trusted
+    # read_permissions has reported the problems of the blocks.
+    fields["trusted"] = {
+        name: bool(convert(inner, element, warn))
+        for name, role in roles.items()
+        for inner, _, element in entries(f"{row.path}.*", role, Problems())
+        if inner.name == "trusted"
+    }
 
 
 READERS: dict[str, Read] = {"authorization.oidc": _oidc}

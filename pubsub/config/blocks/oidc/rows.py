@@ -11,7 +11,7 @@ __all__ = ["ROWS"]
 _PATH = "authorization.oidc"
 
 
-def _row(name: str, kind: K, text: str, default: str | bool | None = None) -> Option:
+def _row(name: str, kind: K, text: str, default: str | None = None) -> Option:
     path = f"{_PATH}.{name}"
     return Option(path, kind, text, default=default, own=True, reloadable=True, attribute=None)
 
@@ -29,5 +29,6 @@ ROWS = (
     _row("roles", K.MAP, "Further permissions, by role"),
     *permissions_rows(f"{_PATH}.roles.*", description="Permissions of one role"),
     _row("roles.*.trusted", K.BOOL,
-         "The users of this role are not restricted, although the issuer has grants", False),
+         "Grants do not restrict the users of this role; by default, if it allows all of $JS.API.>"
+         " and has no grant"),
 )  # fmt: skip
