@@ -172,14 +172,31 @@ class Upgrade:
 
         The retries and message IDs of the other clients would hide a misread handover record.
         """
+
+        def failovers() -> int:
+            return sum(
+                "PLAIN" in line and "messages may be lost" in line
+                for server in self.cluster.servers
+                for line in server.log.splitlines()
+            )
+
+        # If a server stalls for two seconds, the handover becomes a failover and says so.
+        for _ in range(3):
+            before = failovers()
+            stored, sent = self._hand_over(one, other)
+            if failovers() == before:
+                break
+        assert stored == sent
+
+    def _hand_over(self, one: ClusterServer, other: ClusterServer) -> tuple[dict, dict]:
         self.caller.api("STREAM.CREATE.PLAIN", name="PLAIN", subjects=["plain.*"], num_replicas=3)
         self.lead(one, "PLAIN")
         with plain_publishers([server.port for server in self.cluster.servers]) as sent:
             for server in (other, one):
                 self.lead(server, "PLAIN")
         info = self.caller.api("STREAM.INFO.PLAIN", subjects_filter=">")
-        assert info["state"]["subjects"] == sent
         self.caller.ask("$JS.API.STREAM.DELETE.PLAIN")
+        return info["state"]["subjects"], sent
 
     def check(self) -> None:
         """Each replica has all that was acknowledged, and each client has got it."""
