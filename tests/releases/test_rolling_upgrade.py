@@ -40,6 +40,7 @@ RELEASES = [
     ("0.2.0", "bde7eefa", LEVEL_2),
     ("0.3.0", "41a81a87", LEVEL_3),
     ("0.4.0", "e140adc9", LEVEL_4),
+    ("0.4.1", "4a5ac086", LEVEL_4),
 ]
 #: CI upgrades from this release, and the release gate from all others.
 _LAST_MINOR = [version for version, _, _ in RELEASES if version.endswith(".0")][-1]
