@@ -37,6 +37,9 @@ def memory_limit() -> int:
     for group in _groups("memory"):
         # Above ``memory.high``, the kernel stalls a process that has nothing to give back.
         limits += _numbers(group, "memory.max", "memory.high", "memory.limit_in_bytes")
+        # Version 1 also reports the lowest limit of the ancestors, which a container cannot see.
+        statistics = _read(group / "memory.stat")
+        limits += map(int, re.findall(r"(?m)^hierarchical_memory_limit ([1-9]\d*)$", statistics))
     return min(limits)
 
 

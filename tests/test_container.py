@@ -25,6 +25,7 @@ V1 = (
 )
 IN_V1 = "5:memory:/docker/a\\x2db\n4:cpu,cpuacct:/docker/a\\x2db\n3:cpuset:/\n0::/\n"
 LIMITED = {"memory.max": 400, "cpu.max": "150000 100000"}
+INHERITED = {"memory/memory.stat": "rss 8\nhierarchical_memory_limit 400\ntotal_rss 8"}
 
 
 def v1(memory: int, quota: int) -> dict[str, int]:
@@ -44,6 +45,7 @@ MACHINES = {
     "outside of the namespace": ("0::/../a", V2, LIMITED, PHYSICAL, 8),
     "version 1": (IN_V1, V2 + V1, v1(400, 300_000), 400, 3),
     "version 1 without limits": (IN_V1, V1, v1(2**63 - 4096, -1), PHYSICAL, 8),
+    "version 1 with a hidden parent": (IN_V1, V1, {**v1(800, -1), **INHERITED}, 400, 8),
     "mount of another group": ("5:memory:/other", V1, v1(400, -1), PHYSICAL, 8),
     "garbage": ("x\n0::/", f"x\n{V2}", {"memory.max": "x", "cpu.max": "5 0"}, PHYSICAL, 8),
 }
