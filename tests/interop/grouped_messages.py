@@ -244,7 +244,7 @@ def _schedules() -> Iterator[Step]:
             "S.a", "x", f"Nats-Schedule: {pattern}", _TARGET, "Nats-Schedule-Time-Zone: Asia/Tokyo"
         )
     yearly = "Nats-Schedule: @yearly"
-    for zone in ("", "UTC", "Europe/Berlin", "Europe", "Nowhere", "../UTC", "/UTC", "CET"):
+    for zone in ("", "UTC", "Europe/Berlin", "Europe", "Nowhere", "../UTC", "/UTC", "CET", "Local"):
         yield put("S.a", "x", yearly, _TARGET, f"Nats-Schedule-Time-Zone: {zone}")
     for target in ("", "S.a", "S.*", "S.>", "T.x", "S..x", "S.x y", "S"):
         yield put("S.a", "x", yearly, f"Nats-Schedule-Target: {target}")

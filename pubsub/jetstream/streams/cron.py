@@ -86,7 +86,7 @@ def _matches_day(local: datetime, days: set[int], weekdays: set[int]) -> bool:
     return (day and weekday) if _ANY in days or _ANY in weekdays else (day or weekday)
 
 
-def _skip(now: int, zone: tzinfo, values: Sequence[set[int]]) -> int:
+def _skip(now: int, zone: tzinfo | None, values: Sequence[set[int]]) -> int:
     """Return ``now`` if it matches, otherwise a later time before which nothing matches."""
     seconds, minutes, hours, days, months, weekdays = values
     local = datetime.fromtimestamp(now, zone)
@@ -106,9 +106,10 @@ def _skip(now: int, zone: tzinfo, values: Sequence[set[int]]) -> int:
     return int(start.replace(tzinfo=zone).timestamp())
 
 
-def next_time(pattern: str, zone: tzinfo, after: int) -> int:
+def next_time(pattern: str, zone: tzinfo | None, after: int) -> int:
     """The first time that matches a pattern, after another one; both are seconds since 1970.
 
+    :param zone: ``None`` for the time zone of this machine.
     :raises ValueError: the pattern is invalid, or matches nothing in the next years.
     """
     texts = pattern.split()

@@ -68,12 +68,13 @@ class Firing(NamedTuple):
     time: int
     #: whether it continues after that
     repeats: bool
-    zone: tzinfo
+    #: ``None`` for the time zone of this machine
+    zone: tzinfo | None
 
     def render(self) -> bytes:
         """The time as RFC 3339, in the time zone of the schedule."""
         seconds, rest = divmod(self.time, _SECOND)
-        text = datetime.fromtimestamp(seconds, self.zone).isoformat()
+        text = datetime.fromtimestamp(seconds, timezone.utc).astimezone(self.zone).isoformat()
         fraction = f".{rest:09d}".rstrip("0") if rest else ""
         return (text[:19] + fraction + text[19:].replace("+00:00", "Z")).encode()
 
@@ -92,13 +93,13 @@ def next_firing(given: Mapping[bytes, bytes], after: int, now: int) -> Firing | 
     :param after: the time of the previous message, or that of the schedule itself.
     :raises ApiError: the schedule is invalid.
     """
-    zone = _read_zone(given[_TIME_ZONE]) if _TIME_ZONE in given else None
+    zone = _read_zone(given[_TIME_ZONE]) if _TIME_ZONE in given else timezone.utc
     pattern = given.get(h.SCHEDULE, b"").decode(errors="replace")
     if not pattern:
         return None
     kind, _, value = pattern.partition(" ")
     try:
-        if kind in ("@at", "@every") and zone is not None:
+        if kind in ("@at", "@every") and _TIME_ZONE in given:
             raise ValueError("the time zone has no effect")
         if kind == "@at":
             time = min(max(_parse_moment(value), 0), _LATEST)
@@ -110,7 +111,6 @@ def next_firing(given: Mapping[bytes, bytes], after: int, now: int) -> Firing | 
             time = _rounded(after) + interval
             time = time if time >= now else _rounded(now) + interval
             return Firing(time, True, timezone.utc)
-        zone = zone or timezone.utc
         pattern = _PATTERNS.get(pattern, pattern)
         time = cron.next_time(pattern, zone, after // _SECOND) * _SECOND
         if time < now:
@@ -138,9 +138,12 @@ def _is_stored(subject: bytes, stream: StreamContext) -> bool:
     return stream.config.name in stream.account.selecting(subject.decode(errors="surrogateescape"))
 
 
-def _read_zone(name: bytes) -> tzinfo:
+def _read_zone(name: bytes) -> tzinfo | None:
+    """The zone of a name. For ``None``, ``datetime`` applies this machine's rules to each date."""
     from zoneinfo import ZoneInfo  # reads files
 
+    if name == b"Local":
+        return None
     try:
         return ZoneInfo(name.decode())
     except (KeyError, ValueError, OSError):

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import time
+from datetime import datetime
+
 import pytest
 
 from pubsub.jetstream.errors import ApiError
@@ -35,6 +38,33 @@ def test_times_of_patterns() -> None:
     assert firing("0 0 12 * * *", "Europe/Berlin") == "2026-01-02T12:00:00+01:00"
 
 
+@pytest.mark.parametrize(
+    ("zone", "pattern", "start", "expected"),
+    [
+        ("UTC", "@daily", "01-02T03:00", "01-03T00:00:00Z"),
+        ("Europe/Berlin", "0 0 12 1 7 *", "01-02T03:00", "07-01T12:00:00+02:00"),
+        ("Europe/Berlin", "0 0 12 1 12 *", "07-02T03:00", "12-01T12:00:00+01:00"),
+        # a skipped hour, a repeated hour, and a skipped midnight
+        ("Europe/Berlin", "0 30 2 * * *", "03-28T12:00", "03-30T02:30:00+02:00"),
+        ("Europe/Berlin", "0 30 2 * * *", "10-24T12:00", "10-25T02:30:00+02:00"),
+        ("Europe/Berlin", "0 30 2 * * *", "10-25T00:30", "10-25T02:30:00+01:00"),
+        ("America/Havana", "0 0 1 8 3 *", "01-02T03:00", "03-08T01:00:00-04:00"),
+    ],
+)
+def test_local_is_the_time_zone_of_the_server(
+    zone: str, pattern: str, start: str, expected: str
+) -> None:
+    now = int(datetime.fromisoformat(f"2026-{start}+00:00").timestamp()) * _SECOND
+    try:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setenv("TZ", zone)
+            time.tzset()
+            for name in (zone, "Local"):
+                assert firing(pattern, name, after=now, now=now) == f"2026-{expected}"
+    finally:
+        time.tzset()
+
+
 def test_missed_times_are_skipped() -> None:
     later = START + 3600 * _SECOND
     assert firing("@every 90s", now=later) == "2026-01-02T04:05:35Z"
@@ -57,6 +87,7 @@ def test_far_times_are_within_the_limits_of_the_store() -> None:
         ("@at x", "", 10189),
         ("@every 1ms", "", 10189),
         ("@every 5s", "UTC", 10189),
+        ("@every 5s", "Local", 10189),
         ("@daily", "Nowhere", 10223),
         ("@daily", "../UTC", 10223),
     ],
