@@ -318,7 +318,7 @@ class ILink(ILinkExtras):
     )
     trace = Attribute("bool: report every line to ILinkHandler.traced")
     closed = Attribute("bool: True after close()")
-    last_activity = Attribute("float: when it last published, subscribed or unsubscribed; epoch")
+    last_activity = Attribute("float: its last message in or out, SUB or UNSUB; epoch seconds")
     last_input = Attribute("float: when it last did any of these or sent a PING; epoch")
     pending_bytes = Attribute("int: output that the kernel or the transport has not accepted yet")
     blocked_since = Attribute(

@@ -215,6 +215,18 @@ def test_repeated_subjects_are_eventually_cached(world: World) -> None:
         assert turns < 100
 
 
+def test_delivery_is_activity_but_other_output_is_not(world: World) -> None:
+    link = world.attach("a")
+    world.attach("b")
+    world.feed("a", b"SUB foo 1\r\n")
+    last_input, link.last_activity = link.last_input, 1.0
+    world.feed("b", b"PUB foo 0\r\n\r\n")
+    assert link.last_activity >= link.last_input == last_input
+    link.last_activity = 1.0
+    world.feed("a", b"PING\r\n")
+    assert link.last_activity == 1.0
+
+
 def test_last_activity_is_updated(world: World) -> None:
     link = world.attach("a")
     start = link.last_activity

@@ -348,8 +348,11 @@ cdef int flush_core(Core* core) except -1:
 
 
 cdef void remove_dirty(Conn* conn) noexcept:
-    """Take a link out of the list of those to flush."""
+    """Take a link out of the list of those to flush. Its new messages count as activity."""
     cdef Core* core = conn.core
+    if conn.flushed_msgs != conn.out_msgs:
+        conn.flushed_msgs = conn.out_msgs
+        conn.last_activity = wall_clock()
     if conn.dirty_prev == NULL:
         core.dirty_head = conn.dirty_next
     else:

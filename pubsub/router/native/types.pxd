@@ -502,6 +502,8 @@ cdef struct Conn:
     uint64_t sender
     # with the capability RESTRICTED: a NativeRestriction
     PyObject* restriction
+    # ``out_msgs`` at the last flush, which tells deliveries from other output such as a PING
+    uint64_t flushed_msgs
 
 cdef struct Core:
     # Steps of a delivery in the units above ``delivery``, which does not depend on them.

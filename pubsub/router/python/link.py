@@ -156,7 +156,7 @@ class PythonLink(Link):
         self.output_paused = False
         self.queued = False
         self.batch: list[tuple[bytes, bytes, bytes, bytes, bytes]] = []
-        self.out_msgs = 0
+        self.out_msgs = self.flushed_msgs = 0
         self.out_bytes = 0
         self.stalls = 0
 
@@ -382,6 +382,8 @@ class PythonLink(Link):
     def flush_piece(self) -> bool:
         """Write a part of the output; return whether the transport can take more."""
         self.queued = False
+        if self.flushed_msgs != self.out_msgs:
+            self.flushed_msgs, self.last_activity = self.out_msgs, self.router.clock()
         if self.batch and not self.output_paused:
             batch, self.batch = self.batch, []
             try:

@@ -72,7 +72,7 @@ class Link(ABC):
 
     __slots__ = (
         "allowed_replies", "announce_first_ping", "batch", "capabilities", "cid", "closed",
-        "deliver_check", "handler", "home", "in_bytes", "in_msgs", "kind",
+        "deliver_check", "flushed_msgs", "handler", "home", "in_bytes", "in_msgs", "kind",
         "last_activity", "last_input", "mapped_replies", "message", "message_account", "mqtt",
         "no_deliveries", "out", "out_bytes", "out_msgs", "output_paused", "peer_account",
         "pending_bytes", "publish_check", "remote_subs", "restriction", "router", "sender",
@@ -115,6 +115,8 @@ class Link(ABC):
     in_bytes: int
     out: list[bytes]
     out_msgs: int
+    #: ``out_msgs`` at the last flush, which tells deliveries from other output such as a PING
+    flushed_msgs: int
     out_bytes: int
     output_paused: bool
     stalled: bool
