@@ -34,6 +34,7 @@ LAYERS = (
         "durable",
         "extensions",
         "gojson",
+        "lookups",
         "planted",
         "text_files",
         "threads",

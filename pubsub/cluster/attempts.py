@@ -71,11 +71,6 @@ class Attempts:
         self._deadline: Deadline | None = None
         self._connecting: Deferred[Any] | None = None
 
-    @property
-    def is_under_way(self) -> bool:
-        """Whether an attempt has begun, and not ended."""
-        return self._connecting is not None
-
     def attempt(self) -> None:
         """Make the next attempt: call :meth:`connect`."""
         raise NotImplementedError

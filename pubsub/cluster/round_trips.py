@@ -11,12 +11,15 @@ from twisted.internet.defer import Deferred
 from pubsub.connection.base import Connection
 from pubsub.connection.keepalive import NEVER
 from pubsub.interfaces import PeerKind
-from pubsub.transport.tcp import input_silence, output_moves
+from pubsub.transport.tcp import input_silence, is_unreachable, output_moves
 
 __all__ = ["SIGNAL", "SynchronizedConnection"]
 
 #: The subject of the lines of :mod:`pubsub.cluster.relay`.
 SIGNAL: Final = b"$NRG..RELAY"
+
+#: With the default ``write_deadline``, routes and gateways wait for 30 s, as leaf nodes do.
+_OUTAGE_DEADLINES = 3
 
 
 class SynchronizedConnection(Connection):
@@ -99,9 +102,17 @@ class SynchronizedConnection(Connection):
         is_blocked = self.link is not None and bool(self.link.blocked_since)
         return is_blocked and output_moves(self.transport, seconds)
 
+    def outage_timeout(self) -> float:
+        """The seconds for which blocked output may wait while the network delivers nothing."""
+        return _OUTAGE_DEADLINES * self.table.write_deadline()
+
     def blocked_too_long(self, limit: float) -> None:
-        """Keep a narrow link, on which the buffers below this connection take long to drain."""
-        if not output_moves(self.transport, limit):
+        """Keep a narrow link, on which the buffers below this connection take long to drain, and
+        one in a short network outage."""
+        assert self.link is not None, "only a link can be blocked"
+        blocked = self.context.monotonic() - self.link.blocked_since
+        is_outage = is_unreachable(self.transport) and blocked < self.outage_timeout()
+        if not (is_outage or output_moves(self.transport, limit)):
             super().blocked_too_long(limit)
 
     def _count_keepalive(self) -> None:

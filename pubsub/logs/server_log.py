@@ -36,6 +36,9 @@ from pubsub.logs.writer import LogWriter
 
 __all__ = ["LogSettings", "OpenedLog", "ServerLog"]
 
+#: Seconds for the name of a new syslog daemon. Clients wait as long; after it, the reload fails.
+_RELOAD_DNS_TIMEOUT = 0.2
+
 
 @dataclass(frozen=True)
 class LogSettings:
@@ -156,7 +159,7 @@ class ServerLog:
         :raises OSError: the new file or syslog cannot be opened.
         :raises pubsub.errors.InvalidOption: ``remote_syslog`` is invalid.
         """
-        self.use(self.open(settings))
+        self.use(OpenedLog(settings, *self._open(settings)))
 
     def open(self, settings: LogSettings) -> OpenedLog:
         """Open the files or sockets for these settings; pass the result to :meth:`use` or
@@ -165,7 +168,7 @@ class ServerLog:
         :raises OSError: the file or syslog cannot be opened.
         :raises pubsub.errors.InvalidOption: ``remote_syslog`` is invalid.
         """
-        return OpenedLog(settings, *self._open(settings))
+        return OpenedLog(settings, *self._open(settings, self._destination))
 
     def use(self, opened: OpenedLog) -> None:
         """Write to an opened log from now on."""
@@ -216,7 +219,9 @@ class ServerLog:
         self._hidden = frozenset(level for level, is_off in off.items() if is_off)
         self._quiet = not (settings.debug or settings.trace)
 
-    def _open(self, settings: LogSettings) -> tuple[Destination, Format]:
+    def _open(
+        self, settings: LogSettings, current: Destination | None = None
+    ) -> tuple[Destination, Format]:
         plain = self._plain(settings)
         if settings.log_file:
             file = FileDestination(
@@ -230,8 +235,12 @@ class ServerLog:
         if settings.remote_syslog or settings.syslog:
             remote = settings.remote_syslog
             address = parse_remote_syslog(remote) if remote else LOCAL
-            destination = SyslogDestination(address, self._program, self._stderr)
-            return destination, plain if settings.log_format == "json" else BareFormat()
+            if not (isinstance(current, SyslogDestination) and current.address == address):
+                timeout = None if current is None else _RELOAD_DNS_TIMEOUT
+                current = SyslogDestination(
+                    address, self._program, self._stderr, dns_timeout=timeout
+                )
+            return current, plain if settings.log_format == "json" else BareFormat()
         return self._stderr, self._plain(settings, colours=self._colours)
 
     def _plain(self, settings: LogSettings, *, colours: bool = False) -> Format:

@@ -16,14 +16,20 @@ import socket
 import time
 from collections import deque
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timezone
+from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from pubsub.errors import InvalidOption
 from pubsub.logs.interfaces import Destination
 from pubsub.logs.levels import Level
+from pubsub.values.addresses import is_address
 from pubsub.values.places import concerning
+
+if TYPE_CHECKING:
+    from concurrent.futures import Future
 
 __all__ = ["LOCAL", "SyslogAddress", "SyslogDestination", "parse_remote_syslog"]
 
@@ -98,6 +104,7 @@ class SyslogDestination:
 
     :param tag: the program's name in each line.
     :param complaints: called once for each outage, with the error.
+    :param dns_timeout: seconds for the first lookup of its name; ``None`` for no limit.
     :raises OSError: the daemon is unavailable.
     """
 
@@ -109,8 +116,9 @@ class SyslogDestination:
         *,
         now: Callable[[], float] = time.time,
         monotonic: Callable[[], float] = time.monotonic,
+        dns_timeout: float | None = None,
     ) -> None:
-        self._address = address
+        self.address = address
         self._tag = tag
         self._complaints = complaints
         self._now = now
@@ -120,7 +128,9 @@ class SyslogDestination:
         self._kept_bytes = 0
         self._dropped = 0
         self._retry_at = 0.0
-        self._socket: socket.socket | None = _connect(address, _FIRST_CONNECT_SECONDS)
+        #: A lookup that is too slow for one attempt serves the next.
+        self._lookup: Future[list[str]] | None = None
+        self._socket: socket.socket | None = self._connect(_FIRST_CONNECT_SECONDS, dns_timeout)
 
     def write(self, level: Level, line: str) -> None:
         """Send one message; ``line`` is its text without header."""
@@ -141,7 +151,7 @@ class SyslogDestination:
         now = self._now()
         severity = _SEVERITIES[level]
         process = f"{self._tag}[{os.getpid()}]"
-        if not self._address.remote:
+        if not self.address.remote:
             parts = time.localtime(now)
             stamp = time.strftime(f"%b {parts.tm_mday:2d} %H:%M:%S", parts)
             return f"<{_LOCAL_FACILITY | severity}>{stamp} {process}: ".encode() + text + b"\n"
@@ -185,7 +195,7 @@ class SyslogDestination:
 
     def _reconnect(self) -> None:
         try:
-            self._socket = _connect(self._address, _CONNECT_SECONDS)
+            self._socket = self._connect(_CONNECT_SECONDS, _CONNECT_SECONDS)
         except OSError:
             self._retry_at = self._monotonic() + _RETRY_SECONDS
             return
@@ -193,17 +203,36 @@ class SyslogDestination:
             dropped, self._dropped = self._dropped, 0
             self._keep(self._packet(Level.WRN, f"{dropped} log lines lost while syslog was down"))
 
+    def _connect(self, timeout: float, dns_timeout: float | None) -> socket.socket:
+        """Return a non-blocking socket that is connected to the daemon."""
+        address = self.address
+        if address.network == "unix":
+            return _connect_unix((address.host,) if address.remote else _LOCAL_PATHS)
+        *others, last = [address.host] if is_address(address.host) else self._resolve(dns_timeout)
+        for each in others:
+            with suppress(OSError):
+                return _connect_ip(address, each, timeout)
+        return _connect_ip(address, last, timeout)
 
-def _connect(address: SyslogAddress, timeout: float) -> socket.socket:
-    """Return a non-blocking socket that is connected to ``address``."""
-    if address.network == "unix":
-        return _connect_unix((address.host,) if address.remote else _LOCAL_PATHS)
-    kind = socket.SOCK_DGRAM if address.network == "udp" else socket.SOCK_STREAM
-    if kind == socket.SOCK_STREAM:
-        sock = socket.create_connection((address.host, address.port), timeout)
+    def _resolve(self, timeout: float | None) -> list[str]:
+        # These are slow to import, and few servers need them.
+        from concurrent.futures import wait
+
+        from pubsub.lookups import look_up
+
+        lookup = self._lookup = self._lookup or look_up(self.address.host)
+        if not wait([lookup], timeout).done:
+            raise OSError(f"DNS has not answered for {self.address.host}")
+        self._lookup = None
+        return lookup.result()
+
+
+def _connect_ip(address: SyslogAddress, ip: str, timeout: float) -> socket.socket:
+    if address.network == "tcp":
+        sock = socket.create_connection((ip, address.port), timeout)
     else:
-        family, _, proto, _, where = socket.getaddrinfo(address.host, address.port, type=kind)[0]
-        sock = socket.socket(family, kind, proto)
+        family, *_, where = socket.getaddrinfo(ip, address.port)[0]
+        sock = socket.socket(family, socket.SOCK_DGRAM)
         sock.connect(where)
     sock.setblocking(False)
     return sock

@@ -187,9 +187,7 @@ class Leafs:
         self, host: str, port: int, factory: IProtocolFactory, timeout: float
     ) -> Deferred[Any]:
         flush = self._clients.router.flush
-        return connect_tcp(
-            self._reactor, host, port, factory, timeout=timeout, flush=flush, watched=True
-        )
+        return connect_tcp(self._reactor, host, port, factory, timeout=timeout, flush=flush)
 
     # start and end
 
@@ -210,8 +208,6 @@ class Leafs:
             remote.start()
 
     def _listen(self, table: LeafTable, options: LeafNodeOptions) -> None:
-        # the same time limit applies to a slow leaf node and to an unreachable one
-        watched = options.write_deadline or self._clients.options.write_deadline
         self._port, address = bind_tcp(
             self._reactor,
             "leafnodes",
@@ -219,7 +215,6 @@ class Leafs:
             options.port,
             LeafFactory(table),
             self._clients.router.flush,
-            watched,
         )
         self.port = address.port
         if isinstance(self._port, RestingPort):
@@ -234,10 +229,7 @@ class Leafs:
     def own_url(self) -> str:
         """Return the ``host:port`` that other members announce to their leaf nodes; ``""`` for
         none."""
-        context = self.context
-        if context is None or context.leafnodes.no_advertise:
-            return ""
-        return host_port(*context.address) if context.address[1] else ""
+        return self.context.own_url() if self.context is not None else ""
 
     def use_members(self, others: tuple[str, ...]) -> None:
         """Announce these addresses of other members to leaf nodes."""

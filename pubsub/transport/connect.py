@@ -12,13 +12,13 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet import tcp
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import Deferred
 from twisted.internet.error import DNSLookupError
 from twisted.internet.protocol import ClientFactory
-from twisted.internet.threads import deferToThreadPool
 from twisted.python.failure import Failure
 
-from pubsub.transport.tcp import NativeConnection, watch
+from pubsub.lookups import look_up
+from pubsub.transport.tcp import NativeConnection
 from pubsub.values.addresses import is_address
 
 if TYPE_CHECKING:
@@ -28,10 +28,6 @@ __all__ = ["ClientConnection", "connect_tcp", "resolve"]
 
 #: Seconds that an attempt may take: nats-server's DEFAULT_ROUTE_DIAL, also used for leaf nodes
 DIAL_TIMEOUT = 1.0
-
-
-#: Seconds after which a watched connection with unacknowledged data is closed.
-_UNACKNOWLEDGED = 5.0
 
 
 class ClientConnection(NativeConnection, tcp.Client):
@@ -50,7 +46,6 @@ class _Connector(tcp.Connector):
     """Creates :class:`ClientConnection` objects in place of Twisted's connections."""
 
     flush: Callable[[], None] = staticmethod(lambda: None)
-    watched = False
 
     def _makeTransport(self) -> tcp.Client:
         made = ClientConnection(  # type: ignore[no-untyped-call]
@@ -60,8 +55,6 @@ class _Connector(tcp.Connector):
         if hasattr(made, "socket"):
             # Without this, small answers would wait for the peer's delayed acknowledgement.
             made.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            if self.watched:
-                watch(made.socket, _UNACKNOWLEDGED)
         return made
 
 
@@ -98,14 +91,12 @@ def connect_tcp(
     timeout: float = DIAL_TIMEOUT,
     flush: Callable[[], None] | None = None,
     choose: Callable[[list[str]], str] = random.choice,
-    watched: bool = False,
 ) -> Deferred[Any]:
     """Connect a protocol of ``factory`` to ``host``:``port``; if a name has several addresses, to
     the first that accepts.
 
     :param flush: the router's function, called after each read of a socket that the router reads.
     :param choose: chooses the next one of the addresses of a name.
-    :param watched: close the connection when sent data is not acknowledged for some seconds.
     :returns: fires with the protocol just before its ``connectionMade``; fails with the error of
         the system. Cancelling it ends the attempt.
     """
@@ -125,7 +116,6 @@ def connect_tcp(
         others = [each for each in addresses if each != address]
         step.addCallbacks(done.callback, failed, errbackArgs=(others,)).addErrback(done.errback)
         connector = _Connector(address, port, _Dialling(factory, step), timeout, None, reactor)
-        connector.watched = watched
         if flush is not None:
             connector.flush = flush
         connector.connect()
@@ -150,20 +140,15 @@ def resolve(reactor: Any, host: str) -> Deferred[list[str]]:
 
     :raises twisted.internet.error.DNSLookupError: (by the Deferred) it has none.
     """
+    done: Deferred[list[str]] = Deferred()
+    lookup = look_up(host)
 
-    def failed(failure: Failure) -> Failure:
-        if failure.check(CancelledError):
-            return failure
-        reason = getattr(failure.value, "strerror", "") or failure.getErrorMessage()
-        return Failure(DNSLookupError(f"{host}: {reason}"))
+    def report() -> None:
+        # A Deferred that was cancelled ignores its result.
+        if (error := lookup.exception()) is None:
+            done.callback([*lookup.result()])
+        else:
+            done.errback(DNSLookupError(f"{host}: {getattr(error, 'strerror', '') or error}"))
 
-    return deferToThreadPool(reactor, reactor.getThreadPool(), _addresses, host).addErrback(failed)
-
-
-def _addresses(host: str) -> list[str]:
-    """Return all addresses of a host name.
-
-    :raises OSError: the name is unknown.
-    """
-    found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    return list(dict.fromkeys(str(entry[4][0]) for entry in found))
+    lookup.add_done_callback(lambda _: reactor.callFromThread(report))
+    return done

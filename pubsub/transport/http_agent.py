@@ -9,18 +9,24 @@ from __future__ import annotations
 from functools import lru_cache, partial
 from typing import Any
 
+from twisted.internet.address import IPv4Address, IPv6Address
 from twisted.internet.defer import CancelledError
 from twisted.internet.defer import TimeoutError as TimedOut
 from twisted.internet.endpoints import HostnameEndpoint, wrapClientTLS
-from twisted.internet.interfaces import IStreamClientEndpoint
+from twisted.internet.interfaces import (
+    IReactorPluggableNameResolver,
+    IResolutionReceiver,
+    IStreamClientEndpoint,
+)
 from twisted.python.failure import Failure
 from twisted.web.client import URI, Agent, HTTPConnectionPool
 from twisted.web.error import SchemeNotSupported
 from twisted.web.iweb import IAgent, IAgentEndpointFactory, IPolicyForHTTPS
-from zope.interface import implementer
+from zope.interface import directlyProvides, implementer
 
 from pubsub.config.options import TlsOptions
 from pubsub.errors import CredentialsError
+from pubsub.transport.connect import resolve
 from pubsub.transport.pinned_tls import PinnedClientTls
 
 __all__ = ["HttpsPolicy", "create_agent", "failure_cause"]
@@ -80,8 +86,34 @@ class _Endpoints:
     def endpointForURI(self, uri: URI) -> IStreamClientEndpoint:
         if uri.scheme not in (b"http", b"https"):
             raise SchemeNotSupported(f"Unsupported scheme: {uri.scheme!r}")
-        plain = HostnameEndpoint(self._reactor, uri.host.decode("ascii"), uri.port, self._timeout)
+        resolving: Any = _ResolvingReactor(self._reactor)
+        plain = HostnameEndpoint(resolving, uri.host.decode("ascii"), uri.port, self._timeout)
         if uri.scheme == b"http":
             return plain
         creator = self._policy.creatorForNetloc(uri.host, uri.port)
         return wrapClientTLS(creator, plain, self._reactor)
+
+
+class _ResolvingReactor:
+    """A reactor as ``HostnameEndpoint`` uses it, whose lookups do not occupy its thread pool.
+
+    The reactor itself keeps its resolver, since it may belong to an application.
+    """
+
+    def __init__(self, reactor: Any) -> None:
+        self._reactor = reactor
+        self.nameResolver = self
+        directlyProvides(self, IReactorPluggableNameResolver)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._reactor, name)
+
+    def resolveHostName(self, receiver: IResolutionReceiver, host: str, portNumber: int) -> None:
+        def report(addresses: list[str]) -> None:
+            for each in addresses:
+                kind = IPv6Address if ":" in each else IPv4Address
+                receiver.addressResolved(kind("TCP", each, portNumber))
+            receiver.resolutionComplete()
+
+        # Without an address, the endpoint fails with a DNSLookupError of its own.
+        resolve(self._reactor, host).addCallbacks(report, lambda _: report([]))

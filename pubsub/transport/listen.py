@@ -126,14 +126,13 @@ def bind_tcp(
     port: int,
     factory: IProtocolFactory,
     flush: Callable[[], None] | None = None,
-    watched: float | None = None,
 ) -> tuple[IListeningPort, BoundAddress]:
     """Listen on a TCP address in nats-server's notation.
 
     :param option: the option that errors name.
     :param host: an address, a name or a wildcard; ``""`` is ``0.0.0.0``.
     :param port: -1 (as in nats-server) or 0 (as for the kernel) for any free port.
-    :param flush: and ``watched``: see :func:`pubsub.transport.tcp.listen_tcp`.
+    :param flush: see :func:`pubsub.transport.tcp.listen_tcp`.
     :raises ListenError: the address is in use, or not one of this machine.
     :raises InvalidOption: the port is out of range.
     """
@@ -142,10 +141,10 @@ def bind_tcp(
     host, number = host or "0.0.0.0", max(port, 0)
     try:
         if host in WILDCARDS:
-            listening = _bind_wildcard(reactor, host, number, factory, flush, watched)
+            listening = _bind_wildcard(reactor, host, number, factory, flush)
         else:
             where = address_of(host)
-            listening = listen_tcp(reactor, number, factory, where, flush=flush, watched=watched)
+            listening = listen_tcp(reactor, number, factory, where, flush=flush)
     except (CannotListenError, OSError) as error:
         raise ListenError(option, host_port(host, number), _reason(error)) from error
     bound: Any = listening.getHost()
@@ -158,10 +157,8 @@ def _bind_wildcard(
     port: int,
     factory: IProtocolFactory,
     flush: Callable[[], None] | None,
-    watched: float | None,
 ) -> IListeningPort:
     both = DualStackPort(port, factory, BACKLOG, "::", reactor)
-    both.watched = watched
     if flush is not None:
         both.flush = flush  # type: ignore[method-assign]
     try:
@@ -169,7 +166,7 @@ def _bind_wildcard(
     except CannotListenError as error:
         if host == "::" or getattr(error.socketError, "errno", 0) not in NO_IPV6:
             raise
-        return listen_tcp(reactor, port, factory, "0.0.0.0", flush=flush, watched=watched)
+        return listen_tcp(reactor, port, factory, "0.0.0.0", flush=flush)
     return both
 
 

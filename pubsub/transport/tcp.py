@@ -21,6 +21,7 @@ import socket
 import struct
 import sys
 from contextlib import suppress
+from math import ceil
 from typing import TYPE_CHECKING, Any, cast
 
 from twisted.internet import abstract, address, error, main, tcp
@@ -52,7 +53,7 @@ __all__ = [
     "listen_tcp",
     "output_moves",
     "peer_state",
-    "probe_after",
+    "is_unreachable",
     "read_to_end",
     "round_trip",
     "watch",
@@ -62,11 +63,11 @@ __all__ = [
 #: reconnect at once after a restart (nats-server: the system's maximum).
 BACKLOG = 4096
 
-#: For a watched connection that is idle: seconds before the first probe, and between two probes.
+#: For a watched connection that is idle: the most seconds before the first probe, and between two.
 _IDLE = 10
 _BETWEEN_PROBES = 2
-#: the most that Linux accepts
-_LONGEST_IDLE = 32767
+#: The kernel takes the timeout as a C int.
+_MAX_MILLISECONDS = 2**31 - 1
 #: macOS has another name for the option, and would otherwise wait for two hours.
 _IDLE_OPTION = "TCP_KEEPIDLE" if hasattr(socket, "TCP_KEEPIDLE") else "TCP_KEEPALIVE"
 
@@ -74,38 +75,39 @@ _IDLE_OPTION = "TCP_KEEPIDLE" if hasattr(socket, "TCP_KEEPIDLE") else "TCP_KEEPA
 _RTT_AT = 68
 #: the same for ``tcpi_last_data_recv``; and the value of ``tcpi_state``, its first byte
 _LAST_DATA_AT, _ESTABLISHED = 52, 1
+#: ``tcpi_retransmits`` and ``tcpi_probes``
+_UNANSWERED = slice(2, 4)
 #: ``tcpi_last_data_sent``, ``tcpi_last_ack_recv`` and ``tcpi_bytes_acked``
 _OUTPUT = struct.Struct("=44xI8xI60xQ")
 
 
-def watch(connection: socket.socket, unacknowledged: float) -> None:
+def watch(transport: Any, timeout: float, *, probes: bool) -> None:
     """Let the kernel close a connection whose peer is unreachable.
 
     By default, the delay until TCP sends again grows with the length of an outage, up to two
     minutes.
 
-    :param unacknowledged: seconds that sent data may stay unacknowledged.
+    :param timeout: seconds that the peer may leave data or probes unacknowledged.
+    :param probes: send keepalive probes while the connection is idle.
     """
-    connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    for name, value in (
-        ("TCP_USER_TIMEOUT", int(unacknowledged * 1000)),
-        (_IDLE_OPTION, _IDLE),
-        ("TCP_KEEPINTVL", _BETWEEN_PROBES),
-    ):
-        option = getattr(socket, name, None)
-        # some systems lack these options
-        if option is not None:
-            connection.setsockopt(socket.IPPROTO_TCP, option, value)
-
-
-def probe_after(transport: Any, seconds: float) -> None:
-    """Let a watched connection be idle for so much longer: on a metered link, probes cost money."""
     while isinstance(transport, TransportLayer):
         transport = transport.below
-    # some systems lack the option, and some transports a socket
-    with suppress(AttributeError, OSError):
-        idle = int(min(_IDLE + seconds, _LONGEST_IDLE))
-        transport.getHandle().setsockopt(socket.IPPROTO_TCP, getattr(socket, _IDLE_OPTION), idle)
+    for level, name, value in (
+        (socket.IPPROTO_TCP, "TCP_USER_TIMEOUT", min(timeout * 1000, _MAX_MILLISECONDS)),
+        # The idle time counts towards the timeout.
+        (socket.IPPROTO_TCP, _IDLE_OPTION, min(timeout / 3, _IDLE)),
+        (socket.IPPROTO_TCP, "TCP_KEEPINTVL", _BETWEEN_PROBES),
+        (socket.SOL_SOCKET, "SO_KEEPALIVE", probes),
+    ):
+        # Some systems lack an option, and some transports a socket.
+        with suppress(AttributeError, OSError):
+            transport.getHandle().setsockopt(level, getattr(socket, name), ceil(value))
+
+
+def is_unreachable(transport: Any) -> bool:
+    """Whether the kernel's last retransmission or probe has no answer. The kernel of a peer that
+    only fails to read does answer."""
+    return any(_tcp_info(transport)[_UNANSWERED])
 
 
 def peer_state(transport: Any) -> tuple[float, bool]:
@@ -430,8 +432,6 @@ class AcceptedConnection(NativeConnection, tcp.Server):
             # Without this, small answers would wait for the peer's delayed acknowledgement.
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self.socket = sock
-        if server.watched is not None:
-            watch(self.socket, server.watched)
         reactor.addReader(self)
         self.connected = 1
 
@@ -661,8 +661,6 @@ class ListeningPort(RestingPort):
     # Twisted's stub allows any port here; our class requires this one
     transport = AcceptedConnection
 
-    #: see :func:`watch`
-    watched: float | None = None
     #: the descriptor of the listening socket
     _descriptor = -1
 
@@ -717,19 +715,16 @@ def listen_tcp(
     interface: str = "",
     backlog: int = BACKLOG,
     flush: Callable[[], None] | None = None,
-    watched: float | None = None,
 ) -> IListeningPort:
     """Listen on ``interface``:``port`` (0 for any free port).
 
     :param flush: the router's function, called after each read of a connection that the router
         reads. (Our own reactor calls it once per turn instead.)
-    :param watched: seconds that sent data may stay unacknowledged; ``None`` for the system's limit.
     :raises twisted.internet.error.CannotListenError: the address is in use, or not one of this
         machine.
     """
     listening = ListeningPort(port, factory, backlog, interface, reactor)
     if flush is not None:
         listening.flush = flush  # type: ignore[method-assign]
-    listening.watched = watched
     listening.startListening()
     return listening

@@ -54,7 +54,6 @@ class UnixListener:
 class _Pairs:
     """Replaces the listening port of connections that were never accepted."""
 
-    watched = None
     addressFamily = socket.AF_UNIX
 
     def __init__(self, flush: Callable[[], None]) -> None:

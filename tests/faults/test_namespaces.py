@@ -11,6 +11,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -206,3 +207,60 @@ def test_partitioned_cluster_heals(
     for name, listener in listeners.items():
         wait_for(lambda listener=listener: len(listener.received) == 3)
         assert sorted(listener.payloads(f"at.{name}")) == [b"a", b"b", b"c"]
+
+
+#: The blocks of two linked servers. ``A`` and ``B`` stand for their addresses.
+LINKS = {
+    "route": (
+        'cluster { name: c, listen: "A:6222" }',
+        'cluster { name: c, listen: "B:6222", routes: ["nats://A:6222"] }',
+    ),
+    "gateway": (
+        'gateway { name: a, listen: "A:7222" }',
+        'gateway { name: b, listen: "B:7222", gateways: [{ name: a, url: "nats://A:7222" }] }',
+    ),
+    "leaf": ('leafnodes { listen: "A:7422" }', 'leafnodes { remotes: [{ url: "A:7422" }] }'),
+    "control": (
+        'leafnodes { listen: "A:7423" }',
+        'leafnodes { outage_timeout: "3s", remotes: [{ url: "A:7423" }] }',
+    ),
+}
+
+
+def test_links_survive_an_outage_without_loss(namespaces, ears, tmp_path):
+    """The messages fill the kernel's buffers, and wait for longer than ``write_deadline``."""
+
+    def start(link, name, text):
+        for each in "ab":
+            text = text.replace(f"{each.upper()}:", f"{namespaces.address(each)}:")
+        (directory := tmp_path / f"{link}-{name}").mkdir()
+        command = ["ip", "netns", "exec", namespaces.of(name), *OWN_COMMAND]
+        flags = ["-a", namespaces.address(name)]
+        return stack.enter_context(FarServer(directory, text, flags, command))
+
+    def await_marker(marker):
+        for (_, subject), (peer, ear) in paths.items():
+            wait_for(
+                lambda p=peer, e=ear, s=subject: publish(p, s, marker) or marker in e.payloads(s)
+            )
+
+    paths, bulk = {}, [os.urandom(100_000)] * 80
+    with ExitStack() as stack:
+        for link, texts in LINKS.items():
+            a, b = (start(link, *each) for each in zip("ab", texts, strict=True))
+            paths[link, "up"] = ears.publisher(b), ears.listen(a, "up")
+            paths[link, "down"] = ears.publisher(a), ears.listen(b, "down")
+        await_marker(b"before")
+        namespaces.drop("a", "b")
+        namespaces.drop("b", "a")
+        # The timers of TCP are the kernel's, so the time has to pass.
+        end = time.monotonic() + 14
+        for (_, subject), (peer, _) in paths.items():
+            publish(peer, subject, *bulk)
+        time.sleep(max(0, end - time.monotonic()))
+        namespaces.heal()
+        await_marker(b"after")
+    complete = {
+        key: ear.payloads(key[1]).count(100_000) == len(bulk) for key, (_, ear) in paths.items()
+    }
+    assert complete == {key: key[0] != "control" for key in paths}

@@ -491,6 +491,7 @@ CHANGES = [
         leaf={
             "leafnodes": {
                 "reconnect": "500ms",
+                "outage_timeout": "50s",
                 "dial_timeout": "20s",
                 "remotes": Named(
                     APP={

@@ -56,7 +56,6 @@ def test_two_servers_connect_and_disconnect() -> Any:
     assert spoke.leafs.disconnected_remotes() == hub.leafs.disconnected_remotes() == []
     (leaf,) = hub.leafs.linked()
     assert (leaf.remote_server, leaf.remote_cluster) == ("leaf", b"leaf")
-    assert leaf.transport.server.watched == 10.0
     assert (hub.info.cluster, spoke.info.cluster) == ("", "leaf")
     assert hub.accounts.leafnodes("$G") == 1
     assert hub.accounts.connections("$G") == 0

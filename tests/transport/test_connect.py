@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 from typing import Any
 
 import pytest
@@ -113,56 +112,9 @@ def test_connect_can_be_cancelled() -> Any:
         yield server.lost
 
 
-def _kept_alive(client: Any) -> bool:
-    handle = client.transport.getHandle()
-    return bool(handle.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE))
-
-
-@pytest.mark.skipif(not hasattr(socket, "TCP_USER_TIMEOUT"), reason="needs Linux")
-@pytest_twisted.inlineCallbacks
-def test_watched_connection_has_keepalive_and_a_user_timeout() -> Any:
-    """The kernel closes it when the peer no longer answers."""
-    listening, address = bind_tcp(reactor, "test", "127.0.0.1", 0, Talkers())
-    for watched in (False, True):
-        client = yield connect_tcp(reactor, "127.0.0.1", address.port, Talkers(), watched=watched)
-        yield client.made
-        handle = client.transport.getHandle()
-        assert _kept_alive(client) is watched
-        timeout = handle.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT)
-        assert timeout == (5000 if watched else 0)
-        client.transport.loseConnection()
-        yield client.lost
-    yield listening.stopListening()
-
-
-@pytest.mark.skipif(not hasattr(socket, "TCP_USER_TIMEOUT"), reason="needs Linux")
-@pytest.mark.parametrize("host", ["127.0.0.1", "0.0.0.0"])
-@pytest.mark.parametrize("watched", [None, 7.5])
-@pytest_twisted.inlineCallbacks
-def test_accepted_connections_may_be_watched(host: str, watched: float | None) -> Any:
-    """On one address, and on all."""
-    servers = Talkers()
-    listening, address = bind_tcp(reactor, "test", host, 0, servers, watched=watched)
-    client = yield connect_tcp(reactor, "127.0.0.1", address.port, Talkers())
-    yield client.made
-    while not servers.made:
-        yield _turn()
-    (server,) = servers.made
-    yield server.made
-    assert _kept_alive(server) is bool(watched)
-    handle = server.transport.getHandle()
-    assert handle.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == (
-        7500 if watched else 0
-    )
-    client.transport.loseConnection()
-    yield client.lost
-    yield server.lost
-    yield listening.stopListening()
-
-
 @pytest_twisted.inlineCallbacks
 def test_each_address_of_a_name_is_tried(monkeypatch: pytest.MonkeyPatch) -> Any:
-    monkeypatch.setattr("pubsub.transport.connect._addresses", lambda _: ["::1", "127.0.0.1"])
+    monkeypatch.setattr("pubsub.lookups._addresses", lambda _: ["::1", "127.0.0.1"])
     servers = Talkers()
     listening, address = bind_tcp(reactor, "test", "127.0.0.1", 0, servers)
     client = yield connect_tcp(reactor, "hub", address.port, Talkers(), choose=lambda left: left[0])

@@ -174,13 +174,14 @@ class LeafContext:
 
     # for the links
 
+    def own_url(self) -> str:
+        """Return this server's ``host:port`` for leaf nodes, ``""`` if none may be announced."""
+        is_hidden = self.lame_duck or self.leafnodes.no_advertise
+        return "" if is_hidden or not self.address[1] else host_port(*self.address)
+
     def urls(self) -> list[str]:
         """Return the addresses for leaf nodes in INFO."""
-        host, port = self.address
-        own = [host_port(host, port)]
-        if not port or self.lame_duck:
-            own = []
-        return list(dict.fromkeys([*own, *self.other_urls]))
+        return list(dict.fromkeys(filter(None, [self.own_url(), *self.other_urls])))
 
     def denied(self, account: str, domain: str) -> Denied:
         """Return the JetStream subjects that must not cross a link of ``account`` to a server of

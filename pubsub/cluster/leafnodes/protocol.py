@@ -49,7 +49,7 @@ from pubsub.errors import (
 from pubsub.interfaces import GLOBAL_ACCOUNT, IAccountMember, Identity, ILink, ServerPeer
 from pubsub.router.long_lines import LINE_FACTOR
 from pubsub.router.reserved import ALL_MESSAGES, COPIES
-from pubsub.transport.tcp import probe_after
+from pubsub.transport.tcp import watch
 from pubsub.values.accounts import LARGEST_LIMIT
 from pubsub.values.clusters import cluster_name_fault
 from pubsub.values.compression import OFF, CompressionOptions
@@ -73,6 +73,8 @@ __all__ = ["MIN_VERSION", "SAME_CLUSTER", "LeafProtocol"]
 LOOP_DELAY = 30.0
 SAME_CLUSTER_DELAY = 30.0
 MIN_VERSION_DELAY = 5.0
+#: Seconds. TCP doubles its pause after each retransmission, so a link survives at least half.
+OUTAGE_TIMEOUT = 30.0
 
 SAME_CLUSTER = "remote leafnode has same cluster name"
 MIN_VERSION = "connection rejected since minimum version required is"
@@ -425,9 +427,18 @@ class LeafProtocol(CompressibleConnection, SynchronizedConnection):
             self.table.linked[self.cid] = self
             self.linked = True
             self.has_own_sessions = context.has_own_sessions(self.account)
-            if context.leafnodes.ping_interval:
-                probe_after(self.transport, context.leafnodes.ping_interval)
+            self.watch_network()
         return fault
+
+    def outage_timeout(self) -> float:
+        """Return the option. The default also leaves a slow reader its ``write_deadline``."""
+        default = max(OUTAGE_TIMEOUT, self.table.write_deadline())
+        return self.context.leafnodes.outage_timeout or default
+
+    def watch_network(self) -> None:
+        """Apply ``outage_timeout``. On a metered link, the rare PINGs replace TCP's probes."""
+        is_metered = bool(self.context.leafnodes.ping_interval)
+        watch(self.transport, self.outage_timeout(), probes=not is_metered)
 
     def leave_account(self) -> None:
         """Remove the link from its account, and notify the system account."""

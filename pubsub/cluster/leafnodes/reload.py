@@ -141,6 +141,7 @@ def check_links(table: LeafTable, old: Options) -> None:
         if leaf.closed_state is not None or leaf.link is None or not leaf.check_tls():
             # The link is closed, or in its handshake, at whose end the new options are checked.
             return
+        leaf.watch_network()
         if leaf.remote is None and old.leafnodes.compression != new.leafnodes.compression:
             leaf.compression_changed()
         if old.max_payload != new.max_payload and leaf.closed_state is None:

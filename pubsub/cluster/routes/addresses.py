@@ -84,10 +84,6 @@ class RouteAddresses:
         for lookups in self._names.values():
             lookups.hurry()
 
-    def is_looking_up(self) -> bool:
-        """Whether the lookup of any name is under way."""
-        return any(each.is_under_way for each in self._names.values())
-
     def found(self, entry: RouteUrl, ips: Sequence[str]) -> None:
         """Use the current addresses of a name."""
         members = self._members
@@ -158,11 +154,7 @@ class _Lookups(Attempts):
 
     def attempt(self) -> None:
         """Look the name up."""
-        if self._addresses.is_looking_up() and not self._addresses.unreached(self._entry):
-            # Each lookup holds a thread while DNS hangs, and stores need the threads, too.
-            self.wait(ATTEMPT_DELAY * self.context.random.random())
-        else:
-            self.connect(self._look_up)
+        self.connect(self._look_up)
 
     def _look_up(self) -> Deferred[None]:
         assert self.context.resolve is not None

@@ -35,7 +35,7 @@ _disk_pools: WeakKeyDictionary[object, ThreadPool] = WeakKeyDictionary()
 
 def disk_pool(reactor: Any) -> Callable[..., Deferred[Any]]:
     """Return a ``deferToThread`` for work on files. On a frozen file system, that work would fill
-    the reactor's pool, which checks passwords and resolves names. Both end with the reactor."""
+    the reactor's pool, which checks passwords. Both end with the reactor."""
     shared = reactor.getThreadPool()
     # a simulated reactor has no real threads
     if isinstance(shared, ThreadPool) and reactor not in _disk_pools:

@@ -116,14 +116,14 @@ def test_reloads_apply_to_each_address():
     assert (node.members.remotes, node.members.resolved) == ({}, {})
 
 
-def test_hanging_dns_holds_one_thread_of_a_connected_server():
+def test_hanging_dns_closes_no_route_and_repeats_no_lookup():
     network, lookups = Network(), []
     node = member(network, A, [B], ["one", "two", "three"])
     member(network, B, [], ())
     network.settle(3)
     node.context.resolve = lambda host: lookups.append(host) or Deferred()
     network.settle(12)
-    assert (len(lookups), is_mesh(network)) == (1, True)
+    assert (sorted(lookups), is_mesh(network)) == (["one", "three", "two"], True)
 
 
 @needs_engine

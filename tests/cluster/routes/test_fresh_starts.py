@@ -26,8 +26,8 @@ ADDRESSES = ["127.0.0.1", "127.0.0.2", "127.0.0.3"]
 #: a server with a resolver of its own
 PROGRAM = f"""
 import random, runpy
-from pubsub.transport import connect
-connect._addresses = lambda host: random.sample({ADDRESSES}, 3)
+from pubsub import lookups
+lookups._addresses = lambda host: random.sample({ADDRESSES}, 3)
 runpy.run_module("pubsub", run_name="__main__")
 """
 CONFIG = """

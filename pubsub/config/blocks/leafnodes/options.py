@@ -191,3 +191,5 @@ class LeafNodeOptions:
     ping_max: int = 0
     #: of the leaf nodes that connect to this server
     compression: CompressionOptions = DEFAULT_COMPRESSION
+    #: seconds for which the other end may be unreachable, 0.0 for the default
+    outage_timeout: float = 0.0

@@ -66,6 +66,12 @@ def _compression(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
     fields["compression"] = read_compression(row, token, DEFAULT_COMPRESSION, AUTO)
 
 
+def _outage_timeout(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
+    fields[row.name] = convert(row, token, warn)
+    if fields[row.name] < 1:
+        raise invalid("outage_timeout must be at least one second", token)
+
+
 def _min_version(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
     text = str(convert(row, token, warn))
     match = _VERSION.fullmatch(text)
@@ -215,6 +221,7 @@ _FIELDS: Mapping[str, ReadField] = {
     "remotes": _remotes,
     "compression": _compression,
     "min_version": _min_version,
+    "outage_timeout": _outage_timeout,
 }
 _REMOTE_FIELDS: Mapping[str, ReadField] = {
     "urls": _urls,

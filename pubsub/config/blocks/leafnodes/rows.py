@@ -97,7 +97,7 @@ ROWS = (
     _row("dial_timeout", K.DURATION, "Time limit for connecting", default=1.0, unit="seconds"),
     _row("advertise", K.STRING, "host:port to advertise to leaf nodes", "leafnode_advertise",
          reloadable=False),
-    _row("no_advertise", K.BOOL, "Do not announce other servers to leaf nodes", default=False,
+    _row("no_advertise", K.BOOL, "Announce no addresses to leaf nodes", default=False,
          reloadable=False),
     _row("min_version", K.STRING, "Minimum version of leaf nodes", "minimum_version"),
     _row("compression", K.ANY, "Compression: a mode, or a block", since="2.10"),
@@ -113,6 +113,9 @@ ROWS = (
     _row("ping_max", K.INTEGER,
          "Unanswered PINGs before the connection is closed; by default that of the top level",
          since="2.15"),
+    _row("outage_timeout", K.DURATION,
+         "Close a connection whose other end is unreachable for this time; by default 30 s, or"
+         " write_deadline if that is longer", unit="seconds", own=True),
     _row("write_deadline", K.DURATION, "Close a connection that accepts no data for this time",
          unit="seconds"),
     _row("write_timeout", K.CHOICE, "Action after write_deadline",

@@ -180,6 +180,7 @@ def test_leaf_urls_are_parsed(text: str, url: LeafUrl) -> None:
             'leafnodes { remotes: [ { url: h, proxy { url: "http://p", tls { } } } ] }',
             "tls: TLS to a proxy is not supported yet",
         ),
+        ('leafnodes { outage_timeout: "0s" }', "at least one second"),
         ("leafnodes { write_timeout: never }", "write_timeout"),
         ("leafnodes { authorization: x }", "must be a block"),
         ("leafnodes { authorization { nkey: U } }", "Not a valid public nkey for leafnode auth"),
