@@ -241,6 +241,13 @@ CERTIFICATE_EXPIRED = _row(
     "The TLS certificate of the client port has expired.",
     "Renew the certificate and reload.",
 )
+LINK_UNTRUSTED = _row(
+    "link_untrusted",
+    (),
+    "A route or gateway began with a certificate whose authority has left ca_file since.",
+    "After a CA rotation, this is harmless. To end the connection, restart one of its servers, or"
+    " list the keys that you still trust in pinned_certs and reload.",
+)
 LOGINS_UNCHECKED = _row(
     "logins_unchecked",
     (),

@@ -175,7 +175,7 @@ class PubSubServer:
         self.registry = self.context.registry
         self._tls.serve(self.context)
         create_links = make_links if worker is None else worker.create_links
-        links = create_links(options, reactor, security.access, self.context)
+        links = self._links = create_links(options, reactor, security.access, self.context)
         self.cluster, self.gateways, self.leafs = links.cluster, links.gateways, links.leafs
         authentication = Authentication(options, security, self.context)
         self.websockets = WebSockets(options, reactor, security, self.context, self.leafs)
@@ -322,7 +322,7 @@ class PubSubServer:
         """Return why the running server does not take new clients, and its own warnings."""
         of_workers = self._worker.problems() if self._worker else ()
         warnings = [*self.security.warnings(), *self._server_log.warnings()]
-        return [*self._clients.problems(), *of_workers, *warnings]
+        return [*self._clients.problems(), *of_workers, *warnings, *self._links.warnings()]
 
     @property
     def lacks_descriptors(self) -> bool:

@@ -19,9 +19,10 @@ from twisted.logger import LogLevel
 from twisted.python.failure import Failure
 
 from pubsub.cluster.round_trips import SynchronizedConnection
-from pubsub.connection.handshake_settings import loss_text
+from pubsub.connection.handshake_settings import TlsDetails, loss_text
 from pubsub.connection.tls_refusal import tls_refusal
-from pubsub.errors import ClientFault, ClosedState, PublishPermissionViolation, SlowConsumer
+from pubsub.errors import ClientFault, ClosedState, PublishPermissionViolation, SlowConsumer, quoted
+from pubsub.health import LINK_UNTRUSTED
 from pubsub.interfaces import GLOBAL_ACCOUNT, ILink, LinkOptions, ServerPeer
 from pubsub.router.restrictions import unlabelled
 
@@ -63,6 +64,7 @@ class ServerConnection(SynchronizedConnection):
         reason.
     :ivar credentials: user and password from the CONNECT of the other server. Checked again
         after a reload.
+    :ivar distrust: the warning if ``ca_file`` no longer vouches for the other server, or ``""``.
     """
 
     context: LinkContext
@@ -73,6 +75,7 @@ class ServerConnection(SynchronizedConnection):
         self.no_reconnect = False
         self.credentials = ("", "")
         self.separates_domains = False
+        self.distrust = ""
 
     # methods that routes and gateways define
 
@@ -126,10 +129,23 @@ class ServerConnection(SynchronizedConnection):
         return tls_refusal(
             self.tls,
             self.tls_options(),
-            self.context.chain_refusal,
+            self._chain_refusal,
             dialled=self.dialled,
             pinned=self.pinned_certs(),
         )
+
+    def _chain_refusal(self, details: TlsDetails, remote: TlsOptions | None) -> str:
+        """Only warn of an open connection. At the end of a correct CA rotation, each still has the
+        old certificate of its handshake, and closing it would lose the messages in flight."""
+        refusal = self.context.chain_refusal(details, remote)
+        if self.link is None:
+            return refusal
+        name = f"{self.kind.noun} to {quoted(self.peer_name())} at {self.host}"
+        distrust = refusal and f"the {name} stays open, although its CA was removed: {refusal}"
+        if distrust and not self.distrust:
+            self.log(LogLevel.warn, f"{distrust}. {LINK_UNTRUSTED.remedy}")
+        self.distrust = distrust
+        return ""
 
     def _be_ready(self) -> None:
         self.attach(GLOBAL_ACCOUNT, awaiting_connect=not self.dialled)

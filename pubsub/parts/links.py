@@ -10,6 +10,7 @@ from pubsub.cluster.deliveries import InterruptedDeliveries
 from pubsub.cluster.local_interest import LocalInterest
 from pubsub.cluster.relay import MarkerRelay
 from pubsub.errors import ClosedState
+from pubsub.health import LINK_UNTRUSTED, HealthProblem
 from pubsub.parts.gateways import Supercluster
 from pubsub.parts.leafnodes import Leafs
 from pubsub.parts.part import ServerPart
@@ -135,9 +136,17 @@ class ServerLinks(ServerPart):
         :returns: the addresses of other servers for the clients of this one, and those for its
             clients over WebSocket.
         """
+        # This is first, since leaf nodes also get the addresses for clients over WebSocket.
+        others = self.cluster.announce_lame_duck()
         self.leafs.announce_lame_duck()
         self.gateways.stop_listening()
-        return self.cluster.announce_lame_duck()
+        return others
+
+    def warnings(self) -> list[HealthProblem]:
+        """Name the routes and gateways that have outlived the authority of their certificate."""
+        tables = self.cluster.members, self.gateways.table
+        texts = {each.distrust for it in tables if it is not None for each in it.open.values()}
+        return [LINK_UNTRUSTED.problem(text) for text in sorted(texts) if text]
 
     def close(self) -> Deferred[None]:
         """Close all links. The Deferred fires when nothing is left open.

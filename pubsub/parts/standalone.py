@@ -171,6 +171,10 @@ class NoLinks(ServerPart):
         """Return no addresses, since there are no other servers."""
         return (), ()
 
+    def warnings(self) -> Sequence[Any]:
+        """No warnings."""
+        return _NOTHING
+
     def apply(self, reload: Reload, prepared: None) -> None:
         """Apply a new cluster name, and send it to clients."""
         self.cluster.reload(reload.new, None)

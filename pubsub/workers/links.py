@@ -89,7 +89,7 @@ class WorkerLinks(ServerPart):
         if index:
             self.cluster = FollowedCluster(options)
         self.gateways: IGatewayLinks = self._links.gateways
-        self.leafs = self._links.leafs
+        self.leafs, self.warnings = self._links.leafs, self._links.warnings
         self._messages = access.internal_client(ACCOUNT)
         self._messages.subscribe(_SUBJECT, self._info_received)
         self._known: object = None

@@ -234,6 +234,13 @@ async def _renew_from_next_authority(runner: Runner) -> None:
     await _renew(runner)
 
 
+async def _remove_authority_of_servers(runner: Runner) -> None:
+    """Leaf nodes keep the old one for now, since the application has to pause for their links."""
+    tls = {"tls": {"ca_file": runner.deployment.next_authority.cert_file}}
+    gateway = {**tls, "gateways": Named(other=tls)}
+    await change("", stays=True, hub={"cluster": tls}, linked={"gateway": gateway}).act(runner)
+
+
 async def _remove_authority(runner: Runner) -> None:
     runner.deployment.trust(runner.deployment.next_authority)
     await runner.deployment.reload(*SERVERS)
@@ -277,15 +284,16 @@ ROWS = [
     Row("renew the certificates a third time", _renew),
     Row("add a CA", _add_authority),
     Row("renew the certificates with the new CA", _renew_from_next_authority),
+    Row("remove the old CA of routes and gateways", _remove_authority_of_servers),
     # The controls: each closes what it names, and nothing else.
     change("remove a user", hub=_app_user("removed", None), closes=("removed",), stays=True),
     change("change a password", n2=_NEW_PASSWORD, closes=("changed",), stays=True),
     change("remove an account", hub={"accounts": {"DOOMED": None}}, closes=("doomed",), stays=True),
     Row("revoke a user", partial(_push_jwt, "APP", revocations=_REVOKED), closes=("revoked",)),
     Row(
-        "remove the old CA",
+        "remove the old CA of clients and leaf nodes",
         _remove_authority,
-        closes=("certificate", "routes", "gateways", "leaf link", "spare link"),
+        closes=("certificate", "leaf link", "spare link"),
     ),
     *LAST_CHANGES,
 ]

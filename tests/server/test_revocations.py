@@ -18,14 +18,17 @@ import pytest_twisted
 from twisted.internet import reactor as installed
 from twisted.internet.task import deferLater
 from twisted.internet.threads import deferToThread
+from twisted.logger import capturedLogs
 
 from pubsub.auth import discovery
 from pubsub.config.build import configure
 from pubsub.config.options import Options
 from pubsub.errors import AuthenticationFailed, ReloadRefused
 from pubsub.interfaces import ConnectionAttempt, Identity
+from pubsub.monitor.healthz import HealthzOptions, healthz
 from pubsub.server import PubSubServer
 from tests.certs import Authority, Issued
+from tests.finished import finished
 from tests.patience import PATIENCE, until
 from tests.server.auth_nsc import Key, Operator, creds_file, user_token
 from tests.server.auth_visitor import accepted, join
@@ -258,10 +261,47 @@ async def test_changed_tls_options_close_unverified_links(
     kind: str, dialled: bool, change: str, words: dict[str, str]
 ) -> None:
     before, after, stays = TLS[change]
+    stays |= change == "another authority" and kind != "leaf node"
     verify = "" if dialled else ", verify: true"
     near = tuple(filled_in(f"tls {{ {text}{verify} }}", words) for text in (before, after))
     far = filled_in("tls { THEIRS, CA }", words)
     await check(KINDS[kind], dialled, near, far, stays)  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize("end", ["CA", "NOCA, pinned_certs: [ NOPIN ]", "restart", "exception"])
+@pytest.mark.parametrize("name", ["route", "gateway"])
+@pytest_twisted.ensureDeferred
+async def test_link_of_a_removed_authority_is_named_until_it_ends(name, end, words, monkeypatch):
+    def trusting(authority):
+        return kind.listener.replace("MORE", filled_in(f"tls {{ OWN, {authority} }}", words))
+
+    def warnings():
+        return finished(healthz(near.server, HealthzOptions())).page.get("warnings", [])
+
+    kind = KINDS[name]
+    await (near := Changing(trusting("CA"))).server.open()
+    dialler = kind.dialler.replace("PORT", str(kind.port(near.server)))
+    dialler = dialler.replace("MORE", filled_in("tls { THEIRS, CA }", words))
+    await (far := Changing(f"server_name: far\n{dialler}")).server.open()
+    await until(lambda: len(kind.links(near.server)) == 1 + (name == "gateway"), "the link")
+    await until(lambda: all(each.peer_name() for each in kind.links(near.server)), "its name")
+    links = kind.links(near.server)
+    with capturedLogs() as events:
+        await check_links(near, links, trusting("NOCA"), stays=True)
+    [warning] = warnings()
+    assert warning["condition"] == "link_untrusted"
+    assert f'{name} to "far"' in warning["warning"]
+    assert f"{warning['warning']}. {warning['remedy']}" in [each.get("text") for each in events]
+    if end == "restart":
+        await far.server.close()
+    elif end == "exception":
+        monkeypatch.setattr("pubsub.transport.verification.Authorities.refusal", None)
+        await check_links(near, links, trusting("NOCA"), stays=False)
+    else:
+        await check_links(near, links, trusting(end), stays=end == "CA")
+    await until(lambda: not warnings(), "the end of the warning")
+    await far.server.close()
+    await near.server.close()
 
 
 @pytest.mark.parametrize("change", INSECURE)
