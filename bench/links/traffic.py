@@ -136,6 +136,8 @@ def measure(
     :param delay: seconds in each direction.
     :raises TimeoutError: the messages do not arrive.
     """
+    # With the address of the hub, a leaf node would reconnect past the relay.
+    options = f"compression: {mode}, no_advertise: true"
     with Relay(rate, delay) as relay:
 
         def blocks(ports: Sequence[int]) -> list[str]:
@@ -143,7 +145,7 @@ def measure(
             url = f"nats-leaf://127.0.0.1:{relay.port}"
             return [
                 f'leafnodes {{ remotes: [ {{ url: "{url}", compression: {mode} }} ] }}',
-                f'leafnodes {{ host: "127.0.0.1", port: {ports[1]}, compression: {mode} }}',
+                f'leafnodes {{ host: "127.0.0.1", port: {ports[1]}, {options} }}',
             ]
 
         with together(server, System(2, blocks, first=1), directory) as members:

@@ -61,11 +61,8 @@ class ClientUrls:
                 changed = True
         return changed
 
-    def all(self, *, lame_duck: bool = False) -> tuple[str, ...]:
+    def all(self) -> tuple[str, ...]:
         """Return the addresses for INFO, this server's own first; empty before the first other
-        server.
-
-        :param lame_duck: omit this server's own addresses, because it is shutting down.
-        """
-        own = () if lame_duck or not self._ever else self.own
+        server."""
+        own = self.own if self._ever else ()
         return tuple(dict.fromkeys([*own, *self._others]))

@@ -148,10 +148,10 @@ class Cluster:
             ws_connect_urls=self._urls(self.members.websocket_urls),
         )
 
-    def _urls(self, urls: ClientUrls, *, lame_duck: bool = False) -> tuple[str, ...]:
+    def _urls(self, urls: ClientUrls) -> tuple[str, ...]:
         if self.context.options.cluster.no_advertise:
             return ()
-        return urls.all(lame_duck=lame_duck)
+        return urls.all()
 
     def _send_info(self) -> None:
         info = self.add_cluster_info(self._clients.info.info)
@@ -163,7 +163,7 @@ class Cluster:
         announce_info(self._clients)
 
     def _leafnode_urls_changed(self) -> None:
-        self._leafs.use_members(self.members.leafnode_urls.all(lame_duck=True))
+        self._leafs.use_members(self.members.leafnode_urls.all())
 
     def _account_known(self, name: str) -> bool:
         # In operator mode, accounts are looked up when the first client needs them.
@@ -240,11 +240,8 @@ class Cluster:
         """
         self.stop_listening()
         self.members.announce_lame_duck()
-        members = self.members
-        return (
-            self._urls(members.urls, lame_duck=True),
-            self._urls(members.websocket_urls, lame_duck=True),
-        )
+        self._send_info()
+        return self._urls(self.members.urls), self._urls(self.members.websocket_urls)
 
     def stop_listening(self) -> Deferred[Any]:
         """Stop accepting routes. The Deferred fires when the port is closed."""

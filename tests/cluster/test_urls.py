@@ -13,7 +13,8 @@ def test_without_other_servers_clients_get_no_urls() -> None:
     assert urls.all() == ()
     assert urls.add(["b:1", "c:1"])
     assert urls.all() == ("a:1", "b:1", "c:1")
-    assert urls.all(lame_duck=True) == ("b:1", "c:1")
+    urls.own = ()
+    assert urls.all() == ("b:1", "c:1")
 
 
 def test_url_shared_by_two_servers_is_removed_with_the_last() -> None:

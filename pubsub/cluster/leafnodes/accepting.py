@@ -204,7 +204,7 @@ class AcceptedLeaf(LeafProtocol):
             cid=self.cid,
             cluster=context.cluster_name(),
             domain=jetstream.domain,
-            ws_connect_urls=info.ws_connect_urls,
+            ws_connect_urls=() if context.leafnodes.no_advertise else info.ws_connect_urls,
             leafnode_urls=tuple(urls),
             info_on_connect=True,
             api_lvl=info.api_lvl,

@@ -347,8 +347,6 @@ class ClusterMembers(RouteTable):
         if self.context.gateways is not None:
             self.context.gateways.remove_url(remote.gateway_url)
         self._remove_urls(remote)
-        if self.leafnode_urls.remove(remote.leafnode_urls):
-            self.context.leafnode_urls_changed()
 
     def _reconnect(self, route: RouteProtocol) -> None:
         """Plan the next attempt after a route was lost (nats-server: reconnect)."""
@@ -386,17 +384,21 @@ class ClusterMembers(RouteTable):
     def announce_lame_duck(self) -> None:
         """Notify the other members of lame duck mode, so that they send no clients here."""
         line = self._info_line(ldm=True)
+        self.urls.own = self.websocket_urls.own = ()
         for route in self.first_routes():
             route.send(line)
 
     # other
 
     def _remove_urls(self, remote: RemoteServer) -> None:
-        """Announce the addresses of a server no longer to clients."""
+        """Announce the addresses of a server no longer to clients and leaf nodes."""
         changed = self.urls.remove(remote.connect_urls)
         changed = self.websocket_urls.remove(remote.websocket_urls) or changed
         remote.connect_urls = remote.websocket_urls = ()
         self._change_urls(changed)
+        if self.leafnode_urls.remove(remote.leafnode_urls):
+            self.context.leafnode_urls_changed()
+        remote.leafnode_urls = ()
 
     def _change_urls(self, changed: bool) -> None:
         if changed and not self.context.options.cluster.no_advertise:
