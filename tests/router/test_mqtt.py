@@ -515,6 +515,16 @@ def test_a_refusal_waits_until_its_packet_id_is_released(fleet: Fleet) -> None:
     assert device.say() == ack(PUBREC, 5, b"\x80")
 
 
+@pytest.mark.parametrize(("version", "reason"), [(4, b""), (5, b"\x92")])
+def test_pubcomp_reports_an_unknown_packet_id(fleet: Fleet, version: int, reason: bytes) -> None:
+    device = fleet.device(version, session=b"K")
+    device.mqtt.restore([5], 1)
+    assert device.say(ack(PUBREL, 5) + ack(PUBREL, 6)) == ack(PUBCOMP, 6, reason)
+    device.mqtt.complete(5)
+    assert device.say() == ack(PUBCOMP, 5)
+    assert device.say(ack(PUBREL, 5)) == ack(PUBCOMP, 5, reason)
+
+
 def test_a_repeated_pubrel_never_releases_the_next_message(fleet: Fleet) -> None:
     fleet.keep()
     device = fleet.device(session=b"K")

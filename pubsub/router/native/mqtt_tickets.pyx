@@ -59,6 +59,7 @@ cdef enum:
     NO_MATCHING_SUBSCRIBERS = 0x10
     UNSPECIFIED_ERROR = 0x80
     NOT_AUTHORIZED = 0x87
+    PACKET_IDENTIFIER_NOT_FOUND = 0x92
 
 # A message with the room for its two sizes as text.
 cdef struct Sized:
@@ -706,7 +707,7 @@ cdef int write_answer(MqttPublisher client, Answer answer) except -1:
         return 0
     if answer.kind == PUBCOMP:
         if not (answer.is_held and client.received.get(packet_id)):
-            return acknowledge(client, PUBCOMP, packet_id, 0)
+            return acknowledge(client, PUBCOMP, packet_id, PACKET_IDENTIFIER_NOT_FOUND)
         return release_later(client, packet_id) if client.session else complete(client, packet_id)
     if answer.kind == PUBLISH:
         if answer.failure is None and answer.refusal is None:

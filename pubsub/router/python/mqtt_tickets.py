@@ -440,7 +440,7 @@ class MqttPublisher(MqttOutput):
             return
         if answer.kind == PUBCOMP:
             if not (answer.is_held and self._received.get(packet_id)):
-                self._acknowledge(PUBCOMP, packet_id)
+                self._acknowledge(PUBCOMP, packet_id, Reason.PACKET_IDENTIFIER_NOT_FOUND)
             elif self.settings.session:
                 self._released.append(packet_id)
             else:
