@@ -57,6 +57,11 @@ class Source(NamedTuple):
         return self.link is not None and self.link.peer.spoke
 
     @property
+    def is_worker(self) -> bool:
+        """Whether the source is another worker of this server."""
+        return self.link is not None and self.link.peer.worker
+
+    @property
     def is_leaf(self) -> bool:
         """Whether it is a leaf node or hub, of this server or of another member."""
         return bool(self.origin) or self.kind == PeerKind.LEAF

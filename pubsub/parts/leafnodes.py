@@ -59,7 +59,6 @@ class Leafs:
     :param access: the interface of the server for its parts.
     :param clients: the context of the server's clients.
     :param interest: the interest of the server.
-    :param shared: see :class:`~pubsub.cluster.leafnodes.context.LeafContext`.
     :ivar context: the context of the links, ``None`` if nothing is configured.
     :ivar table: the links, ``None`` if nothing is configured.
     :raises pubsub.errors.PubSubError: the TLS options or a password hash are invalid.
@@ -73,8 +72,6 @@ class Leafs:
         access: ServerAccess,
         clients: ClientContext,
         interest: LocalInterest,
-        *,
-        shared: bool = False,
     ) -> None:
         self._reactor = reactor
         self._clients = clients
@@ -103,7 +100,6 @@ class Leafs:
             gateways=bool(clients.options.gateway.port),
             account_linked=self._account_linked,
             jetstream=lambda: jetstream_side(clients.options),
-            shared=shared,
         )
         self.table = LeafTable(self.context)
         access.users.listen(self._user_changed)

@@ -78,7 +78,7 @@ class ServerLinks(ServerPart):
             routes=lambda: self.cluster.members.first_routes(),
             reordered=self._moved,
         )
-        self.leafs = Leafs(reactor, access, clients, interest, shared=shared)
+        self.leafs = Leafs(reactor, access, clients, interest)
         self.cluster = Cluster(
             options, reactor, access, clients, interest, self.gateways.table, self.leafs
         )

@@ -194,7 +194,7 @@ class ServerPeer:
     #: a claim of the other end, which does not exempt it from permissions
     solicited: bool = False
     #: route: the other end is another worker of this server, which has no other routes. So messages
-    #: are forwarded between it and the other servers of the cluster.
+    #: are forwarded between it and the other servers of the cluster, and hubs.
     worker: bool = False
     #: leaf: the largest message that the other server accepts, -1 for any. For a larger one, the
     #: router calls ``message_too_large(subject, size)`` of the link's handler instead of sending it

@@ -284,6 +284,7 @@ SERVER_PEERS = st.builds(
     headers=st.sampled_from([True, True, False]),
     origin=st.sampled_from(["", "L", "M"]),
     spoke=st.booleans(),
+    worker=st.sampled_from([False, False, True]),
     isolated=st.sampled_from([False, False, True]),
     leaf_origins=st.sampled_from([True, True, False]),
 )

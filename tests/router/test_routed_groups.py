@@ -250,3 +250,23 @@ def test_messages_of_the_hub_are_not_sent_to_routes(world: World) -> None:
     assert world.output("r") == b""
     add_interest(leaf(world, "l"), b"a", b"q")
     assert served(world, 3, b"LMSG a | q 2\r\nhi\r\n", "h") == {"l": 3}
+
+
+def test_workers_share_the_hub_but_other_servers_do_not(world: World) -> None:
+    links = leaf(world, "h", spoke=True), route(world, "w", worker=True), route(world, "r")
+    for link in links:
+        add_interest(link, b"a", b"q")
+        add_interest(link, b"b")
+    assert served(world, 9, b"LMSG a | q 2\r\nhi\r\n", "h") == {"w": 9}
+    assert served(world, 1, b"LMSG b 2\r\nhi\r\n", "h") == {"w": 1}
+    assert served(world, 1, b"RMSG $G b 2\r\nhi\r\n", "r") == {"w": 1}
+    world.feed("w", b"RMSG $G b 2\r\nhi\r\n")
+    assert [name for name in world.peers if world.output(name)] == ["h", "r"]
+
+
+def test_routed_message_goes_to_members_of_workers_before_the_hub(world: World) -> None:
+    for link in (route(world, "r"), leaf(world, "h", spoke=True)):
+        add_interest(link, b"a", b"q")
+    for name in "vw":
+        add_interest(route(world, name, worker=True), b"a", b"q")
+    assert served(world, 40, b"RMSG $G a | q 2\r\nhi\r\n", "r").keys() == {"v", "w"}

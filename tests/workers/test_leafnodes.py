@@ -5,6 +5,8 @@ from __future__ import annotations
 import itertools
 import shutil
 from collections.abc import Iterator
+from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -85,3 +87,36 @@ def test_request_and_reply_over_the_link(linked: tuple[WorkerServer, ChildServer
         remote.send("PUB answers 1", "!")
         assert client.until("!")[-1] == "!"
         wait_for(lambda c=client, w=worker: arrives(remote, c, f"service.{w}"), "the service here")
+
+
+@pytest.fixture
+def site(tmp_path: Path, command: tuple[str, ...]) -> Iterator[list[Client]]:
+    """Clients of a hub, and of each worker of the two members of a cluster of leaf nodes."""
+    port, seed = free_port(), free_port()
+    with ExitStack() as stack:
+        listen = f'leafnodes {{ listen: "127.0.0.1:{port}" }}'
+        hub = stack.enter_context(ChildServer(tmp_path, listen, command=command))
+        clients = [Client(hub.port).begin()]
+        stack.callback(clients[0].close)
+        for name, own in (("a", seed), ("b", -1)):
+            config = f"""
+                cluster {{name: C, listen: "127.0.0.1:{own}", routes: ["nats://127.0.0.1:{seed}"]}}
+                leafnodes {{ remotes: [{{url: "nats-leaf://127.0.0.1:{port}"}}] }}
+            """
+            (tmp_path / name).mkdir()
+            member = stack.enter_context(running(tmp_path / name, config))
+            clients += [member.client(worker) for worker in (0, 1)]
+        yield clients
+
+
+def test_a_cluster_of_leaf_nodes_delivers_each_message_once(site: list[Client]) -> None:
+    for number, client in enumerate(site):
+        client.run("SUB all 1", f"SUB all group{number} 2", f"SUB probe.{number} 3")
+    for publisher, (number, client) in itertools.product(site, enumerate(site)):
+        if publisher is not client:
+            wait_for(partial(arrives, publisher, client, f"probe.{number}"), "the interest")
+    for publisher in site:
+        publisher.send("PUB all 4", "once", "PUB all 3", "end")
+        for client in site:
+            lines = client.until("end") + client.until("end")
+            assert (lines.count("MSG all 1 4"), lines.count("MSG all 2 4")) == (1, 1)

@@ -100,9 +100,6 @@ class LeafContext:
     jetstream: Callable[[], JetStreamSide] = lambda: NO_JETSTREAM
     #: whether this server has gateways; if so, the other end must send mapped replies here
     gateways: bool = False
-    #: Whether the hubs of this process serve the other workers of its server, too. In a cluster,
-    #: each server has hubs of its own, and forwards nothing between them and its routes.
-    shared: bool = False
     #: called for each leaf node of an account: gateways in optimistic mode must announce their
     #: subscriptions from then on, since leaf nodes send only messages with subscribers
     account_linked: Callable[[str], None] = _no_gateways
@@ -125,9 +122,7 @@ class LeafContext:
         self.faults = RateLimitedLog(seconds, "leaf nodes", SERVER_LINES_PER_SECOND)
         self.members = LeafMembers(self.client.wall)
         replies = _GATEWAY_REPLIES if self.gateways else ()
-        self.propagation = LeafPropagation(
-            self.local_interest, self._fixed_interest, replies, shared=self.shared
-        )
+        self.propagation = LeafPropagation(self.local_interest, self._fixed_interest, replies)
         self.client.accounts.watch(self.members, self.propagation.account_changed)
 
     @property

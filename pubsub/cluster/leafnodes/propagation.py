@@ -50,12 +50,11 @@ class _View:
     :ivar fixed: the subjects that are always announced.
     """
 
-    __slots__ = ("fixed", "leaf", "shared", "source")
+    __slots__ = ("fixed", "leaf", "source")
 
-    def __init__(self, leaf: LeafLink, fixed: dict[bytes, None], shared: bool) -> None:
+    def __init__(self, leaf: LeafLink, fixed: dict[bytes, None]) -> None:
         self.leaf = leaf
         self.fixed = fixed
-        self.shared = shared
         #: that of its own interest without a cluster, such as shadows of imports
         self.source = Source(PeerKind.LEAF, b"", leaf.link)
 
@@ -76,7 +75,7 @@ class _View:
             return None
         if subject.startswith(LOOP_PREFIX):
             return b""
-        if leaf.spoke and not self.shared and (kind != PeerKind.LEAF or source.is_hub):
+        if leaf.spoke and not source.is_worker and (kind != PeerKind.LEAF or source.is_hub):
             return None
         return b""
 
@@ -172,7 +171,6 @@ class LeafPropagation:
     :param interest: the interest of this server.
     :param fixed: returns the subjects of imported services and mappings of an account for a link.
     :param always: subjects that are announced on every connection.
-    :param shared: hubs receive the interest of the other workers, too.
     """
 
     def __init__(
@@ -180,10 +178,7 @@ class LeafPropagation:
         interest: LocalInterest,
         fixed: Callable[[str, LeafLink], Iterable[bytes]],
         always: Iterable[bytes] = (),
-        *,
-        shared: bool = False,
     ) -> None:
-        self._shared = shared
         self._interest = interest
         self._fixed = fixed
         self._always = tuple(always)
@@ -203,7 +198,7 @@ class LeafPropagation:
 
     def join(self, leaf: LeafLink, account: str) -> None:
         """Send all interest in an account, and its changes from now on."""
-        view = _View(leaf, self._fixed_subjects(leaf, account), self._shared)
+        view = _View(leaf, self._fixed_subjects(leaf, account))
         self._views.setdefault(account, {})[leaf] = view
         if (audience := self._audiences.get(account)) is None:
             audience = self._audiences[account] = _Audience(self._interest, account)

@@ -224,7 +224,7 @@ class LeafProtocol(CompressibleConnection, SynchronizedConnection):
             tracing=self.tracing,
             origin=self.remote_cluster.decode("utf-8", "surrogateescape"),
             # this decides whether the router forwards between hubs and routes
-            spoke=self.spoke and not self.context.shared,
+            spoke=self.spoke,
             solicited=self.remote is not None,
             isolated=self.isolated,
         )

@@ -40,11 +40,11 @@ class RoutePropagation:
     def origin_of(self, source: Source, subject: bytes) -> bytes | None:
         """Return the cluster of a leaf node; exclude other servers and hubs (InterestView).
 
-        The workers of this server learn of the interest of the other servers, and the reverse.
+        The workers of this server learn of the interest of other servers and hubs, and the reverse.
         """
         if source.kind == PeerKind.ROUTE and source.link is not None:
             return None if source.link.peer.worker == self._members.context.workers else b""
-        if source.kind != PeerKind.LEAF or source.is_hub:
+        if source.kind != PeerKind.LEAF or (source.is_hub and not self._members.context.workers):
             return None
         return source.origin or NO_CLUSTER
 

@@ -171,6 +171,7 @@ cdef int deliver_to_group_for_route(
     cdef size_t start
     cdef size_t i
     cdef size_t seen = 0
+    cdef size_t at_workers = 0
     cdef bint denied = False
     for i in range(count):
         sub = subs[i]
@@ -182,6 +183,13 @@ cdef int deliver_to_group_for_route(
             continue
         elif is_denied(sub, m):
             denied = True
+        elif sub.conn.worker and not origin.worker:
+            # The sender has chosen this server, so its workers come before other servers.
+            at_workers += 1
+            if random32(core) % at_workers == 0:
+                fallback = sub
+        elif at_workers:
+            continue
         elif fallback == NULL or fallback.conn == NULL or (
             fallback.conn.kind == ROUTE_KIND and sub.conn.kind == LEAF_KIND
         ):
@@ -203,7 +211,7 @@ cdef int deliver_to_group_for_route(
     if fallback == NULL or fallback.conn == NULL:
         return 0
     # The sender still sees a member here, so the message would go back and forth.
-    if not (denied and fallback.conn.kind == ROUTE_KIND):
+    if at_workers or not (denied and fallback.conn.kind == ROUTE_KIND):
         add_target(targets, fallback, m)
     return 0
 
@@ -238,7 +246,7 @@ cdef int deliver_to_group(
         if sub.conn.no_deliveries:
             continue
         if sub.conn.kind == ROUTE_KIND:
-            if origin != NULL and origin.kind == LEAF_KIND and origin.spoke:
+            if origin != NULL and origin.kind == LEAF_KIND and origin.spoke and not sub.conn.worker:
                 continue
             behind = leaf_cluster_of(sub)
             if not behind:
@@ -258,6 +266,16 @@ cdef int deliver_to_group(
 
 
 # --- all subscriptions ------------------------------------------------------------------
+
+cdef inline bint is_between_hub_and_worker(Conn* origin, Sub* sub, Message* m) noexcept:
+    """The exception to ``accepts_plain``: the workers of a server share its links to hubs."""
+    if origin == NULL:
+        return False
+    if sub.conn.kind == ROUTE_KIND:
+        return sub.conn.worker and origin.kind == LEAF_KIND
+    # A worker's message counts as one of this process.
+    return origin.kind == ROUTE_KIND and origin.worker and accepts_plain(NULL, sub, m)
+
 
 cdef int deliver_with_servers(Core* core, Conn* origin, Result* result, Message* m) except -1:
     """Deliver to all subscriptions of a result; the number of deliveries."""
@@ -406,7 +424,7 @@ cdef bint collect_targets(
             continue
         if not is_server(sub):
             targets.delivered += deliver_to_one(core, origin, sub, m)
-        elif accepts_plain(origin, sub, m):
+        elif accepts_plain(origin, sub, m) or is_between_hub_and_worker(origin, sub, m):
             add_target(targets, sub, m)
     # Without a list of groups a message from a server is for none; one that came through the
     # import of a service is on its own.

@@ -82,7 +82,7 @@ def _is_excluded(member: RemoteSubscription, publisher: Link | None, targets: Ta
     if link.kind == PeerKind.LEAF:
         return targets.is_echo(member)
     if link.kind == PeerKind.ROUTE:
-        return targets.from_hub or targets.is_from_cluster(member.origin)
+        return (targets.from_hub and not link.peer.worker) or targets.is_from_cluster(member.origin)
     return True
 
 
@@ -101,7 +101,7 @@ def _from_random_member(members: Sequence[Entry], random: RandomNumbers) -> Iter
 def _deliver_to_group_for_route(
     members: Sequence[Entry], targets: Targets, random: RandomNumbers, deliver: Deliver
 ) -> bool:
-    here, denied = [], False
+    here, denied, at_workers = [], False, 0
     chosen: RemoteSubscription | None = None
     for member in members:
         if not member.active:
@@ -113,7 +113,13 @@ def _deliver_to_group_for_route(
             continue
         if targets.is_denied(member):
             denied = True
-        else:
+        elif targets.from_cluster_peer and member.link.peer.worker:
+            # The sender has chosen this server, so its workers come before other servers.
+            for _ in range(min(member.weight, MOST_WEIGHT)):
+                at_workers += 1
+                if random.next() % at_workers == 0:
+                    chosen = member
+        elif not at_workers:
             for _ in range(min(member.weight, MOST_WEIGHT)):
                 if chosen is None or _replaces(member, chosen, random):
                     chosen = member
@@ -121,7 +127,7 @@ def _deliver_to_group_for_route(
         if deliver(member):
             return True
     # After a denial the sender still sees a member here, so the message would go back and forth.
-    if chosen is not None and not (denied and chosen.link.kind == PeerKind.ROUTE):
+    if chosen is not None and (at_workers or not (denied and chosen.link.kind == PeerKind.ROUTE)):
         targets.add(chosen)
     return False
 

@@ -111,7 +111,7 @@ class Targets:
         routed = publisher is not None and publisher.kind == PeerKind.ROUTE
         if link.kind == PeerKind.ROUTE:
             if publisher is None or not routed:
-                return not self.from_hub
+                return link.peer.worker or not self.from_hub
             # One hop: the sender has sent it to all other servers, too.
             return publisher.peer.worker != link.peer.worker or message.answer or message.returned
         if link.kind != PeerKind.LEAF or link is publisher or self.is_echo(entry):
@@ -119,7 +119,8 @@ class Targets:
         if entry.primary is not None and message.via:
             # An account does not export as a stream what it has imported as a service.
             return False
-        if not routed or not link.peer.spoke or message.answer:
+        # Each server of a cluster has its own link to the hub, which its workers share.
+        if not self.from_cluster_peer or not link.peer.spoke or message.answer:
             return True
         return message.subject.startswith(ANSWERS)
 
@@ -136,6 +137,12 @@ class Targets:
         """Whether the message came from a hub of this server."""
         publisher = self._publisher
         return publisher is not None and publisher.kind == PeerKind.LEAF and publisher.peer.spoke
+
+    @property
+    def from_cluster_peer(self) -> bool:
+        """Whether the message came from another server of this cluster, and not from a worker."""
+        link = self._publisher
+        return link is not None and link.kind == PeerKind.ROUTE and not link.peer.worker
 
     def is_echo(self, entry: RemoteSubscription) -> bool:
         """Whether the message would return to the cluster that it came from, or reach an isolated
