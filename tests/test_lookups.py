@@ -1,5 +1,7 @@
 """While DNS does not answer, only those who need a name wait."""
 
+import asyncio
+import os
 import socket
 import sys
 from threading import Event
@@ -19,6 +21,8 @@ from pubsub.testing.child import ChildServer
 from pubsub.transport.connect import resolve
 from pubsub.transport.http_agent import create_agent
 from tests.patience import PATIENCE, until, wait_for
+from tests.telemetry.test_part import _publish
+from tests.telemetry.tree import CONFIG
 
 
 class Dns:
@@ -126,3 +130,12 @@ def test_shutdown_waits_for_no_lookup(tmp_path):
     with ChildServer(tmp_path, config, command=[sys.executable, "-c", WITHOUT_DNS]) as server:
         wait_for(lambda: "looking up" in server.log)
     assert "Server Exiting" in server.log
+
+
+def test_shutdown_gives_up_the_spans_for_a_collector_without_an_address(tmp_path, monkeypatch):
+    for name in [each for each in os.environ if each.lower().endswith("_proxy")]:
+        monkeypatch.delenv(name)
+    config = CONFIG % ("http://hub.test", "msg_trace: traces")
+    with ChildServer(tmp_path, config, command=[sys.executable, "-c", WITHOUT_DNS]) as server:
+        asyncio.run(_publish(server.url))
+    assert "The last spans are lost" in server.log

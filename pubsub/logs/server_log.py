@@ -36,8 +36,8 @@ from pubsub.logs.writer import LogWriter
 
 __all__ = ["LogSettings", "OpenedLog", "ServerLog"]
 
-#: Seconds for the name of a new syslog daemon. Clients wait as long; after it, the reload fails.
-_RELOAD_DNS_TIMEOUT = 0.2
+#: Seconds for which a reload, and so each client, waits for the address of a syslog daemon.
+_RELOAD_DNS_TIMEOUT = 0.1
 
 
 @dataclass(frozen=True)
@@ -168,7 +168,7 @@ class ServerLog:
         :raises OSError: the file or syslog cannot be opened.
         :raises pubsub.errors.InvalidOption: ``remote_syslog`` is invalid.
         """
-        return OpenedLog(settings, *self._open(settings, self._destination))
+        return OpenedLog(settings, *self._open(settings, _RELOAD_DNS_TIMEOUT))
 
     def use(self, opened: OpenedLog) -> None:
         """Write to an opened log from now on."""
@@ -220,7 +220,7 @@ class ServerLog:
         self._quiet = not (settings.debug or settings.trace)
 
     def _open(
-        self, settings: LogSettings, current: Destination | None = None
+        self, settings: LogSettings, dns_timeout: float | None = None
     ) -> tuple[Destination, Format]:
         plain = self._plain(settings)
         if settings.log_file:
@@ -235,12 +235,10 @@ class ServerLog:
         if settings.remote_syslog or settings.syslog:
             remote = settings.remote_syslog
             address = parse_remote_syslog(remote) if remote else LOCAL
-            if not (isinstance(current, SyslogDestination) and current.address == address):
-                timeout = None if current is None else _RELOAD_DNS_TIMEOUT
-                current = SyslogDestination(
-                    address, self._program, self._stderr, dns_timeout=timeout
-                )
-            return current, plain if settings.log_format == "json" else BareFormat()
+            destination = SyslogDestination(
+                address, self._program, self._stderr, dns_timeout=dns_timeout
+            )
+            return destination, plain if settings.log_format == "json" else BareFormat()
         return self._stderr, self._plain(settings, colours=self._colours)
 
     def _plain(self, settings: LogSettings, *, colours: bool = False) -> Format:

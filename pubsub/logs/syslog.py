@@ -104,7 +104,8 @@ class SyslogDestination:
 
     :param tag: the program's name in each line.
     :param complaints: called once for each outage, with the error.
-    :param dns_timeout: seconds for the first lookup of its name; ``None`` for no limit.
+    :param dns_timeout: seconds for the first lookup of its name; ``None`` for no limit. After
+        them, it keeps the lines and connects later.
     :raises OSError: the daemon is unavailable.
     """
 
@@ -118,7 +119,7 @@ class SyslogDestination:
         monotonic: Callable[[], float] = time.monotonic,
         dns_timeout: float | None = None,
     ) -> None:
-        self.address = address
+        self._address = address
         self._tag = tag
         self._complaints = complaints
         self._now = now
@@ -130,12 +131,19 @@ class SyslogDestination:
         self._retry_at = 0.0
         #: A lookup that is too slow for one attempt serves the next.
         self._lookup: Future[list[str]] | None = None
-        self._socket: socket.socket | None = self._connect(_FIRST_CONNECT_SECONDS, dns_timeout)
+        self._socket: socket.socket | None = None
+        try:
+            self._socket = self._connect(_FIRST_CONNECT_SECONDS, dns_timeout)
+        except OSError as error:
+            if self._lookup is None:
+                raise
+            self._fail(error)
 
     def write(self, level: Level, line: str) -> None:
         """Send one message; ``line`` is its text without header."""
         self._keep(self._packet(level, line))
-        if self._socket is None and self._monotonic() >= self._retry_at:
+        has_answer = self._lookup is not None and self._lookup.done()
+        if self._socket is None and (has_answer or self._monotonic() >= self._retry_at):
             self._reconnect()
         self._send_kept()
 
@@ -151,7 +159,7 @@ class SyslogDestination:
         now = self._now()
         severity = _SEVERITIES[level]
         process = f"{self._tag}[{os.getpid()}]"
-        if not self.address.remote:
+        if not self._address.remote:
             parts = time.localtime(now)
             stamp = time.strftime(f"%b {parts.tm_mday:2d} %H:%M:%S", parts)
             return f"<{_LOCAL_FACILITY | severity}>{stamp} {process}: ".encode() + text + b"\n"
@@ -205,7 +213,7 @@ class SyslogDestination:
 
     def _connect(self, timeout: float, dns_timeout: float | None) -> socket.socket:
         """Return a non-blocking socket that is connected to the daemon."""
-        address = self.address
+        address = self._address
         if address.network == "unix":
             return _connect_unix((address.host,) if address.remote else _LOCAL_PATHS)
         *others, last = [address.host] if is_address(address.host) else self._resolve(dns_timeout)
@@ -220,9 +228,9 @@ class SyslogDestination:
 
         from pubsub.lookups import look_up
 
-        lookup = self._lookup = self._lookup or look_up(self.address.host)
+        lookup = self._lookup = self._lookup or look_up(self._address.host)
         if not wait([lookup], timeout).done:
-            raise OSError(f"DNS has not answered for {self.address.host}")
+            raise OSError(f"DNS has not answered for {self._address.host}")
         self._lookup = None
         return lookup.result()
 

@@ -7,11 +7,14 @@ log for slow operations. In a cluster, each report reaches one of the servers wi
 from __future__ import annotations
 
 import difflib
+import os
 import time
 from collections.abc import Mapping
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 from urllib.parse import urlsplit
+from urllib.request import getproxies
 
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger, globalLogPublisher
@@ -26,6 +29,8 @@ from pubsub.parts.part import ServerPart
 from pubsub.steps import NOTICEABLE, report_operation
 from pubsub.telemetry.spans import SpanFields, convert_report
 from pubsub.threads import current_owner
+from pubsub.transport.connect import resolve
+from pubsub.values.addresses import is_address
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
@@ -45,6 +50,8 @@ _QUEUE = b"opentelemetry"
 _LARGEST = 1 << 20
 #: Maximum seconds for sending the last spans when the server stops.
 _LAST = 5.0
+#: The part of them for the address of the collector: a DNS outage must not delay a shutdown.
+_DNS_TIMEOUT = 0.5
 #: Seconds between two warnings about dropped reports.
 _QUIET_LOG = 60.0
 #: the path of spans in OTLP over HTTP
@@ -80,6 +87,16 @@ def read_telemetry(options: Mapping[str, Any]) -> TelemetryOptions:
     if "slow" in fields:
         fields["slow"] = _slow(fields["slow"])
     return TelemetryOptions(**fields)
+
+
+def _collector_host(options: TelemetryOptions) -> str:
+    """Return the host that the exporter connects to; ``""`` if that is the default or a proxy."""
+    if getproxies().keys() - {"no"}:
+        return ""
+    variables = (os.environ.get(f"OTEL_EXPORTER_OTLP_{each}ENDPOINT") for each in ("TRACES_", ""))
+    with suppress(ValueError):
+        return urlsplit(options.endpoint or next(filter(None, variables), "")).hostname or ""
+    return ""
 
 
 def _endpoint(text: str) -> str:
@@ -208,7 +225,15 @@ class TelemetryPart(ServerPart):
                 late.cancel()
                 done.callback(None)
 
+        def unresolved(_: object) -> None:
+            if late.active():
+                self._log.warn("The last spans are lost: DNS has no address for the collector")
+                stopped()
+
         thread.stop(lambda: reactor.callFromThread(stopped))
+        if (host := _collector_host(self._options)) and not is_address(host):
+            lookup = resolve(reactor, host).addTimeout(_DNS_TIMEOUT, reactor).addErrback(unresolved)
+            done.addCallback(lambda _: lookup.cancel())
         return done
 
     def _export_changed(self, fails: bool) -> None:

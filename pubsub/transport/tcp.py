@@ -65,9 +65,9 @@ BACKLOG = 4096
 
 #: For a watched connection that is idle: the most seconds before the first probe, and between two.
 _IDLE = 10
-_BETWEEN_PROBES = 2
-#: The kernel takes the timeout as a C int.
-_MAX_MILLISECONDS = 2**31 - 1
+_BETWEEN_PROBES = 1
+#: The most that Linux accepts.
+_MAX_MILLISECONDS, _MAX_PROBES = 2**31 - 1, 127
 #: macOS has another name for the option, and would otherwise wait for two hours.
 _IDLE_OPTION = "TCP_KEEPIDLE" if hasattr(socket, "TCP_KEEPIDLE") else "TCP_KEEPALIVE"
 
@@ -95,8 +95,10 @@ def watch(transport: Any, timeout: float, *, probes: bool) -> None:
     for level, name, value in (
         (socket.IPPROTO_TCP, "TCP_USER_TIMEOUT", min(timeout * 1000, _MAX_MILLISECONDS)),
         # The idle time counts towards the timeout.
-        (socket.IPPROTO_TCP, _IDLE_OPTION, min(timeout / 3, _IDLE)),
+        (socket.IPPROTO_TCP, _IDLE_OPTION, max(min(timeout // 3, _IDLE), 1)),
         (socket.IPPROTO_TCP, "TCP_KEEPINTVL", _BETWEEN_PROBES),
+        # This takes the place of the timeout on other systems than Linux.
+        (socket.IPPROTO_TCP, "TCP_KEEPCNT", min(timeout / _BETWEEN_PROBES, _MAX_PROBES)),
         (socket.SOL_SOCKET, "SO_KEEPALIVE", probes),
     ):
         # Some systems lack an option, and some transports a socket.
