@@ -199,6 +199,13 @@ STREAM_UNAVAILABLE = _row(
     "A replica, a declared stream or MQTT sessions wait for other servers.",
     "Start or repair those servers, or peer-remove the ones that are gone for good.",
 )
+API_OVERLOADED = _row(
+    "api_overloaded",
+    (),
+    "JetStream API requests of an account were refused within the last 30 seconds.",
+    "Make the named client send fewer requests and retry with a backoff, or spread the streams over"
+    " more servers. If only one stream is affected, check its leader and disk.",
+)
 LIMIT_REACHED = _row(
     "limit_reached",
     (),

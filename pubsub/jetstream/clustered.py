@@ -116,6 +116,7 @@ class ClusteredJetStream:
             owners.fetch_once,
             lambda requester: service.is_addressed(requester),
             self.announced,
+            service.entry,
         )
         meta.watch(self._meta_changed)
 

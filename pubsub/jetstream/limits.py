@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-__all__ = ["API_LEVEL", "MAX_SEQ", "ServerLimits"]
+__all__ = ["API_LEVEL", "MAX_SEQ", "QUEUE_LIMIT", "ServerLimits"]
 
 #: The API level of nats-server 2.15.
 API_LEVEL = 5
@@ -12,6 +12,8 @@ API_LEVEL = 5
 #: The highest sequence that a client may choose (``first_seq``, a purge, an archive). The sequences
 #: of the messages after it still fit into 64 bits.
 MAX_SEQ = 2**62
+#: nats-server's default for ``request_queue_limit``
+QUEUE_LIMIT = 10_000
 
 
 @dataclass(frozen=True)
@@ -40,3 +42,5 @@ class ServerLimits:
     max_buffered_size: int = 128 * 1024 * 1024
     #: the maximum number of own consumers of a restricted user on one stream
     max_consumers_per_user: int = 100
+    #: the changes, and the reading requests, of one account that may wait for admission
+    queue_limits: tuple[int, int] = (QUEUE_LIMIT, QUEUE_LIMIT)

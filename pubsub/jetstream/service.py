@@ -19,6 +19,7 @@ from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import Advisories, describe_client
 from pubsub.jetstream.api.account_purge import AccountPurge
 from pubsub.jetstream.api.dispatcher import Dispatcher, Refusals, audit
+from pubsub.jetstream.api.entry import ApiEntry
 from pubsub.jetstream.clock_watch import ClockWatch
 from pubsub.jetstream.consumers.namesakes import Namesakes
 from pubsub.jetstream.disk_watch import DiskWatch
@@ -112,6 +113,7 @@ class JetStream:
         self.api_level = API_LEVEL
         self._refusals: dict[str, Refusals] = {}
         self._dispatchers: dict[str, Dispatcher] = {}
+        self.entry = ApiEntry(server.clock, server_limits.queue_limits)
         self._purge: AccountPurge | None = None
         self.usage = usage
         self.domain = domain
@@ -249,6 +251,7 @@ class JetStream:
         """
         problems = [problem for store in self._open_stores() for problem in problems_of(store)]
         problems += self.disk.problems()
+        problems += self.entry.problems()
         problems += self.singles.problems()
         for account in self.accounts.values():
             problems += account.problems()
@@ -383,6 +386,7 @@ class JetStream:
         del self.accounts[account.name]
         dispatcher = self._dispatchers.pop(account.name)
         dispatcher.close()
+        self.entry.withdraw(account.name, problem)
         if self.cluster is not None:
             self.cluster.homes.account_changed(account.name)
 
@@ -428,7 +432,11 @@ class JetStream:
         account.create_service = self.create_service
         self.accounts[name] = account
         self._dispatchers[name] = Dispatcher(
-            account, advisories, strict=self._strict, is_addressed=partial(self._is_addressed, name)
+            account,
+            advisories,
+            self.entry,
+            strict=self._strict,
+            is_addressed=partial(self._is_addressed, name),
         )
         if self.cluster is not None:
             self.cluster.homes.account_changed(name)
@@ -439,7 +447,7 @@ class JetStream:
 
         :param most: the maximum bytes of all streams, by storage.
         """
-        self._server_limits = limits
+        self._server_limits, self.entry.admission.limits = limits, limits.queue_limits
         self.usage.most = dict(most)
         for account in self.accounts.values():
             account.server_limits = limits
@@ -569,8 +577,9 @@ class JetStream:
             )
 
     def _unsubscribe(self) -> None:
-        for dispatcher in self._dispatchers.values():
+        for name, dispatcher in self._dispatchers.items():
             dispatcher.close()
+            self.entry.withdraw(name, errors.CLUSTER_NOT_AVAIL)
 
     def _leave(self) -> None:
         self._unsubscribe()

@@ -13,7 +13,7 @@ from twisted.logger import Logger
 from pubsub.config.feature_flags import effective
 from pubsub.errors import ConfigError
 from pubsub.jetstream.catalog.snapshot import has_been_member
-from pubsub.jetstream.limits import ServerLimits
+from pubsub.jetstream.limits import QUEUE_LIMIT, ServerLimits
 from pubsub.jetstream.other_stores import has_store, other_stores
 from pubsub.jetstream.service import JetStream
 from pubsub.jetstream.store.files.disk import Disk
@@ -351,6 +351,7 @@ def server_limits(
     :param flags: the configured feature flags.
     """
     known = effective(flags)
+    changes = max(options.request_queue_limit, 0) or QUEUE_LIMIT
     return ServerLimits(
         options.max_ack_pending,
         options.max_request_batch,
@@ -365,6 +366,7 @@ def server_limits(
         known["js_api_reply_v2"],
         max(options.max_buffered_size, 0) or ServerLimits.max_buffered_size,
         options.max_consumers_per_user,
+        (changes, max(options.info_queue_limit, 0) or changes),
     )
 
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import Final
 
-__all__ = ["LEVEL", "LEVEL_1", "LEVEL_2", "LEVEL_3", "LEVEL_4"]
+__all__ = ["LEVEL", "LEVEL_1", "LEVEL_2", "LEVEL_3", "LEVEL_4", "LEVEL_5"]
 
 #: The releases that announce no level.
 LEVEL_1: Final = 1
@@ -33,5 +33,7 @@ LEVEL_3: Final = 3
 #: MQTT sessions keep their channels when the session store changes its leader.
 #: They reserve the message ids of QoS 2, and clean members of shared subscriptions have records.
 LEVEL_4: Final = 4
+#: Each server reports the end of an API request to the server that has admitted it.
+LEVEL_5: Final = 5
 #: That of this release.
-LEVEL: Final = LEVEL_4
+LEVEL: Final = LEVEL_5

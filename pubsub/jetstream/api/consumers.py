@@ -335,7 +335,7 @@ ROWS = (
     Row("CONSUMER.NAMES.*", "consumer_names", _names, Body.OPTIONAL, _NO_LIST),
     Row("CONSUMER.LIST.*", "consumer_list", _list, Body.OPTIONAL, _NO_LIST),
     Row("CONSUMER.INFO.*.*", "consumer_info", _info, Body.NONE),
-    Row("CONSUMER.DELETE.*.*", "consumer_delete", _delete, Body.NONE),
+    Row("CONSUMER.DELETE.*.*", "consumer_delete", _delete, Body.NONE, is_urgent=True),
     Row("CONSUMER.PAUSE.*.*", "consumer_pause", _pause, Body.OPTIONAL, _NOT_PAUSED),
     Row("CONSUMER.UNPIN.*.*", "consumer_unpin", _unpin),
     Row("CONSUMER.RESET.*.*", "consumer_reset", _reset, Body.OPTIONAL, {"reset_seq": 0}),

@@ -16,24 +16,24 @@ from pubsub.gojson import InvalidJson, go_json, omit_empty
 from pubsub.grants.labels import LABELLED, original_subject
 from pubsub.grants.rights import NotGranted
 from pubsub.jetstream import errors
+from pubsub.jetstream.advisories import describe_client
 from pubsub.jetstream.api import account as account_api
 from pubsub.jetstream.api import backups, cluster, consumers, streams
+from pubsub.jetstream.api.admission import BURST
+from pubsub.jetstream.api.entry import ApiEntry, EnteredRequest, refusal, send_answer
 from pubsub.jetstream.api.labelled import RELAY, find_relay, report, restrict
 from pubsub.jetstream.api.requests import ApiRequest, Body, EncodedAnswer, Row
-from pubsub.jetstream.api.shedding import Shedding
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.service_rules import announce_change
-from pubsub.jetstream.status import status
 from pubsub.jetstream.streams.work import StreamWork
 from pubsub.steps import NOTICEABLE, report_operation, result_of
 from pubsub.store_interfaces import StoreFailed
 from pubsub.values.jetstream import API_SUBJECTS
 
 if TYPE_CHECKING:
-    from pubsub.interfaces import IInternalClient, InternalMessage
+    from pubsub.interfaces import IInternalClient, ILinkHandler, InternalMessage
     from pubsub.jetstream.interfaces import IAdvisories
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
-    from pubsub.router_interfaces import IOutlet
     from pubsub.steps import Steps
 
 __all__ = ["PREFIX", "ROWS", "Dispatcher", "Refusals", "audit", "find_row"]
@@ -84,17 +84,8 @@ def find_row(subject: bytes) -> tuple[Row, Sequence[str]] | None:
 _CHANGE_SUBJECTS = frozenset({"stream_create", "stream_update", "stream_delete"})
 
 
-def _refusal(row: Row, error: ApiError) -> bytes:
-    """The answer to a request that is refused."""
-    return go_json({"type": row.full_type, "error": error.to_json(), **row.always})
-
-
-def _reply(outlet: IOutlet, row: Row, reply: bytes, answer: bytes, headers: bytes = b"") -> None:
-    """Publish an answer. For a relayed message it is an error, which the client would take for a
-    stored message; it gets "no responders", as other users do without a stream or consumer."""
-    if row.type == RELAY:
-        answer, headers = b"", status(503, "")
-    outlet.publish(reply, answer, headers=headers)
+def _refuse_late(request: ApiRequest) -> Any:
+    raise ApiError(errors.STREAM_TOO_MANY_REQUESTS)
 
 
 def audit(
@@ -145,8 +136,8 @@ class Refusals:
             return
         if not self._is_addressed(message.subject):
             return
-        answer = _refusal(found[0], ApiError(errors.NOT_ENABLED_FOR_ACCOUNT))
-        _reply(self._client, found[0], message.reply, answer)
+        answer = refusal(found[0], ApiError(errors.NOT_ENABLED_FOR_ACCOUNT))
+        send_answer(self._client, found[0], message.reply, answer)
         self._refused(message, answer)
 
     def close(self) -> None:
@@ -167,6 +158,7 @@ class Dispatcher:
         self,
         account: JetStreamAccount,
         advisories: IAdvisories,
+        entry: ApiEntry,
         *,
         strict: bool = True,
         is_addressed: Callable[[bytes], bool] = bool,
@@ -177,7 +169,7 @@ class Dispatcher:
         self._strict = strict
         #: the requests that are not about an existing stream
         self._work = StreamWork(account.slices)
-        self._shedding = Shedding()
+        self._entry = entry
         #: the requests without an answer
         self._open: dict[ApiRequest, InternalMessage] = {}
         self._sids = [
@@ -200,24 +192,51 @@ class Dispatcher:
         for request, message in self._open.items():
             # in a cluster, other servers may complete it
             if message.reply and not (request.passage is not None and request.has_begun):
-                answer = _refusal(request.row, ApiError(problem))
-                _reply(request.outlet, request.row, message.reply, answer)
+                answer = refusal(request.row, ApiError(problem))
+                send_answer(request.outlet, request.row, message.reply, answer)
+            request.ended()
         self._open.clear()
 
     def received(self, message: InternalMessage) -> None:
-        """Answer a request."""
-        found = find_row(message.subject)
+        """Submit a request to admission control, unless another server has to."""
+        account, found = self.account, find_row(message.subject)
         if found is None:
             return
         row, names = found
+        stream = names[0] if names else ""
         try:
-            if not self.account.homes.route(names[0] if names else "", message, self._is_addressed):
+            if not account.homes.route(stream, message, self._is_addressed):
                 return
         except ApiError as error:
             if message.reply:
-                _reply(self.account.client, row, message.reply, _refusal(row, error))
+                send_answer(account.client, row, message.reply, refusal(row, error))
             return
-        self.answer(ApiRequest(row, self.account, names, message))
+        name, requester = account.name, account.requester()
+        describe = partial(describe_client, requester, message.headers, name, account.server_name)
+        begin = partial(self._begin, names, message, requester, account.streams.get(stream))
+        self._entry.admission.submit(
+            EnteredRequest(name, stream, row, message, requester, account.client, describe, begin)
+        )
+
+    def _begin(
+        self,
+        names: Sequence[str],
+        message: InternalMessage,
+        requester: ILinkHandler | None,
+        hosted: object,
+        ticket: EnteredRequest,
+    ) -> None:
+        """Answer a request that is admitted.
+
+        :param hosted: its stream when it arrived.
+        """
+        request = ApiRequest(ticket.row, self.account, names, message)
+        request.requester, request.ended = requester, partial(self._entry.admission.end, ticket)
+        is_late = request.began - ticket.arrived >= BURST and ticket.row.is_destructive
+        if is_late and hosted and self.account.streams.get(ticket.stream, hosted) is not hosted:
+            # Its client may have timed out, and created this stream over another connection.
+            request.row = ticket.row._replace(answer=_refuse_late)
+        self.answer(request)
 
     def answer(self, request: ApiRequest) -> None:
         """Answer a request that is this server's."""
@@ -238,8 +257,6 @@ class Dispatcher:
         if request.message.subject.startswith(LABELLED):
             restrict(request)
         request.check()
-        if row.type == "consumer_create" and (message := self._open.get(request)) is not None:
-            self._shedding.check(request, message.reply, message.payload)
         if known is not None:
             request.commits_before = known.stream.context.commits.begun
             if known.stream.context.replication is not None:
@@ -327,7 +344,8 @@ class Dispatcher:
         self, fields: dict[str, Any] | EncodedAnswer | None, request: ApiRequest
     ) -> Deferred[None] | None:
         if fields is None:
-            self._open.pop(request, None)
+            if self._open.pop(request, None):
+                request.ended()
             return None
         if isinstance(fields, EncodedAnswer):
             answer = fields.text
@@ -354,19 +372,20 @@ class Dispatcher:
         if not isinstance(error, StoreFailed):
             raise error
         self.account.refused += 1
-        self._send_answer(request, _refusal(request.row, errors.not_stored(error)))
+        self._send_answer(request, refusal(request.row, errors.not_stored(error)))
 
     def _send_answer(
         self, request: ApiRequest, answer: bytes, headers: bytes = b"", *, audited: bool = True
     ) -> None:
         message = request.message
-        self._open.pop(request, None)
+        if self._open.pop(request, None):
+            request.ended()
         self.account.requests += audited
         if (seconds := self.account.clock.seconds() - request.began) >= NOTICEABLE:
             subject = message.subject.decode(errors="replace")
             report_operation("JetStream request", seconds, subject=subject)
         if message.reply:
-            _reply(request.outlet, request.row, message.reply, answer, headers)
+            send_answer(request.outlet, request.row, message.reply, answer, headers)
         if audited:
             server = self.account.server_name
             audit(self._advisories, server, request.describe_requester, message, answer)

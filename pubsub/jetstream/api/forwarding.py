@@ -10,24 +10,32 @@ that the router brings in the client's account, and a request waits until its co
 
 A hub sends a request to each server of a cluster of leaf nodes, so it enters several times. These
 servers all pass it to the same one, which drops the duplicates.
+
+The server that has admitted a request keeps a place for it, until the server at which it ends
+reports that. An earlier release reports nothing, so passing a request to one ends it.
 """
 
 from __future__ import annotations
 
 import json
-from collections import Counter, OrderedDict, deque
+from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable
+from itertools import count
 from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
+from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.interfaces import InternalMessage
 from pubsub.jetstream.lifecycle.interfaces import Passage
+from pubsub.values.levels import LEVEL_5
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
     from pubsub.interfaces import IInternalClient
+    from pubsub.jetstream.api.entry import EnteredRequest
+    from pubsub.jetstream.replicas.assignments import Assignments
 
 __all__ = ["Forwarding"]
 
@@ -37,8 +45,13 @@ _COPY = 0.25
 _LATE_COPY = 1.75
 #: Seconds between two looks for the subscription to an answer.
 _GLANCE = 0.002
-#: A copy is remembered until so many others have come, or twice as many.
-_COPIES = 8192
+#: A copy is remembered until so many others have come, or twice as many. Its request may wait in
+#: a full queue meanwhile.
+_COPIES = 32768
+#: Seconds after which a report counts as lost: as long as a client waits.
+_REPORT_TIMEOUT = 5.0
+#: Seconds between two checks for lost reports.
+_CHECK_INTERVAL = 0.25
 #: Seconds for which duplicates of a hub's request are expected: as long as its client waits.
 _DUPLICATES = 5.0
 
@@ -52,7 +65,7 @@ class Forwarding:
 
     :param client: a client of the system account.
     :param prefix: returns that of the subject of a server, whose key follows it.
-    :param server: the key of this server.
+    :param release: frees the place of a request that this server has admitted.
     :param arrived: called with each request that is this server's now, in their order.
     :param lacks_interest: whether an account that is served here has no subscription to a subject.
     """
@@ -64,7 +77,8 @@ class Forwarding:
         client: IInternalClient,
         clock: IReactorTime,
         prefix: Callable[[int], bytes],
-        server: int,
+        homes: Assignments,
+        release: Callable[[EnteredRequest], object],
         arrived: Callable[[Passage], object],
         lacks_interest: Callable[[str, bytes], bool] = lambda account, subject: False,
     ) -> None:
@@ -80,7 +94,21 @@ class Forwarding:
         self._timers: dict[str, IDelayedCall] = {}
         #: by the hash of a hub's request: its time, and how often it has entered at each server
         self._from_hubs: OrderedDict[int, tuple[float, Counter[int]]] = OrderedDict()
-        client.subscribe(b"%b.%d" % (prefix(server), server), self._received)
+        self._homes, self._meta, self._free = homes, homes.meta, release
+        #: By their numbers, the requests from here that were passed on: to whom, and when.
+        self._away: dict[int, tuple[EnteredRequest, int, float]] = {}
+        self._check: IDelayedCall | None = None
+        self._numbers = count(1)
+        #: By server, the numbers of its requests that have ended here in this turn.
+        self._ended: defaultdict[int, list[int]] = defaultdict(list)
+        self._reporting = EndOfTurnCall(clock, self._report)
+        #: Below cluster level 5, the servers that are known to send reports.
+        self._reporters: set[int] = set()
+        client.subscribe(self._subject(homes.meta.server), self._received)
+        client.subscribe(self._subject(homes.meta.server) + b".ENDED", self._reported)
+
+    def _subject(self, server: int) -> bytes:
+        return b"%b.%d" % (self._prefix(server), server)
 
     @property
     def is_idle(self) -> bool:
@@ -90,20 +118,72 @@ class Forwarding:
     def send(self, passage: Passage, server: int) -> bool:
         """Pass a request on; return False if this server still has it, as there is no route."""
         *parts, _ = message = passage.message
+        ticket, now = passage.ticket, self._clock.seconds()
+        receipt = passage.receipt if ticket is None else (self._meta.server, next(self._numbers))
         head = [
             passage.account,
             passage.client,
             passage.cluster,
-            passage.deadline - self._clock.seconds(),
+            passage.deadline - now,
             passage.is_imported,
             passage.hops + 1,
             [*map(len, parts)],
             passage.failed,
             passage.from_hub_at,
             passage.incarnation,
+            passage.is_admitted,
+            *receipt,
         ]
         payload = b"".join([json.dumps(head).encode(), b"\n", *message])
-        return bool(self._client.publish(b"%b.%d" % (self._prefix(server), server), payload))
+        if not self._client.publish(self._subject(server), payload):
+            return False
+        if self._meta.level < LEVEL_5 and server not in self._reporters:
+            self.end(passage)
+        elif ticket is not None:
+            self._away[receipt[1]] = ticket, server, now
+            self._check = self._check or self._clock.callLater(_CHECK_INTERVAL, self._release_lost)
+        return True
+
+    def end(self, passage: Passage) -> None:
+        """Free the place of a request, wherever it was admitted."""
+        server, number = passage.receipt
+        if passage.ticket is not None:
+            self._free(passage.ticket)
+        elif server:
+            self._ended[server].append(number)
+            self._reporting.plan()
+
+    def _report(self) -> None:
+        while self._ended:
+            server, numbers = self._ended.popitem()
+            report = b" ".join(b"%d" % each for each in (self._meta.server, *numbers))
+            self._client.publish(self._subject(server) + b".ENDED", report)
+
+    def _reported(self, report: InternalMessage) -> None:
+        try:
+            server, *numbers = map(int, report.payload.split())
+        except ValueError:
+            self._log.warn("Another server has sent a report that is unreadable")
+            return
+        self._reporters.add(server)
+        for number in numbers:
+            if away := self._away.pop(number, None):
+                self._free(away[0])
+
+    def _release_lost(self) -> None:
+        """The requests at a server that has failed must not delay those for its successor."""
+        oldest = self._clock.seconds() - _REPORT_TIMEOUT
+        for number, (ticket, server, sent) in [*self._away.items()]:
+            replica = self._homes.replica(ticket.account, ticket.stream)
+            is_deposed = replica is not None and replica.leader not in (0, server)
+            if sent <= oldest or is_deposed or not self._meta.is_online(server):
+                del self._away[number]
+                self._free(ticket)
+                # It may have been rolled back.
+                self._reporters.discard(server)
+        self._check = None
+        if self._away:
+            self._check = self._clock.callLater(_CHECK_INTERVAL, self._release_lost)
 
     def _received(self, carrier: InternalMessage) -> None:
         head, _, rest = carrier.payload.partition(b"\n")
@@ -118,7 +198,9 @@ class Forwarding:
             passage = Passage(str(account), message, describe, cluster, now + left, is_imported)
             passage.hops, passage.failed = int(hops), [*map(int, failed)]
             # Earlier releases send fewer fields.
-            passage.from_hub_at, passage.incarnation = map(int, [*more, 0, 0][:2])
+            hub, incarnation, is_admitted, entry, number = map(int, [*more, 0, 0, 0, 0, 0][:5])
+            passage.from_hub_at, passage.incarnation = hub, incarnation
+            passage.is_admitted, passage.receipt = bool(is_admitted), (entry, number)
         except (ValueError, TypeError, RecursionError):
             self._log.warn("Another server has passed on a request that is unreadable")
             return
@@ -179,6 +261,10 @@ class Forwarding:
 
     def close(self) -> None:
         """Drop the requests that wait."""
+        self._reporting.cancel()
+        if self._check is not None:
+            self._check.cancel()
+            self._check = None
         self._early.clear()
         for account in [*self._timers]:
             self._release(account)

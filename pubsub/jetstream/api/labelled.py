@@ -70,7 +70,8 @@ def find_relay(subject: bytes) -> tuple[Row, Sequence[str]] | None:
     """Return the row and the names for the original subject of a message that is relayed."""
     rule, stream, consumer, _ = classify(subject)
     names = stream.decode(errors="replace"), consumer.decode(errors="replace")
-    return (_ROW, names) if rule in RELAYED else None
+    row = _ACK_ROW if rule in (Rule.ACK, Rule.FLOW_CONTROL) else _ROW
+    return (row, names) if rule in RELAYED else None
 
 
 def _relay(request: ApiRequest, has_waited: bool = False) -> Steps[Any]:
@@ -137,3 +138,4 @@ def _to_consumer(
 
 
 _ROW = Row("", RELAY, _relay)
+_ACK_ROW = _ROW._replace(is_urgent=True)

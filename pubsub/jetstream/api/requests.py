@@ -29,7 +29,7 @@ from pubsub.wire.long_json import LONG, InvalidSyntax, decode_long, release
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
-    from pubsub.interfaces import InternalMessage
+    from pubsub.interfaces import ILinkHandler, InternalMessage
     from pubsub.jetstream.api.restriction import RequestRestriction
     from pubsub.jetstream.consumers.consumer import Consumer
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
@@ -102,11 +102,18 @@ class Row(NamedTuple):
     #: The subject names the account before the stream, and the system account may send it, too.
     #: The stream is the first of the request's names all the same.
     names_account: bool = False
+    #: It frees resources, so it goes first under overload.
+    is_urgent: bool = False
 
     @property
     def is_reading(self) -> bool:
         """Whether the request changes nothing, so that it may be repeated."""
         return self.type.endswith(("_info", "_names", "_list", "_get"))
+
+    @property
+    def is_destructive(self) -> bool:
+        """Whether the request could harm a stream that is newer than it."""
+        return not (self.is_reading or self.type.endswith("_create"))
 
     @property
     def full_type(self) -> str:
@@ -127,6 +134,8 @@ class ApiRequest:
     """
 
     restriction: RequestRestriction | None = None
+    #: Frees its place in flight, when it has its answer or will get none.
+    ended: Callable[[], object]
 
     def __init__(
         self, row: Row, account: JetStreamAccount, names: Sequence[str], message: InternalMessage
@@ -135,7 +144,7 @@ class ApiRequest:
         self.names = names
         self.message, self.headers, self.payload = message, message.headers, message.payload
         self.answer_headers = self.error_headers = b""
-        self.requester = account.requester()
+        self.requester: ILinkHandler | None = None
         self.passage: Passage | None = None
         self.outlet: IOutlet = account.client
         #: whether the request has changed subscriptions to which the client will send

@@ -20,7 +20,7 @@ cluster for it. A request that is held too long gets no answer, as in nats-serve
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Hashable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
@@ -34,6 +34,7 @@ from pubsub.interfaces import PeerKind
 from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import describe_client
 from pubsub.jetstream.api.dispatcher import find_row
+from pubsub.jetstream.api.entry import ApiEntry, EnteredRequest
 from pubsub.jetstream.api.forwarding import Forwarding
 from pubsub.jetstream.api.requests import NO_PAGE, ApiRequest
 from pubsub.jetstream.api.streams import with_versions
@@ -142,7 +143,9 @@ class RequestRouter:
         fetch: Callable[[str], object],
         is_addressed: Callable[[object], bool],
         announced: Callable[[str, object], Deferred[Any]],
+        entry: ApiEntry,
     ) -> None:
+        self._admission = admission = entry.admission
         self.announced = announced
         self._server = server
         self._clock = server.clock
@@ -161,7 +164,7 @@ class RequestRouter:
         self._subscribers = Subscribers(server.router, server.clock)
         self._client = client = server.internal_client(server.system_account)
         self._forwarding = Forwarding(
-            client, self._clock, prefix, self._meta.server, self.route, self._lacks_interest
+            client, self._clock, prefix, homes, admission.end, self.route, self._lacks_interest
         )
         self._queue = prefix(self._meta.server)
         self._sids: list[bytes] = []
@@ -181,7 +184,7 @@ class RequestRouter:
     @property
     def is_idle(self) -> bool:
         """Whether this server has no request."""
-        is_routed = not self._held and self._forwarding.is_idle
+        is_routed = not self._held and self._forwarding.is_idle and not self._admission.waiting
         return is_routed and all(each.is_idle for each in self._dispatchers.values())
 
     # where requests begin
@@ -198,7 +201,7 @@ class RequestRouter:
             deadline = self._clock.seconds() + _PATIENCE
             passage = Passage(account, message, client, self._meta.cluster, deadline)
             if not self._passes_for_hub(passage, getattr(requester, "link", None)):
-                self.route(passage)
+                self.route(passage, requester)
 
     def _passes_for_hub(self, passage: Passage, link: ILink | None) -> bool:
         """Pass a request from a hub to the server that drops duplicates, unless that is this."""
@@ -228,7 +231,9 @@ class RequestRouter:
         if self._is_addressed(requester):
             shown = {name: value for name, value in client.items() if name not in ("jwt", "alts")}
             deadline = self._clock.seconds() + _PATIENCE
-            self.route(Passage(account, message, shown.copy, cluster, deadline, is_imported=True))
+            passage = Passage(account, message, shown.copy, cluster, deadline, is_imported=True)
+            # The import has replaced the client's inbox.
+            self.route(passage, (str(client.get("server")), str(client.get("id"))))
 
     def _of_operator(self, message: InternalMessage, requester: ILinkHandler | None) -> None:
         """Take a request of the system account itself, if it names the account of its stream."""
@@ -239,7 +244,10 @@ class RequestRouter:
         if account in self._dispatchers or account in self._meta.catalog.accounts:
             client = describe_client(requester, b"", server.system_account, server.server_name)
             deadline = self._clock.seconds() + _PATIENCE
-            self.route(Passage(account, message, client.copy, "", deadline, is_imported=True))
+            passage = Passage(account, message, client.copy, "", deadline, is_imported=True)
+            # An operator may have to act just when an account is overloaded.
+            passage.is_admitted = True
+            self.route(passage)
         elif message.reply:
             is_known = server.accounts.find(account) is not None
             error = ApiError(errors.STREAM_NOT_FOUND if is_known else errors.NO_ACCOUNT)
@@ -265,8 +273,8 @@ class RequestRouter:
 
     # holding
 
-    def route(self, passage: Passage) -> None:
-        """Find the server for a request that this one has."""
+    def route(self, passage: Passage, sender: Hashable = None) -> None:
+        """Find the server for a request that this one has, once it is admitted."""
         found = find_row(passage.message.subject)
         if found is None or self._is_closed:
             return
@@ -275,11 +283,34 @@ class RequestRouter:
             return
         key = passage.account, found[1][0] if found[1] else ""
         passage.incarnation = passage.incarnation or self.homes.incarnation(*key)
-        if key in self._held or not self._try(passage):
+        if passage.is_admitted:
+            self._proceed(key, passage)
+            return
+        dispatcher = None if passage.is_imported else self._dispatchers.get(passage.account)
+        outlet = self._client if dispatcher is None else dispatcher.account.client
+        message, describe = passage.message, passage.describe_client
+        if dispatcher is None and not passage.is_imported:
+            # A refusal would go to the wrong account.
+            message = message._replace(reply=b"")
+        begin = partial(self._begin, passage)
+        self._admission.submit(
+            EnteredRequest(*key, found[0], message, sender, outlet, describe, begin)
+        )
+
+    def _begin(self, passage: Passage, ticket: EnteredRequest) -> None:
+        passage.is_admitted, passage.ticket = True, ticket
+        if not ticket.row.is_destructive:
+            # A long burst drains, so the time in the queue does not count where that is safe.
+            passage.deadline += self._clock.seconds() - ticket.arrived
+        self._proceed((ticket.account, ticket.stream), passage)
+
+    def _proceed(self, key: tuple[str, str], passage: Passage) -> None:
+        if self._is_closed or key in self._held or not self._try(passage):
             self._hold(key, passage)
 
     def _drop(self, passage: Passage, reason: str) -> bool:
         """Log a request that gets no answer; return true."""
+        self._forwarding.end(passage)
         if not self._is_closed and self._drops.admits(passage.account):
             self._log.warn(
                 "JetStream request {subject!r} of account {account} gets no response: {reason}",
@@ -341,10 +372,9 @@ class RequestRouter:
     def is_obsolete(self, passage: Passage, row: Row, name: str) -> bool:
         """Whether a request would change a stream that its client may have created after its
         timeout."""
-        if self._clock.seconds() <= passage.deadline or row.is_reading:
+        if self._clock.seconds() <= passage.deadline or not row.is_destructive:
             return False
-        is_new = self.homes.incarnation(passage.account, name) not in (0, passage.incarnation)
-        return is_new and not row.type.endswith("_create")
+        return self.homes.incarnation(passage.account, name) not in (0, passage.incarnation)
 
     def _try(self, passage: Passage, *, was_held: bool = False) -> bool:
         """Answer a request, pass it on or drop it; return False to hold it."""
@@ -381,6 +411,7 @@ class RequestRouter:
             row = row._replace(answer=verdict)
         request = _RoutedRequest(row, dispatcher.account, found[1], passage.message)
         request.router, request.passage, passage.refreshes = self, passage, request.refreshes
+        request.ended = partial(self._forwarding.end, passage)
         if passage.is_imported:
             request.outlet = self._client
         dispatcher.answer(request)

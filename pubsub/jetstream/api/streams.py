@@ -176,6 +176,7 @@ def _created(hosted: HostedStream, request: ApiRequest, did_create: bool = True)
 def _update(request: ApiRequest) -> Steps[Any]:
     config, pedantic = yield from _read_config(request)
     account, name = request.account, request.names[0]
+    before = known.stream.config if (known := account.streams.get(name)) else None
     hosted = request.hosted = yield from update_stream(
         account, name, config, pedantic=pedantic, since=request.refreshes
     )
@@ -186,6 +187,9 @@ def _update(request: ApiRequest) -> Steps[Any]:
     if account.cluster is None:
         return answer
     answer.pop("domain", None)
+    if hosted.stream.config is before:
+        # Nothing has changed, so later requests need not wait for its confirmation.
+        return answer
     # the answer must not depend on the stream any more: that may move while its replicas join
     yield from awaited(hosted.stream.context.commits.outcome(request.commits_before))
     request.hosted = None

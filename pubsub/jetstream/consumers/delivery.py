@@ -185,9 +185,12 @@ class Sender:
         is_counted = cursor.counted >= max(self._stream.visible, cursor.horizon)
         return is_counted and self.push is None and self.keys is None and not self.pulls
 
-    def wait_for_answer(self) -> None:
+    def wait_for_answer(self, *, is_new: bool = False) -> None:
         """Deliver nothing until the current request about the stream has its answer. So the client
-        gets the answer before the effects of its request, which are durable by then."""
+        gets the answer before the effects of its request, which are durable by then.
+
+        :param is_new: do not wait for later requests, during which its client would give up.
+        """
 
         def answered() -> None:
             self.unanswered -= 1
@@ -199,7 +202,8 @@ class Sender:
 
         self.unanswered += 1
         # this work follows the request, whose answer waits for the commit by then
-        self._stream.work.run(self._stream.commits.after, answered, refused)
+        work, commits = self._stream.work, self._stream.commits
+        (work.run_next if is_new else work.run)(lambda: commits.after(answered, refused))
 
     def deliver(self) -> bool:
         """Deliver what can be delivered in this turn; return whether to be called again soon."""

@@ -247,7 +247,7 @@ class AccountConsumers:
         else:
             kept = self._in_memory()
         consumer = self._host(hosted, name, record, kept, cursor, Progress(kept, cursor.first))
-        consumer.sender.wait_for_answer()
+        consumer.sender.wait_for_answer(is_new=True)
         is_announced = wanted_replicas(config, stream.config) > 1 and not config.direct
         if stream.replication is not None and is_announced:
             stream.commits.after(partial(stream.replication.consumer_added, name))

@@ -55,6 +55,12 @@ class Passage:
     refreshes: int | None = None
     #: that of its stream when it arrived at the first server that knew one; else 0
     incarnation: int = 0
+    #: Whether it has passed admission control, at this server or an earlier one.
+    is_admitted: bool = False
+    #: Its place in flight, while it is at the server that has admitted it.
+    ticket: Any = None
+    #: After that, the key of that server and its number for the request; zeros if none waits.
+    receipt: tuple[int, int] = (0, 0)
 
     @cached_property
     def client(self) -> Mapping[str, Any]:

@@ -111,6 +111,11 @@ def update_stream(
     _check_limits(account, config)
     hosted.check_consumers(config)
     record = b"".join((yield from go_json_pieces(config.to_json())))
+    if record == hosted.stream.store.config:
+        # Frameworks send such an update at each start. It still ends the backoff of sources.
+        yield from hosted.listen()
+        account.advise("UPDATED", "modify", config.name)
+        return hosted
     new = yield from difference(config.subjects, before.subjects)
     gone = yield from difference(before.subjects, config.subjects)
     yield

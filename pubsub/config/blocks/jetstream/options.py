@@ -84,3 +84,6 @@ class JetStreamOptions:
     balance_leaders: bool = True
     #: own consumers of a user with grants on one stream; 0 or less for any number
     max_consumers_per_user: int = 100
+    #: API requests of an account that may wait, and reading ones; 0 or less for the defaults
+    request_queue_limit: int = 0
+    info_queue_limit: int = 0

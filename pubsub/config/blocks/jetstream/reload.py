@@ -24,6 +24,8 @@ LIMITS = frozenset(
         "duplicate_window",
         "default_max_consumers",
         "max_consumers_per_user",
+        "request_queue_limit",
+        "info_queue_limit",
         "max_batch_inflight_per_stream",
         "max_batch_inflight_total",
         "max_batch_size",

@@ -14,8 +14,6 @@ _MISSING = "TPM key storage"
 #: reading from publishers instead of queueing, and replicates in another way.
 WITHOUT_EFFECT = (
     "max_buffered_msgs",
-    "request_queue_limit",
-    "info_queue_limit",
     "max_concurrent_io",
     "max_outstanding_catchup",
     "meta_compact",
@@ -117,8 +115,10 @@ ROWS = (
             "messages; also the total buffered during leader handovers",
             default=128 * 1024 * 1024),
     _stream("max_buffered_msgs", K.INTEGER, _TUNING),
-    _stream("request_queue_limit", K.INTEGER, _TUNING),
-    _stream("info_queue_limit", K.INTEGER, _TUNING),
+    _stream("request_queue_limit", K.INTEGER,
+            "API requests of one account that may wait, other than reading ones; by default 10000"),
+    _stream("info_queue_limit", K.INTEGER,
+            "The same for infos, lists and gets; by default request_queue_limit"),
     _stream("max_concurrent_io", K.INTEGER, _TUNING),
     _stream("meta_compact", K.INTEGER, _TUNING),
     _stream("meta_compact_size", K.SIZE, _TUNING),

@@ -186,7 +186,7 @@ def test_only_a_server_without_its_own_jetstream_may_extend_that_of_its_hub() ->
         ("jetstream { %s }", "meta_compact_size: 8MB"),
         ("jetstream { %s }", "meta_compact_sync: true"),
         ("accounts { A { jetstream { %s } } }", "cluster_traffic: owner"),
-        ("jetstream { %s }", "request_queue_limit: 5"),
+        ("jetstream { %s }", "max_buffered_msgs: 5"),
         ("mqtt { %s }", "consumer_replicas: 1"),
         ("%s", "prof_block_rate: 1"),
     ],

@@ -1,0 +1,171 @@
+"""Puts the API requests that enter at this server through admission control, and tells clients and
+operators of its refusals."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Mapping
+from dataclasses import dataclass
+from math import inf
+from typing import TYPE_CHECKING, Any
+
+from twisted.logger import Logger
+
+from pubsub.gojson import go_json
+from pubsub.health import API_OVERLOADED
+from pubsub.interfaces import PeerKind
+from pubsub.jetstream import errors
+from pubsub.jetstream.api.admission import RequestAdmission, RequestTicket
+from pubsub.jetstream.api.labelled import RELAY
+from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.status import status
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IReactorTime
+
+    from pubsub.health import HealthProblem
+    from pubsub.interfaces import InternalMessage
+    from pubsub.jetstream.api.requests import Row
+    from pubsub.router_interfaces import IOutlet
+
+__all__ = ["ApiEntry", "EnteredRequest", "refusal", "send_answer"]
+
+#: About the bytes of the objects of a waiting request.
+_OVERHEAD = 1024
+#: Seconds between two log lines about one account, and for which ``/healthz`` shows a refusal.
+_LOG_INTERVAL, _WARNING_DURATION = 10.0, 30.0
+#: Characters of a name in a warning.
+_MAX_NAME_LENGTH = 100
+_SINGLE_SENDERS = (PeerKind.CLIENT, PeerKind.INTERNAL)
+
+
+def refusal(row: Row, error: ApiError) -> bytes:
+    """The answer to a request that is refused."""
+    return go_json({"type": row.full_type, "error": error.to_json(), **row.always})
+
+
+def send_answer(
+    outlet: IOutlet, row: Row, reply: bytes, answer: bytes, headers: bytes = b""
+) -> None:
+    """Publish an answer. For a relayed message it is an error, which the client would take for a
+    stored message; it gets "no responders", as other users do without a stream or consumer."""
+    if row.type == RELAY:
+        answer, headers = b"", status(503, "")
+    outlet.publish(reply, answer, headers=headers)
+
+
+class EnteredRequest(RequestTicket):
+    """A request that is not decoded yet.
+
+    :param requester: the handler of the link that has delivered it.
+    :param outlet: publishes a refusal.
+    :param describe: returns nats-server's ``ClientInfo`` of the client.
+    :param begin: starts the work.
+    """
+
+    __slots__ = ("begin", "describe", "outlet", "reply", "row")
+
+    def __init__(
+        self,
+        account: str,
+        stream: str,
+        row: Row,
+        message: InternalMessage,
+        requester: Hashable,
+        outlet: IOutlet,
+        describe: Callable[[], Mapping[str, Any]],
+        begin: Callable[[EnteredRequest], object],
+    ) -> None:
+        link = getattr(requester, "link", None)
+        if link is None or link.kind not in _SINGLE_SENDERS:
+            # The clients behind another server differ in the prefixes of their inboxes.
+            requester = requester, message.reply.rpartition(b".")[0]
+        size = _OVERHEAD + sum(map(len, message))
+        super().__init__(account, stream, requester, size, row.is_reading, row.is_urgent)
+        self.row, self.reply, self.outlet = row, message.reply, outlet
+        self.describe, self.begin = describe, begin
+
+
+@dataclass
+class _Overload:
+    """The recent refusals in one account."""
+
+    count: int = 0
+    last_refused: float = -inf
+    last_logged: float = -inf
+    cause: str = ""
+
+    def text(self, account: str) -> str:
+        return (
+            f"the JetStream API of account {account!r} is overloaded: {self.count} requests were"
+            f" refused; {self.cause}"
+        )
+
+
+class ApiEntry:
+    """The entry of all accounts.
+
+    :param limits: see :class:`~pubsub.jetstream.api.admission.RequestAdmission`.
+    """
+
+    _log = Logger()
+
+    def __init__(self, clock: IReactorTime, limits: tuple[int, int]) -> None:
+        self._clock = clock
+        self.admission = RequestAdmission(clock, self._begin, self._refuse, limits)
+        self._overloads: dict[str, _Overload] = {}
+        #: The answers by the type of request, since a refusal has to be cheap.
+        self._answers: dict[str, bytes] = {}
+
+    def withdraw(self, account: str, problem: errors.Problem) -> None:
+        """Refuse the waiting requests of an account whose JetStream stops."""
+        for each in self.admission.withdraw(account):
+            if each.reply:
+                send_answer(each.outlet, each.row, each.reply, refusal(each.row, ApiError(problem)))
+
+    def problems(self) -> list[HealthProblem]:
+        """Return a warning for each account with a recent refusal."""
+        oldest = self._clock.seconds() - _WARNING_DURATION
+        self._overloads = {k: v for k, v in self._overloads.items() if v.last_refused > oldest}
+        return [API_OVERLOADED.problem(v.text(k), k) for k, v in self._overloads.items()]
+
+    def _begin(self, request: EnteredRequest) -> None:
+        # The work refers to its ticket, and a cycle would wait for the garbage collector.
+        begin = request.begin
+        del request.begin, request.describe
+        try:
+            begin(request)
+        except Exception:  # noqa: BLE001  the requests behind it must go on
+            self._log.failure("A request of type {type} failed", type=request.row.type)
+            self.admission.end(request)
+
+    def _refuse(self, request: EnteredRequest, busiest: EnteredRequest) -> None:
+        row, now = request.row, self._clock.seconds()
+        overload = self._overloads.get(request.account)
+        if overload is None or now - overload.last_refused >= _WARNING_DURATION:
+            overload = self._overloads[request.account] = _Overload()
+        overload.count += 1
+        overload.last_refused = now
+        if now - overload.last_logged >= _LOG_INTERVAL:
+            overload.last_logged, overload.cause = now, _cause(busiest)
+            self._log.warn("JetStream: {text}", text=overload.text(request.account))
+        if not request.reply:
+            return
+        # Any status but "no responders" would confirm an acknowledgement.
+        if row.type == RELAY and not row.is_urgent:
+            request.outlet.publish(request.reply, b"", headers=status(429, "Too Many Requests"))
+            return
+        if row.type not in self._answers:
+            self._answers[row.type] = refusal(row, ApiError(errors.STREAM_TOO_MANY_REQUESTS))
+        send_answer(request.outlet, row, request.reply, self._answers[row.type])
+
+
+def _cause(request: EnteredRequest) -> str:
+    described = request.describe()
+    client = ", ".join(
+        f"{key} {described[key]!r:.{_MAX_NAME_LENGTH}}"
+        for key in ("name", "user", "host", "id", "kind", "server", "acc")
+        if described.get(key)
+    )
+    kind = "pull, get or ack" if request.row.type == RELAY else request.row.type
+    stream = f" for stream {request.stream!r:.{_MAX_NAME_LENGTH}}" if request.stream else ""
+    return f"the busiest client ({client}) sends {kind}{stream}"
