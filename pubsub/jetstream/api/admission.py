@@ -5,8 +5,8 @@ Invariant: a ticket either begins or is refused, once. So a refused request has 
 A few requests are in flight, and the others wait at the server where they entered. Accounts take
 turns, and so do the clients of an account. A client's requests for one stream stay in order.
 
-* **Shares.** A stream may have as many requests in flight as its account has places left, and
-  always one. So a slow stream takes at most half of the places, and never blocks another.
+* **Shares.** A stream's first request in flight needs no place. It may take as many places as its
+  account has left. So a slow stream takes at most half of them, and never blocks another.
 * **Overload.** Only a new arrival causes refusals, so a burst drains however long it takes. A
   client is overloaded if its queue has stood for ``BURST`` seconds, and still grows or has a
   request of that age. An account is overloaded if a client has had no turn for so long. Requests
@@ -161,14 +161,16 @@ class RequestAdmission(Generic[_T]):
         if account is None:
             account = self._accounts[ticket.account] = _AccountQueue()
         client = account.clients.get(ticket.client)
-        if self._may_hurry(account, ticket) and not (client and ticket.stream in client.lanes):
-            self._begin(account, ticket, now)
-        elif account.ready or ticket.stream in account.blocked:
+        is_first = client is None or ticket.stream not in client.lanes
+        # Near the limit, the places that have just become free are for those who wait.
+        is_full = (
+            bool(account.ready) or len(account.freed) + len(account.in_flight) >= _MAX_IN_FLIGHT
+        )
+        must_wait = is_full or self._is_blocked(account, ticket.stream)
+        if must_wait and not (is_first and self._may_hurry(account, ticket)):
             self._enqueue(account, ticket, now)
-        elif len(account.in_flight) < _MAX_IN_FLIGHT and self._has_share(account, ticket.stream):
-            self._begin(account, ticket, now)
         else:
-            self._enqueue(account, ticket, now)
+            self._begin(account, ticket, now)
 
     def end(self, ticket: _T) -> None:
         """Free the place of a request. Further calls have no effect."""
@@ -199,8 +201,13 @@ class RequestAdmission(Generic[_T]):
     # places
 
     def _has_share(self, account: _AccountQueue[_T], stream: str) -> bool:
-        used = account.streams.get(stream)
-        return not used or used < _PLACES // (len(self._queued) or 1) - len(account.in_flight)
+        if not (used := account.streams.get(stream)):
+            return True
+        taken = len(account.in_flight) - len(account.streams)
+        return used + 1 < _PLACES // (len(self._queued) or 1) - taken
+
+    def _is_blocked(self, account: _AccountQueue[_T], stream: str) -> bool:
+        return stream in account.blocked or not self._has_share(account, stream)
 
     def _may_hurry(self, account: _AccountQueue[_T], ticket: _T) -> bool:
         return ticket.is_urgent and len(account.urgent) < _MAX_URGENT
@@ -234,8 +241,8 @@ class RequestAdmission(Generic[_T]):
             self._queued[account] = None
         if (lane := client.lanes.get(ticket.stream)) is None:
             lane = client.lanes[ticket.stream] = deque()
-            if ticket.stream in account.blocked:
-                account.blocked[ticket.stream][client] = None
+            if self._is_blocked(account, ticket.stream):
+                account.blocked.setdefault(ticket.stream, OrderedDict())[client] = None
             else:
                 client.ready[ticket.stream] = account.ready[client] = self._due[account] = None
         lane.append(ticket)
@@ -317,7 +324,7 @@ class RequestAdmission(Generic[_T]):
         if account.ready:
             client = next(iter(account.ready))
             stream = next(iter(client.ready))
-            if stream in account.blocked or not self._has_share(account, stream):
+            if self._is_blocked(account, stream):
                 self._unlist(account, client, stream)
                 account.blocked.setdefault(stream, OrderedDict())[client] = None
                 return

@@ -111,25 +111,47 @@ def test_refused_requests_of_an_account_without_jetstream_are_audited() -> None:
     assert "10039" in event.json["response"]
 
 
-@pytest.mark.parametrize("has_left", [False, True])
-def test_watches_that_have_waited_long_are_refused_once_a_client_has_left(world: World, has_left):
-    def begin(**config):
-        body = json.dumps({"stream_name": "S", "config": config}).encode()
-        name = config.get("durable_name", "")
-        return world.begin(f"$JS.API.CONSUMER.CREATE.S{name and '.'}{name}", body)
-
-    world.stream()
+def _occupy(world):
+    """Keep the requests for the stream waiting until the Deferred fires."""
     busy = Deferred()
     world.jetstream.accounts["A"].streams["S"].stream.context.work.run(lambda: awaited(busy))
-    if has_left:
-        body = b'{"stream_name":"S","config":{}}'
-        world.client().publish(b"$JS.API.CONSUMER.CREATE.S", body, reply=b"nobody")
-    answers = [begin(), begin(durable_name="d")]
-    world.advance(4)
-    answers.append(begin())
-    world.advance(1.2)
+    return busy
+
+
+def test_first_delivery_does_not_wait_for_later_requests(world: World):
+    world.stream()
+    world.publish("S.a")
+    busy, delivered = _occupy(world), world.listen("watch")
+    body = json.dumps({"stream_name": "S", "config": {"deliver_subject": "watch"}})
+    answers = world.begin("$JS.API.CONSUMER.CREATE.S", body.encode())
+    later = _occupy(world)
     busy.callback(None)
-    world.advance()
-    codes = [each[0].json.get("error", {}).get("err_code") for each in answers]
-    assert codes == [10008 if has_left else None, None, None]
-    assert world.request("STREAM.INFO.S")["state"]["consumer_count"] == 3 - has_left
+    world.advance(0.1)
+    assert (len(answers), len(delivered)) == (1, 1)
+    later.callback(None)
+
+
+def test_single_server_refuses_the_excess(world: World):
+    world.stream()
+    world.jetstream.entry.admission.limits = 5, 5
+    busy = _occupy(world)
+    answers = [world.begin("$JS.API.STREAM.INFO.S", b"") for _ in range(60)]
+    assert world.request("STREAM.NAMES")["streams"] == ["S"]
+    busy.callback(None)
+    world.advance(0.1)
+    refusal = {"code": 429, "err_code": 10167, "description": "too many requests"}
+    assert [each.json.get("error") for [each] in answers] == [None] * 53 + [refusal] * 7
+
+
+@pytest.mark.parametrize("waited", [1, 5])
+def test_late_deletion_spares_a_stream_that_was_created_meanwhile(world, monkeypatch, waited):
+    world.stream()
+    monkeypatch.setattr("pubsub.jetstream.api.admission._PLACES", 1)
+    busy = _occupy(world)
+    steps = ("DELETE", b""), ("CREATE", b'{"name":"S"}'), ("DELETE", b"")
+    answers = [world.begin(f"$JS.API.STREAM.{verb}.S", body) for verb, body in steps]
+    world.advance(waited)
+    busy.callback(None)
+    world.advance(0.5)
+    assert ["error" in each.json for [each] in answers] == [False, False, waited == 5]
+    assert world.request("STREAM.NAMES")["total"] == (waited == 5)
