@@ -32,6 +32,7 @@ from pubsub.client.context import ClientContext, link_options
 from pubsub.client.limits import least
 from pubsub.client.registration import RegisteredClient
 from pubsub.connection import keepalive
+from pubsub.connection.backpressure import FULL, Fill, Pause
 from pubsub.connection.handshake import Preamble, PreambleSettings
 from pubsub.connection.kinds import CLIENT
 from pubsub.connection.tls_refusal import tls_refusal
@@ -416,9 +417,32 @@ class ClientProtocol(RegisteredClient):
     def stall(self, seconds: float) -> None:
         """Slow down the client, because a subscriber to its messages is too slow."""
         self.table.totals.stalls += 1
-        if not self.paused & self.STALLED and self.closed_state is None:
+        if self.closed_state is None:
+            self._pause().last(seconds)
+
+    def slow_down(self, fill: Fill, size: int, account: str, pattern: bytes) -> None:
+        """Pause the client if it has added to a full queue."""
+        if self.closed_state is None and fill() > FULL:
+            self._pause().add(fill, size)
+            # The router reads a megabyte at once from a plain socket, so a few clients could fill
+            # the rest of the queue. Other transports read less, and may have read their end.
+            if self.native and not self.tls.version:
+                self.pause_input(self.QUEUE_FULL)
+
+    def _pause(self) -> Pause:
+        pauses = self.table.pauses
+        if self.cid not in pauses:
+            pauses[self.cid] = Pause(self.context.deadlines, self._pause_ended)
+            self.table.totals.publisher_pauses += 1
             self.pause_input(self.STALLED)
-            self.context.deadlines.add(seconds, _stall_over, self)
+        return pauses[self.cid]
+
+    def _pause_ended(self, seconds: float) -> None:
+        del self.table.pauses[self.cid]
+        self.table.totals.publisher_pause_seconds += seconds
+        self.resume_input(self.STALLED)
+        # last, since the stored input may begin the next pause
+        self.resume_input(self.QUEUE_FULL)
 
     def hold(self, seconds: float) -> None:
         """Process no input of the client for that long, including input that was read already."""
@@ -473,7 +497,3 @@ class ClientProtocol(RegisteredClient):
 
 def _hold_over(client: ClientProtocol) -> None:
     client.resume_input(client.HELD)
-
-
-def _stall_over(client: ClientProtocol) -> None:
-    client.resume_input(client.STALLED)

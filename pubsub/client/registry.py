@@ -19,6 +19,7 @@ from pubsub.transport.admission import AdmissionTotals
 if TYPE_CHECKING:
     from pubsub.client.interfaces import ClosedConnection
     from pubsub.client.protocol import ClientProtocol  # noqa: F401  the base class names it
+    from pubsub.connection.backpressure import Pause
     from pubsub.connection.info import ConnectionInfo
     from pubsub.connection.interfaces import ServerContext
     from pubsub.errors import ClientFault, ClosedState
@@ -57,6 +58,9 @@ class ConnectionTotals:
     admission: AdmissionTotals = field(default_factory=AdmissionTotals)
     #: messages of users with grants that this server has refused
     grant_denials: int = 0
+    #: how often a client was paused for a full queue, and the length of the pauses that have ended
+    publisher_pauses: int = 0
+    publisher_pause_seconds: float = 0.0
 
 
 class Registry(ConnectionTable["ClientProtocol"]):
@@ -74,6 +78,8 @@ class Registry(ConnectionTable["ClientProtocol"]):
         #: subscriptions and their size in bytes by connection id, the earliest closed first
         self._subscriptions: dict[int, tuple[tuple[SubscriptionInfo, ...], int]] = {}
         self._kept_bytes = 0
+        #: the clients that wait for a full queue, by id
+        self.pauses: dict[int, Pause] = {}
         self.totals = ConnectionTotals()
         self._cid = 0
 

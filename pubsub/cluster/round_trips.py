@@ -4,14 +4,18 @@ from __future__ import annotations
 
 from collections import deque
 from functools import cached_property
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from twisted.internet.defer import Deferred
 
+from pubsub.connection.backpressure import Fill, FullSignals, RemoteQueues
 from pubsub.connection.base import Connection
 from pubsub.connection.keepalive import NEVER
 from pubsub.interfaces import PeerKind
 from pubsub.transport.tcp import input_silence, is_unreachable, output_moves
+
+if TYPE_CHECKING:
+    from pubsub.cluster.relay import MarkerRelay
 
 __all__ = ["SIGNAL", "SynchronizedConnection"]
 
@@ -80,6 +84,33 @@ class SynchronizedConnection(Connection):
             self.send(
                 b"%b %b %b\r\n" % (b"LS-" if link.kind == PeerKind.LEAF else verb, SIGNAL, text)
             )
+
+    def signal_received(self, text: bytes, relay: MarkerRelay | None) -> None:
+        """Handle a signal of the other server."""
+        if self._remote_queues.received(text):
+            self._remote_queues.request_reports(self.link)
+        elif relay is not None:
+            relay.received(self, text)
+
+    @cached_property
+    def _remote_queues(self) -> RemoteQueues:
+        return RemoteQueues(self.context.deadlines.clock.seconds)
+
+    @cached_property
+    def _full_signals(self) -> FullSignals:
+        return FullSignals(self.context.deadlines, self.signal)
+
+    def queue_grew(
+        self, publisher: object, size: int, account: str, pattern: bytes, subject: bytes
+    ) -> None:
+        """Also slow down the publisher for the full queues behind the other server."""
+        super().queue_grew(publisher, size, account, pattern, subject)
+        self._remote_queues.report(publisher, size, account, subject)
+
+    def slow_down(self, fill: Fill, size: int, account: str, pattern: bytes) -> None:
+        """Keep reading, and let the other server pause its publishers."""
+        # each end of a leaf connection has its own name for the account
+        self._full_signals.add(fill, "" if self.kind.peer == PeerKind.LEAF else account, pattern)
 
     def path_through(self, path: bytes) -> bytes:
         """Extend a path by this connection."""

@@ -15,6 +15,8 @@ A connection passes through these states and never returns to an earlier one::
 
 There may be tens of thousands of connections: an idle one consists only of this object, its link
 and its transport.
+
+This is one file because Twisted and the router call one object for all events of a connection.
 """
 
 from __future__ import annotations
@@ -29,6 +31,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from pubsub.connection import keepalive, tracing
+from pubsub.connection.backpressure import PROGRESS_TIMEOUT, Fill
 from pubsub.connection.closing import WITHOUT_FLUSH, hang_up
 from pubsub.connection.congestion import Congestion
 from pubsub.connection.handshake_settings import TlsDetails, loss_text
@@ -126,8 +129,10 @@ class Connection(Protocol):
     SYNCHRONIZING = 8
     BUSY = 16
     CHANGING_TRANSPORT = 32
+    # MQTT uses the bits in between
+    QUEUE_FULL = 256
     #: For these reasons, input that was read already is not processed either.
-    _UNSERVED = AUTHENTICATING | HELD | SYNCHRONIZING | CHANGING_TRANSPORT
+    _UNSERVED = AUTHENTICATING | HELD | SYNCHRONIZING | CHANGING_TRANSPORT | QUEUE_FULL
 
     context: ServerContext
     table: ConnectionTable[Any]
@@ -390,6 +395,30 @@ class Connection(Protocol):
     def stall(self, seconds: float) -> None:
         """Do nothing: only clients are slowed down, since a server also forwards messages of
         others."""
+
+    def queue_grew(
+        self, publisher: object, size: int, account: str, pattern: bytes, subject: bytes
+    ) -> None:
+        """Slow down a publisher that has added ``size`` bytes to the output, if that is full.
+
+        :param publisher: the handler of its link.
+        :param pattern: the subject of the subscription in ``account``.
+        :param subject: for a server, the subject with which it gets the last message.
+        """
+        if isinstance(publisher, Connection):
+            publisher.slow_down(self.fill, size, account, pattern)
+
+    def fill(self) -> float:
+        """The pending output as a share of ``max_pending``; 0 if the peer makes no progress."""
+        link, context = self.link, self.context
+        if link is None or link.closed:
+            return 0.0
+        if link.blocked_since and context.monotonic() - link.blocked_since > PROGRESS_TIMEOUT:
+            return 0.0
+        return float(link.pending_bytes / max(context.router.settings.max_pending, 1))
+
+    def slow_down(self, fill: Fill, size: int, account: str, pattern: bytes) -> None:
+        """Handle a report that the peer has added to a queue; see :meth:`queue_grew`."""
 
     def delivery_congested(self, account: str, inbox: bytes, reply: bytes) -> None:
         """Slow down the consumer of a delivery that waits behind much other output.

@@ -19,7 +19,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.router.python.prefixes import ack_end, without_prefix
-from pubsub.router.subjects import has_wildcard, is_valid_literal
+from pubsub.router.subjects import is_valid_literal
 from pubsub.values.jetstream import CONGESTED, HOLD, HOLD_SECONDS, MOST_HOLDS
 
 if TYPE_CHECKING:
@@ -63,10 +63,8 @@ class Congestion:
         """Note a delivery. The router is calling, so nothing may be published yet."""
         tokens = without_prefix(reply[: ack_end(reply) or None]).split(b".")
         subject = b".".join([*tokens[: 4 if len(tokens) == _SHORT else 6], HOLD])
-        # a wider subscription only watches the deliveries of others
-        is_inbox = not has_wildcard(inbox.removesuffix(b".*"))
         has_room = len(self._wanted) + len(self._held) < MOST_HOLDS
-        if is_inbox and has_room and len(tokens) >= _SHORT and is_valid_literal(subject):
+        if has_room and len(tokens) >= _SHORT and is_valid_literal(subject):
             if not self._wanted:
                 self._plan(0.0)
             self._wanted[_Hold(account, subject, without_prefix(inbox))] = None

@@ -198,6 +198,8 @@ def _troubles(state: IServerState) -> dict[str, Any]:
     shown |= omit_empty(
         waiting_connections=totals.admission.waiting,
         shed_connections=totals.admission.shed,
+        publisher_pauses=totals.publisher_pauses,
+        publisher_pause_seconds=totals.publisher_pause_seconds,
         mqtt_refused_msgs=totals.mqtt_refused,
         grant_denials=totals.grant_denials + sum(account.denied for account in accounts),
     )

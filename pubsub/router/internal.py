@@ -49,6 +49,9 @@ _OPTIONS = LinkOptions(
 )
 #: The number of random bytes in the inbox of a client.
 _SECRET = 8
+#: Seconds for which a sink may process nothing, and still count as making progress. A slow disk
+#: makes room in steps of many megabytes.
+_PROGRESS_TIMEOUT = 5.0
 
 
 class Entrance(NamedTuple):
@@ -318,6 +321,7 @@ class BatchClient(InternalClient, ABC):
 
     :param slices: processes the rest.
     :ivar filter_next: called once, with the next batch; returns the messages to process.
+    :ivar max_bytes: returns the limit of the waiting messages, if publishers are paused before it.
     """
 
     _kind = PeerKind.SINK
@@ -338,6 +342,24 @@ class BatchClient(InternalClient, ABC):
         self._resumed: list[Deferred[None]] | None = None
         #: the number of batches that have left ``_later``, and how often the link was resumed
         self._begun = self._resumptions = 0
+        self.max_bytes: Callable[[], int] | None = None
+        #: the bytes of ``_later``, and about those that the router keeps
+        self._later_bytes = self._kept_bytes = 0
+        #: when messages began to wait, or some were last processed
+        self._progressed = 0.0
+
+    def queue_grew(
+        self, publisher: object, size: int, account: str, pattern: bytes, subject: bytes
+    ) -> None:
+        """Slow down a publisher if too much waits; see :mod:`pubsub.connection.backpressure`."""
+        self._kept_bytes += size
+        if hasattr(publisher, "slow_down"):
+            publisher.slow_down(self._fill, size, account, pattern)
+
+    def _fill(self) -> float:
+        if self.max_bytes is None or self._clock.seconds() - self._progressed > _PROGRESS_TIMEOUT:
+            return 0.0
+        return (self._later_bytes + self._kept_bytes) / max(self.max_bytes(), 1)
 
     @property
     def has_backlog(self) -> bool:
@@ -355,6 +377,7 @@ class BatchClient(InternalClient, ABC):
 
     def batch_received(self, messages: Sequence[tuple[bytes, bytes, bytes, bytes, bytes]]) -> None:
         """Process the first messages of a turn, unless the answers to earlier ones still wait."""
+        self._kept_bytes = 0
         if self.filter_next is not None:
             messages, self.filter_next = self.filter_next(messages), None
             if not messages:
@@ -362,6 +385,7 @@ class BatchClient(InternalClient, ABC):
         batch: Any = deque(messages) if isinstance(messages, list) else messages
         if self._rest:
             self._later.append((batch, sum(map(len, chain.from_iterable(batch)))))
+            self._later_bytes += self._later[-1][1]
             return
         work = None
         try:
@@ -370,6 +394,7 @@ class BatchClient(InternalClient, ABC):
         finally:
             if batch or work is not None:
                 self._rest, self._resumed = batch, self._resumed or []
+                self._progressed = self._clock.seconds()
                 self.link.pause_output()
                 self._slices.run(self._process_rest(work))
 
@@ -419,14 +444,18 @@ class BatchClient(InternalClient, ABC):
 
     def _process_more(self, end: float) -> Steps[None] | None:
         """Process a part of the rest. Log exceptions, so that the other messages are processed."""
+        count = len(self._rest)
         try:
             return self._process(self._rest, end)
         except Exception:  # noqa: BLE001
             self._log.failure("Processing a message failed")
             return None
         finally:
+            if len(self._rest) < count:
+                self._progressed = self._clock.seconds()
             if self._later and not self._rest:
-                self._rest = self._later.popleft()[0]
+                self._rest, size = self._later.popleft()
+                self._later_bytes -= size
                 self._begun += 1
 
     def collect(self, most: int) -> Batch:
@@ -439,8 +468,11 @@ class BatchClient(InternalClient, ABC):
         if self._rest:
             self.link.resume_output()
             self.link.pause_output()
-        is_full = sum(size for _, size in self._later) > most
-        return self._later.pop()[0] if is_full else deque()
+        if self._later_bytes <= most:
+            return deque()
+        refused, size = self._later.pop()
+        self._later_bytes -= size
+        return refused
 
     def process_all(self) -> None:
         """Process all messages at once, because the server stops."""

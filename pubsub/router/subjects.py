@@ -17,6 +17,7 @@ __all__ = [
     "is_valid",
     "is_valid_literal",
     "is_valid_pattern",
+    "is_watcher",
     "matches",
     "overlaps",
     "token_count",
@@ -59,6 +60,14 @@ def has_wildcard(pattern: bytes) -> bool:
         return False
     row = pattern.split(b".")
     return _ANY in row or _REST in row
+
+
+def is_watcher(pattern: bytes) -> bool:
+    """Whether a subscription is for all subjects, all inboxes, or a whole namespace such as
+    ``$JS.>``. Neither a publisher nor a consumer waits for it."""
+    first, *rest = tokens(pattern)
+    is_wide = first in (b"*", b">") or (bool(rest) and first.startswith((b"_INBOX", b"_R_", b"$")))
+    return is_wide and all(token in (b"*", b">") for token in rest)
 
 
 def is_valid_pattern(pattern: bytes) -> bool:

@@ -20,12 +20,15 @@ The reply subject of these messages has the numbers that describe the payload.
 from __future__ import annotations
 
 import json
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from twisted.logger import LogLevel
 
 from pubsub.cluster.gateways.info_lines import ALL_SUBS_START
 from pubsub.cluster.gateways.remote_interest import RemoteInterest
+from pubsub.cluster.round_trips import SIGNAL
+from pubsub.connection.backpressure import FullSignals, RemoteQueues
 from pubsub.errors import SlowConsumer
 from pubsub.interfaces import GLOBAL_ACCOUNT, GatewayNames, PeerKind, ServerPeer
 from pubsub.parts.standalone import NoGateways
@@ -67,6 +70,8 @@ class GatewayRelay:
         self._lines: dict[int, list[bytes]] = {}
         #: beginnings of messages, by worker and connection id
         self._incomplete: dict[tuple[bytes, int], list[bytes]] = {}
+        #: by connection id: tells the other workers when that gateway is full
+        self._signals: dict[int, FullSignals] = {}
         context = table.context
         self._reordered = context.reordered
         context.reordered, context.announced = self._order_changed, self._interest_changed
@@ -97,6 +102,7 @@ class GatewayRelay:
     def _order_changed(self) -> None:
         """Announce new, closed and reordered gateways."""
         self._reordered()
+        self._signals = {cid: it for cid, it in self._signals.items() if cid in self._table.open}
         self._send_lines()
         self._publish(list(self._workers), self._state())
 
@@ -140,6 +146,14 @@ class GatewayRelay:
         pending = gateway.link.pending_bytes
         if pending > router.settings.most_pending(PeerKind.GATEWAY):
             gateway.fault(SlowConsumer(f"{pending} bytes are pending"))
+            return
+        if cid not in self._signals:
+            deadlines = self._table.context.deadlines
+            self._signals[cid] = FullSignals(deadlines, partial(self._signal, cid))
+        self._signals[cid].add(gateway.fill, "", b">")
+
+    def _signal(self, cid: int, text: bytes) -> None:
+        self._interest_changed(cid, b"RS- $G %b %b\r\n" % (SIGNAL, text))
 
 
 def _describe(gateway: GatewayProtocol) -> dict[str, Any]:
@@ -199,6 +213,7 @@ class RelayedGateway(InternalClient):
         self._client = client
         #: the messages, and the bytes of their payloads, that were counted
         self._counted = 0, 0
+        self._full = RemoteQueues(clock.seconds)
         self.interest = RemoteInterest(self)
         self.interest.interest_only = description["interest_only"]
         self.link.peer = ServerPeer(
@@ -220,8 +235,17 @@ class RelayedGateway(InternalClient):
         return self._server
 
     def interest_received(self, verb: bytes, argument: bytes) -> None:
-        """Process a change of the other cluster's interest."""
-        self.interest.received(verb, argument)
+        """Process a change of the other cluster's interest, or a signal."""
+        if not argument.startswith(b"$G %b " % SIGNAL):
+            self.interest.received(verb, argument)
+        elif self._full.received(argument.split()[-1]):
+            self._full.request_reports(self.link)
+
+    def queue_grew(
+        self, publisher: object, size: int, account: str, pattern: bytes, subject: bytes
+    ) -> None:
+        """Slow down a publisher if the gateway, or a queue behind it, is full."""
+        self._full.report(publisher, size, account, subject)
 
     def info_received(self, argument: bytes) -> None:
         """Process INFO before or after all interest of an account."""

@@ -82,3 +82,16 @@ def test_consumer_continues_if_a_redelivery_is_due_while_its_subscriber_is_behin
     for _ in range(10):
         world.advance(0.5)
     assert reader.output.count(b"MSG S.a ") == 8
+
+
+def test_consumer_does_not_wait_for_a_watcher_with_much_pending_output(world: World) -> None:
+    world.stream()
+    link = world.router.attach(Recorder("watcher", []), PeerKind.CLIENT, 1, "A")
+    link.subscribe(b">", b"", b"1")
+    link.pause_output()
+    for _ in range(8):
+        world.publish("S.a", b"x" * 800_000)
+    got = world.listen("to")
+    world.consumer(deliver_subject="to")
+    world.advance(1)
+    assert len(got) == 8

@@ -30,6 +30,7 @@ from tests.operations.deployment import (
     user_key,
 )
 from tests.operations.runner import Row, Runner
+from tests.operations.slow_readers import fall_behind
 from tests.patience import PATIENCE
 
 #: each page of the index with each of its examples, and the pages that the index does not show
@@ -266,6 +267,9 @@ _NEW_PASSWORD = _app_user("changed", {"password": "another"})
 ROWS = [
     Row("renew the certificates", _renew),
     *(Row(f"subscribe to {each}", partial(_watch, each)) for each in (">", "_INBOX.>", "$JS.>")),
+    Row("read > slowly", partial(fall_behind, "", "nats")),
+    Row("read # slowly with MQTT", partial(fall_behind, "n1", "mqtt")),
+    Row("read > slowly behind the leaf node", partial(fall_behind, "leaf", "nats")),
     Row("view with nats", partial(_nats, _VIEWING)),
     Row("report with nats", partial(_nats, _REPORTS)),
     Row("trace with nats", partial(_nats, _TRACES)),

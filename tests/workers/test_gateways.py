@@ -126,6 +126,23 @@ def test_slow_cluster_is_disconnected() -> None:
     assert gateway.closed_state is ClosedState.SLOW_CONSUMER_PENDING_BYTES
 
 
+@pytest.mark.parametrize("full", ["nothing", "gateway", "reader"])
+def test_worker_pauses_its_publisher_for_a_full_queue(full: str) -> None:
+    shared = _Shared(OLD_INFO)
+    shared.gateways.start()
+    link = shared.first.gateways.outbound["B"].link
+    assert link is not None
+    if full == "gateway":
+        shared.first.router.settings = RouterSettings(max_pending=100_000)
+        link.pause_output()
+    elif full == "reader":
+        shared.raw.send(b"RS- $G $NRG..RELAY full,2447,6d")
+    for _ in range(2):
+        shared.client.send("PUB m 70000", "x" * 70_000)
+        shared.clock.advance(0)
+    assert bool(shared.client.protocol.paused) == (full != "nothing")
+
+
 def test_worker_that_has_ended_receives_nothing() -> None:
     shared = _Shared()
     shared.gateways.start()

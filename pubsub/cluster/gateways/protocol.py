@@ -341,8 +341,11 @@ class GatewayProtocol(ServerConnection):
     def interest_received(self, verb: bytes, argument: bytes) -> None:
         """Process a change of interest, which is valid only on gateways that this server has
         opened."""
-        if argument.startswith(b"$G %b " % SIGNAL) and self.context.relay is not None:
-            self.context.relay.received(self, argument.split()[-1])
+        if argument.startswith(b"$G %b " % SIGNAL):
+            self.signal_received(argument.split()[-1], self.context.relay)
+            if self.dialled and self.context.announced is not None:
+                # the other workers pause their own publishers
+                self.context.announced(self.cid, b"%b %b\r\n" % (verb, argument))
             return
         if not self.dialled:
             text = verb.decode("ascii", "replace")

@@ -364,8 +364,8 @@ class LeafProtocol(CompressibleConnection, SynchronizedConnection):
                 return
             queue, weight = (words[1], _weight(words[2])) if len(words) == 3 else (b"", 1)
             self._add_interest(words[0], queue, weight)
-        elif words[:1] == [SIGNAL] and self.linked and self.context.relay is not None:
-            self.context.relay.received(self, words[-1])
+        elif words[:1] == [SIGNAL] and self.linked:
+            self.signal_received(words[-1], self.context.relay)
         elif verb == b"LS-" and 1 <= len(words) <= 2 and self.link is not None:
             queue = words[1] if len(words) == 2 else b""
             self.link.remove_interest(self.account, words[0], queue, self.remote_cluster)

@@ -402,8 +402,8 @@ class RouteProtocol(CompressibleConnection, ServerConnection):
             self._begin_interest(interest)
         elif interest.subject.startswith(MARKER):
             self.members.markers.received(self, interest.subject)
-        elif interest.subject == SIGNAL and self.context.relay is not None:
-            self.context.relay.received(self, interest.queue)
+        elif interest.subject == SIGNAL:
+            self.signal_received(interest.queue, self.context.relay)
         else:
             if not self.lnocu:
                 interest = self._origins.end(interest)

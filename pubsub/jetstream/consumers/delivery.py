@@ -66,7 +66,7 @@ __all__ = ["DistantMessages", "OriginalPace", "Sender"]
 _SECOND = 1_000_000_000
 #: The most messages to deliver before the reactor runs other work.
 _AT_ONCE = 256
-#: Seconds until a subscriber with much pending output is checked again.
+#: Seconds until a stream that is behind with storing the deliveries is checked again.
 _HELD = 0.002
 #: The maximum number of messages in one batch: less than a millisecond of work.
 _LONGEST = 2048
@@ -134,7 +134,7 @@ class Sender:
         self.last_delivered = self.unanswered = 0
         self.is_busy = self._closed = False
         self._confirmed_until, self._is_late = 0.0, False
-        #: whether the last batch ended because a subscriber has too much pending output
+        #: whether the last batch was empty, because a stream that stores it is behind
         self._is_held = False
         self._holds: Holds | None = None
         #: the bytes of all deliveries
@@ -225,7 +225,8 @@ class Sender:
                 self._is_held = False
                 # earlier messages of the server have to be delivered first
                 more = self._backlog.must_wait() or self._deliver() or more
-                if self._sent > _UNHELD:
+                # mirrors and sources adapt their windows to the link, which is usually enough
+                if self._sent > _UNHELD and not self._config.is_for_copies:
                     self._accept_holds()
         finally:
             self.is_busy = self._closed
@@ -255,6 +256,10 @@ class Sender:
                 continue
             done = self._run_again() if again else self._run(seq)
             left -= done or 1
+            if done and self._compiled.congested:
+                # so that a hold can arrive before more is sent
+                self._accept_holds()
+                return True
             if done:
                 continue
             if self._is_held or self._distant.must_wait(seq):
@@ -265,8 +270,7 @@ class Sender:
         return True
 
     def _accept_holds(self) -> None:
-        # mirrors and sources adapt their windows to the link instead
-        if self._closed or self._config.is_for_copies:
+        if self._closed:
             return
         if self._holds is None:
             self._holds = self.pulls.holds = Holds(self._stream, self._outlet, self._wake)

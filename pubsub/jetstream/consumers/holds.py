@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from pubsub.router.subjects import has_wildcard, matches
 from pubsub.values.jetstream import HOLD, HOLD_SECONDS, MOST_HOLDS
 
 if TYPE_CHECKING:
@@ -18,13 +19,15 @@ __all__ = ["Holds"]
 
 #: The longest request: its inbox has to fit into a control line of the default length.
 _LONGEST = 4096
+#: The most held subscriptions with a wildcard other than a final ``*``. They are searched.
+_MAX_PATTERNS = 4
 
 
 class Holds:
     """The holds on one consumer.
 
     :param wake: delivers messages, and sets the timer for :meth:`expire`.
-    :ivar inboxes: the number of holds on each subject, whose last token may be ``*``.
+    :ivar inboxes: the number of holds on each subject, which may have wildcards.
     """
 
     def __init__(
@@ -34,6 +37,8 @@ class Holds:
         self.inboxes: dict[bytes, int] = {}
         #: when the holds expire, by holder and inbox, the earliest first
         self._ends: dict[tuple[bytes, bytes], float] = {}
+        #: the inboxes that a look-up cannot find
+        self._patterns: set[bytes] = set()
         self._sids: dict[bytes, bytes] = {}
         self._is_waking = False
 
@@ -43,7 +48,11 @@ class Holds:
             self._sids[prefix] = self._outlet.subscribe(prefix + HOLD, self._requested)
 
     def __contains__(self, subject: bytes) -> bool:
-        return subject in self.inboxes or subject.rpartition(b".")[0] + b".*" in self.inboxes
+        return (
+            subject in self.inboxes
+            or subject.rpartition(b".")[0] + b".*" in self.inboxes
+            or any(matches(subject, each) for each in self._patterns)
+        )
 
     def _requested(self, message: InternalMessage) -> None:
         fields = message.payload.split(b" ") if len(message.payload) <= _LONGEST else []
@@ -55,6 +64,8 @@ class Holds:
         if sign == b"+" and len(self._ends) < MOST_HOLDS:
             self._ends[holder, inbox] = self._stream.clock.seconds() + HOLD_SECONDS
             self.inboxes[inbox] = self.inboxes.get(inbox, 0) + 1
+            if has_wildcard(inbox.removesuffix(b".*")) and len(self._patterns) < _MAX_PATTERNS:
+                self._patterns.add(inbox)
         if not self._is_waking:
             # the router is in the middle of a delivery
             self._is_waking = True
@@ -69,6 +80,8 @@ class Holds:
         del self._ends[holder, inbox]
         if others := self.inboxes.pop(inbox) - 1:
             self.inboxes[inbox] = others
+        else:
+            self._patterns.discard(inbox)
 
     def deadline(self) -> float | None:
         """When the next hold expires."""

@@ -119,6 +119,8 @@ class HostedStream:
         stream.describe_origins = origins.describe
         stream.on_lost = self._revert
         stream.bound_waiting(sink.collect)
+        account = stream.context.account
+        sink.max_bytes = lambda: account.server_limits.max_buffered_size
 
     def begin(self) -> Steps[None]:
         """Subscribe to the subjects of a new stream, and commit it."""

@@ -12,6 +12,7 @@ from libc.string cimport memcpy, memset
 from pubsub.jetstream.native.index_parts cimport BLOCK
 from pubsub.jetstream.native.records cimport Record
 from pubsub.jetstream.native.stored cimport StoredRecords
+from pubsub.router.native.backpressure cimport is_congested
 from pubsub.router.native.batches cimport MessageBatch
 from pubsub.router.native.deferred_free cimport enter_delivery, exit_delivery
 from pubsub.router.native.delivery cimport deliver_to_one, publish
@@ -28,10 +29,13 @@ from pubsub.router.native.types cimport (
 cdef enum:
     # The number of missing messages that a run may skip before it ends.
     PASSED = 65536
-    # The pending output in bytes at which a subscriber gets no more messages for now.
-    FULL = 2097152
-    # The number of messages after which the pending output is checked again.
-    LOOK_AFTER = 32
+    # The waiting bytes at which a stream that stores the deliveries gets no more for now.
+    MAX_UNSTORED = 2097152
+    # The bytes of a run for a congested connection: enough for the router to report the consumer.
+    SHORT_RUN = 65536
+    # Bits of the result of ``survey``; see the attributes of ``CompiledDelivery``.
+    FULL = 1
+    CONGESTED = 2
     # The router counts the work of larger messages.
     SMALL = 4096
     # The most deliveries of a run, to all subscribers together.
@@ -69,17 +73,17 @@ cdef inline char* pad(bytes zeros, char* at, int number) noexcept:
     return at + count
 
 
-cdef inline size_t pending_of(Conn* conn) noexcept:
-    """The bytes that a subscriber has not processed yet."""
+cdef inline int state_of_queue(Conn* conn) noexcept:
+    """FULL, CONGESTED or 0."""
     cdef MessageBatch batch
     if not conn.capabilities & BATCHED:
-        return conn.pending
+        return CONGESTED if is_congested(conn, conn.pending) else 0
     batch = <MessageBatch>conn.batch
-    return 0 if batch is None else batch.end - batch.start
+    return FULL if batch is not None and batch.end - batch.start > MAX_UNSTORED else 0
 
 
-cdef size_t survey(Account* account, bytes target, size_t* most_messages, Sub** only) except? 0:
-    """The largest pending output of all subscribers to a subject.
+cdef int survey(Account* account, bytes target, size_t* most_messages, Sub** only) except -1:
+    """The combined states of the queues of all subscribers to a subject.
 
     :param most_messages: lowered to the length that a run may have. This is 1 if a subscriber is in
         this process, or behind an import, or if matching takes long.
@@ -91,7 +95,7 @@ cdef size_t survey(Account* account, bytes target, size_t* most_messages, Sub** 
     cdef size_t i
     cdef size_t group
     cdef size_t place
-    cdef size_t most = 0
+    cdef int states = 0
     enter_delivery(account.core)
     try:
         result = peek(account, target, <int>len(target))
@@ -109,17 +113,17 @@ cdef size_t survey(Account* account, bytes target, size_t* most_messages, Sub** 
             if may_run_python(subs[i]):
                 most_messages[0] = 1
             else:
-                most = max(most, pending_of(subs[i].conn))
+                states |= state_of_queue(subs[i].conn)
         place = result.plain
         for group in range(result.groups):
             for i in range((<size_t*>subs)[place]):
                 if may_run_python(subs[place + 1 + i]):
                     most_messages[0] = 1
                 else:
-                    most = max(most, pending_of(subs[place + 1 + i].conn))
+                    states |= state_of_queue(subs[place + 1 + i].conn)
             place += 1 + (<size_t*>subs)[place]
         most_messages[0] = min(most_messages[0], 1 + DELIVERIES // (1 + place))
-        return most
+        return states
     finally:
         exit_delivery(account.core)
 
@@ -159,13 +163,16 @@ cdef class CompiledDelivery:
     :param link: the link of that client.
     :param headers_only: whether a header with its size replaces each payload.
     :param answers: the AnswerSubjects of the consumer.
-    :ivar full: whether the last run ended because a subscriber has too much pending output.
+    :ivar full: whether the last run was empty, because a stream that stores the deliveries is
+        behind. A stream requests no holds.
+    :ivar congested: whether the last run was short, because a connection may request a hold.
     """
 
     cdef StoredRecords stored
     cdef object outlet
     cdef NativeLink link
     cdef readonly bint full
+    cdef readonly bint congested
     # with ``headers_only``: the headers of the current message, and the bytes of the run's payloads
     cdef bytearray headers
     cdef size_t omitted
@@ -231,6 +238,8 @@ cdef class CompiledDelivery:
         most = min(most, <Py_ssize_t>self.longest_run(targets))
         if self.full:
             return (), 0
+        if self.congested:
+            credit = min(credit, <int64_t>SHORT_RUN)
         self.head = head
         self.begin(cursor, seq, consumer_seq)
         if chosen is not None:
@@ -258,8 +267,6 @@ cdef class CompiledDelivery:
                 done.add(seq)
                 if blocks >= BLOCKS and (blocks >= MOST_BLOCKS or self.at == len(self.found)):
                     break
-                if done.count % LOOK_AFTER == 0 and self.is_full(targets):
-                    break
                 if seq >= visible and chosen is None:
                     break
                 if most:
@@ -276,12 +283,12 @@ cdef class CompiledDelivery:
         return done.sequences(), total
 
     cdef size_t longest_run(self, list targets) except 0:
-        """The number of messages that the subscribers allow in a run; also set ``full``."""
+        """The number of messages that the subscribers allow in a run; also note their states."""
         cdef size_t most = DELIVERIES
-        self.full = False
+        cdef int states = 0
         for target in targets:
-            if survey(self.link.conn.account, target, &most, &self.only) > FULL:
-                self.full = True
+            states |= survey(self.link.conn.account, target, &most, &self.only)
+        self.full, self.congested = states & FULL != 0, states & CONGESTED != 0
         self.end_survey(targets)
         return most
 
@@ -311,13 +318,6 @@ cdef class CompiledDelivery:
         self.apart = seq <= self.listed
         self.omitted = 0
         return 0
-
-    cdef bint is_full(self, list targets) except -1:
-        """Whether a subscriber to the first target has too much pending output."""
-        cdef size_t most = DELIVERIES
-        self.full = survey(self.link.conn.account, targets[0], &most, &self.only) > FULL
-        self.end_survey(targets)
-        return self.full
 
     cdef uint64_t next_after(self, uint64_t seq, uint64_t visible, Py_ssize_t portion) except? 0:
         """The next message for this consumer; 0 if there is none within the search limit.

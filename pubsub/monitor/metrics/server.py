@@ -106,6 +106,18 @@ GENERAL = MetricGroup(
             COUNTER,
         ),
         Metric(
+            "pubsub_publisher_pauses_total",
+            "Times that a client was paused for the full queue of a reader, a link or a stream.",
+            lambda values: values.get("publisher_pauses", 0),
+            COUNTER,
+        ),
+        Metric(
+            "pubsub_publisher_pause_seconds_total",
+            "Seconds of those pauses. The rate is the mean number of paused clients.",
+            lambda values: values.get("publisher_pause_seconds", 0),
+            COUNTER,
+        ),
+        Metric(
             "pubsub_refused_mqtt_messages_total",
             "MQTT messages that were acknowledged although a stream refuses them for good.",
             lambda values: values.get("mqtt_refused_msgs", 0),

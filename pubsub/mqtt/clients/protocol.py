@@ -20,6 +20,7 @@ from zope.interface import implementer
 from pubsub.auth.permissions import Predicates, predicates
 from pubsub.client.authentication import authenticate
 from pubsub.client.protocol import ClientProtocol
+from pubsub.connection.backpressure import PROGRESS_TIMEOUT
 from pubsub.connection.kinds import MQTT, MQTT_WS
 from pubsub.errors import (
     AuthorizationViolation,
@@ -108,6 +109,7 @@ class MqttProtocol(ClientProtocol):
         "_auth",
         "_has_left",
         "_keepalive",
+        "_progress",
         "_repeats",
         "broker",
         "is_accepted",
@@ -140,6 +142,8 @@ class MqttProtocol(ClientProtocol):
         self.session: ClientSession | None = None
         self._auth: EnhancedAuth | None = None
         self._repeats: Repeats | None = None
+        #: the number of written messages that :meth:`fill` has last seen, and since when
+        self._progress = (-1, 0.0)
 
     # the start
 
@@ -160,6 +164,18 @@ class MqttProtocol(ClientProtocol):
             self.await_step(options.authorization.timeout if is_set else _CONNECT_SECONDS)
 
     _be_ready = await_connect
+
+    def fill(self) -> float:
+        """Include the messages that wait for the window, as long as that moves."""
+        link, context = self.link, self.context
+        if link is None or link.closed or not self.mqtt.held_bytes:
+            return super().fill()
+        written, now = link.counters().out_msgs, context.monotonic()
+        if written != self._progress[0]:
+            self._progress = written, now
+        if now - self._progress[1] > PROGRESS_TIMEOUT:
+            return 0.0
+        return super().fill() + float(self.mqtt.held_bytes / context.router.settings.max_pending)
 
     # pausing input
 

@@ -25,13 +25,13 @@ from pubsub import errors
 from pubsub.plugin_objects import is_accepted
 from pubsub.values.links import LONGEST_CACHED
 
+from pubsub.router.native.backpressure cimport is_congested, report_client, report_sink
 from pubsub.router.native.batches cimport MessageBatch
 from pubsub.router.native.deferred_free cimport enter_delivery, exit_delivery
 from pubsub.router.native.faults cimport log_failure, report_fault, report_slow_consumer
 from pubsub.router.native.gateway_matching cimport count_groups, gateway_matches_of
 from pubsub.router.native.hashing cimport hash_bytes
 from pubsub.router.native.headers cimport concerns_editors, edit_headers, set_headers
-from pubsub.router.native.holds cimport is_congested, is_reported, report_congestion
 from pubsub.router.native.imports cimport AccountMapping
 from pubsub.router.native.index cimport (
     account_of, delivered_to, members, primary_of, queue_of, sid_of, subject_of,
@@ -219,6 +219,7 @@ cdef int send_to_link(Core* core, Conn* origin, Conn* dest, Sub* sub, Message* m
                 make_dirty(dest)
             if dest.output_paused:
                 end_slice(core)
+                report_sink(origin, sub, m)
         else:
             call_internal(origin, dest, sub, m, strip)
         return 1
@@ -237,11 +238,11 @@ cdef int send_to_link(Core* core, Conn* origin, Conn* dest, Sub* sub, Message* m
     append_client_frame(dest, sub, m, strip)
     if dest.allowed_replies != NULL and m.rlen:
         expect_answer(dest, m.reply, m.rlen)
-    if unlikely(is_congested(core, dest)):
+    if unlikely(is_congested(dest, dest.pending)):
         if dest.pending > core.max_pending and dest.capabilities & LIMITED:
             report_slow_consumer(dest)
-        elif sub.conn != NULL and is_reported(dest, before, m):
-            report_congestion(dest, dest.account, subject_of(sub), m)
+        else:
+            report_client(origin, sub, m, before, dest.pending)
     return 1
 
 

@@ -21,6 +21,7 @@ from pubsub.interfaces import IRestrictableLink, ServerPeer
 from pubsub.router.adapters import complete_handler
 from pubsub.router.native.accounts import link_order
 from pubsub.router.native.backlog cimport advance_interrupted, deliver_long, drop_backlog, postpone
+from pubsub.router.native.backpressure cimport REPORTS_ALL
 from pubsub.router.native.batches cimport MessageBatch
 from pubsub.router.native.deferred_free cimport assign_object, drop_deferred
 from pubsub.router.native.deferred_free cimport enter_delivery, exit_delivery
@@ -310,6 +311,9 @@ cdef class NativeLink:
 
     def report_senders(self, bint on):
         self.conn.reports_senders, self.conn.has_sender = on, False
+
+    def report_all_output(self, bint on):
+        self.conn.capabilities = self.conn.capabilities & ~REPORTS_ALL | (REPORTS_ALL if on else 0)
 
     def write(self, bytes data):
         # Hooks answer with -ERR, which an MQTT client cannot read. No packet begins so.

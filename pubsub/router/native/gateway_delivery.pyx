@@ -17,6 +17,7 @@ from libc.stdint cimport int64_t, uint64_t
 from libc.stdlib cimport free, malloc, qsort, realloc
 from libc.string cimport memcmp, memcpy
 
+from pubsub.router.native.backpressure cimport has_reports, report_server
 from pubsub.router.native.deferred_free cimport enter_delivery, exit_delivery
 from pubsub.router.native.delivery cimport match_and_deliver
 from pubsub.router.native.faults cimport report_slow_consumer
@@ -27,7 +28,6 @@ from pubsub.router.native.gateway_matching cimport (
 from pubsub.router.native.group_names cimport (
     GroupSet, add_group, add_if_new, free_set, has_group, start_set,
 )
-from pubsub.router.native.holds cimport is_congested, is_reported, report_congestion
 from pubsub.router.native.index cimport members, queue_of
 from pubsub.router.native.matching cimport BRIEF, peek, state_of
 from pubsub.router.native.on_behalf cimport add_mark, needs_mark
@@ -174,7 +174,7 @@ cdef int send_frames(
             if start is None:
                 start = reply_prefix_for(matches.account, match.conn, m)
             delivered += send_frame(
-                core, match.conn, matches.account, m, start, names.items + first,
+                core, origin, match.conn, matches.account, m, start, names.items + first,
                 names.count - first,
             )
     return delivered
@@ -210,14 +210,15 @@ cdef int choose_groups(
 
 
 cdef int send_frame(
-    Core* core, Conn* dest, Account* account, Message* m, bytes start, Sub** groups, size_t n
+    Core* core, Conn* origin, Conn* dest, Account* account, Message* m, bytes start, Sub** groups,
+    size_t n,
 ) except -1:
     """One frame for a gateway: 1 sent, 0 not."""
     cdef bytes reply
     if core.trace != NULL:
-        return send_traced_frame(core, dest, account, m, start, groups, n)
+        return send_traced_frame(core, origin, dest, account, m, start, groups, n)
     if needs_mark(m):
-        return send_marked_frame(core, dest, account, m, start, groups, n)
+        return send_marked_frame(core, origin, dest, account, m, start, groups, n)
     if dest.deliver_check != NULL and not server_may_receive(dest, m.subject, m.slen):
         return 0
     if dest.closed:
@@ -232,26 +233,28 @@ cdef int send_frame(
     append_gateway_frame(dest, account, m, start, groups, n)
     if dest.pending > core.max_pending_server:
         report_slow_consumer(dest)
-    elif is_congested(core, dest) and is_reported(dest, before, m):
-        report_congestion(dest, account, m.subject[:m.slen], m)
+    elif has_reports(dest):
+        report_server(origin, dest, account, NULL, m, m.subject, m.slen, before)
     return 1
 
 
 cdef int send_marked_frame(
-    Core* core, Conn* dest, Account* account, Message* m, bytes start, Sub** groups, size_t n
+    Core* core, Conn* origin, Conn* dest, Account* account, Message* m, bytes start, Sub** groups,
+    size_t n,
 ) except -1:
     """As :c:func:`send_frame`, with the mark of a message on a user's behalf."""
     cdef Message changed = m[0]
     cdef char digits[48]
     cdef Block* block = add_mark(&changed, digits)
     try:
-        return send_frame(core, dest, account, &changed, start, groups, n)
+        return send_frame(core, origin, dest, account, &changed, start, groups, n)
     finally:
         release_block(block)
 
 
 cdef int send_traced_frame(
-    Core* core, Conn* dest, Account* account, Message* m, bytes start, Sub** groups, size_t n
+    Core* core, Conn* origin, Conn* dest, Account* account, Message* m, bytes start, Sub** groups,
+    size_t n,
 ) except -1:
     """As :c:func:`send_frame`, with the number of the hop."""
     cdef PyObject* trace = core.trace
@@ -263,7 +266,7 @@ cdef int send_traced_frame(
         return 0
     core.trace = NULL
     try:
-        sent = send_frame(core, dest, account, &changed, start, groups, n)
+        sent = send_frame(core, origin, dest, account, &changed, start, groups, n)
     finally:
         core.trace = trace
         release_block(block)
@@ -332,7 +335,7 @@ cdef int send_gateway_reply(Core* core, Conn* origin, Account* account, Message*
                 if leads_to(gateway, m.subject, start):
                     if reply is None:
                         reply = reply_prefix_for(account, gateway.conn, m)
-                    delivered += send_frame(core, gateway.conn, account, m, reply, NULL, 0)
+                    delivered += send_frame(core, origin, gateway.conn, account, m, reply, NULL, 0)
     finally:
         exit_delivery(core)
     return delivered

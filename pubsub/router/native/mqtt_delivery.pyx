@@ -18,6 +18,7 @@ from pubsub.router.mqtt_faults import too_large
 from pubsub.router.mqtt_filters import PARENT
 from pubsub.wire.mqtt.packets import name_of
 
+from pubsub.router.native.backpressure cimport is_congested, report_client
 from pubsub.router.native.delivery cimport count_delivery, flush_early, stall_publisher
 from pubsub.router.native.faults cimport report_slow_consumer
 from pubsub.router.native.index cimport sid_of
@@ -350,8 +351,12 @@ cdef inline int send_granted(
     message.subject = span(m.subject, m.slen)
     message.identifiers = span(grant.identifiers.data, grant.identifiers.size)
     message.block = m.block
+    cdef size_t before = dest.pending + client.held_bytes
+    cdef int result = offer(client, &message, 0, 0)
+    if not dest.closed and is_congested(dest, dest.pending + client.held_bytes):
+        report_client(origin, sub, m, before, dest.pending + client.held_bytes)
     # A dropped message counts as delivered, unless another member of a group can have it.
-    return offer(client, &message, 0, 0) >= 0 or not sub.queue_len
+    return result >= 0 or not sub.queue_len
 
 
 # --- PUBLISH ----------------------------------------------------------------------------

@@ -13,6 +13,7 @@ from libc.stdint cimport uint64_t
 from libc.stdlib cimport free, realloc
 from libc.string cimport memchr, memcmp, memcpy
 
+from pubsub.router.native.backpressure cimport has_reports, report_server
 from pubsub.router.native.deferred_free cimport assign_object
 from pubsub.router.native.delivery cimport deliver_to_one
 from pubsub.router.native.faults cimport report_slow_consumer
@@ -23,7 +24,6 @@ from pubsub.router.native.gateway_matching cimport (
     MOST_DISTANT_GROUPS, gateway_matches_of, new_set_of_groups, report_long_line,
 )
 from pubsub.router.native.group_names cimport add_group, free_set, has_group
-from pubsub.router.native.holds cimport is_congested, is_reported, report_congestion
 from pubsub.router.native.imports cimport AccountMapping
 from pubsub.router.native.index cimport account_of, is_remote, members, origin_of, queue_of, sid_of
 from pubsub.router.native.matching cimport state_of
@@ -384,6 +384,7 @@ cdef int send_to_one_server(
     cdef Target target
     cdef Sub target_sub
     target_sub.conn = dest
+    target_sub.owner = NULL
     target_sub.role = ORDINARY
     target_sub.delivered = 0
     target.conn = dest
@@ -548,8 +549,12 @@ cdef int send_to_server(
     append_server_frame(origin, targets, number, m, subject, slen)
     if dest.pending > (core.max_pending if dest.kind == LEAF_KIND else core.max_pending_server):
         report_slow_consumer(dest)
-    elif is_congested(core, dest) and is_reported(dest, before, m):
-        report_congestion(dest, target.account, m.subject[:m.slen], m)
+    elif has_reports(dest):
+        # the subscription of ``send_to_one_server`` has no subject
+        report_server(
+            origin, dest, target.account, target.sub if target.sub.owner != NULL else NULL, m,
+            subject, slen, before,
+        )
     return 1
 
 

@@ -11,9 +11,9 @@ from twisted.logger import Logger
 
 from pubsub.errors import SlowConsumer
 from pubsub.interfaces import RouterSettings
+from pubsub.router.python.backpressure import report_client, report_sink
 from pubsub.router.python.gateway_delivery import send_to_gateways
 from pubsub.router.python.groups import deliver_to_group
-from pubsub.router.python.holds import report_congestion
 from pubsub.router.python.latency_tracking import is_tracked, track_request
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import deliver_traced
@@ -322,8 +322,8 @@ def _send_to_link(
         traced_payload(link, "out", payload)
     if link.capabilities & LIMITED and link.pending_bytes > settings.max_pending:
         link.handler.fault(SlowConsumer(f"{link.pending_bytes} bytes are pending"))
-    elif message.reply:
-        report_congestion(link, before, link.home.name, sub.subject, message.reply)
+    else:
+        report_client(publisher, sub, message, before, link.pending_bytes)
     return True
 
 
@@ -364,6 +364,7 @@ def _call_back(publisher: Link | None, sub: Subscription, message: Message, payl
         link.make_dirty()
         if link.output_paused:
             link.router.turns.end_slice()
+            report_sink(publisher, sub, message)
         return
     router = link.router
     before = router.current_requester

@@ -108,7 +108,9 @@ def send_to_gateways(
     if not chosen:
         return 0
     reply = _prefixed_reply(router, account, chosen[0][0], message.reply)
-    return sum(_send(account, link, message, reply, queues, payload) for link, queues in chosen)
+    return sum(
+        _send(account, publisher, link, message, reply, queues, payload) for link, queues in chosen
+    )
 
 
 def _choose(
@@ -141,6 +143,7 @@ def _choose(
 
 def _send(
     account: Account,
+    publisher: Link | None,
     link: Link,
     message: Message,
     reply: bytes,
@@ -152,7 +155,7 @@ def _send(
             link,
             message,
             payload,
-            lambda changed, body: _send(account, link, changed, reply, queues, body),
+            lambda changed, body: _send(account, publisher, link, changed, reply, queues, body),
         )
     if link.closed or not server_may_receive(link, message.subject):
         return False
@@ -169,5 +172,5 @@ def _send(
     elif reply:
         fields.append(reply)
     link.expect_answer(reply)
-    send_frame(link, account, message, b" ".join([*fields, *sizes]), payload)
+    send_frame(link, account, message, b" ".join([*fields, *sizes]), payload, publisher)
     return True

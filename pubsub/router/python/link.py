@@ -159,6 +159,7 @@ class PythonLink(Link):
         self.out_msgs = self.flushed_msgs = 0
         self.out_bytes = 0
         self.stalls = 0
+        self.reports_all = False
 
     # --- options ------------------------------------------------------------------------
 
@@ -358,6 +359,10 @@ class PythonLink(Link):
     def report_senders(self, on: bool) -> None:
         """Begin or end the calls of the handler's ``sender_changed``."""
         self.sender = -1 if on else None
+
+    def report_all_output(self, on: bool) -> None:
+        """Call the handler's ``queue_grew`` even if little output is pending, or stop that."""
+        self.reports_all = on
 
     def write(self, data: bytes) -> None:
         """Queue protocol bytes in order with the messages."""

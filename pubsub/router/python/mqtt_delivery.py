@@ -27,6 +27,7 @@ from pubsub.errors import SlowConsumer
 from pubsub.router.mqtt_faults import too_large
 from pubsub.router.mqtt_filters import NOT_OWN, PARENT, MqttFilters, grant_of
 from pubsub.router.mqtt_interfaces import Grant, IMqttHandler, MqttSettings
+from pubsub.router.python.backpressure import report_client
 from pubsub.router.python.delivery import stall_limit, stall_publisher, traced_payload
 from pubsub.router.python.latency_tracking import is_tracked, track_request
 from pubsub.values.links import LIMITED, MQTT, SERVER
@@ -164,8 +165,11 @@ class MqttOutput:
             track_request(link, message.subject, reply)
         flags = qos << 1 | (grant.retain_as_published and is_retained(headers))
         outgoing = _Outgoing(message.subject, reply, data, len(headers), flags, grant.identifiers)
+        before = link.pending_bytes + self.held_bytes
+        result = self._offer(outgoing, 0, 0)
+        report_client(publisher, sub, message, before, link.pending_bytes + self.held_bytes)
         # A dropped message counts as delivered, unless another member of a group can have it.
-        return self._offer(outgoing, 0, 0) >= 0 or not sub.queue
+        return result >= 0 or not sub.queue
 
     def _sids_for(self, sub: Subscription, subject: bytes, is_own: bool) -> list[bytes]:
         """The subscriptions for which this one writes a PUBLISH."""

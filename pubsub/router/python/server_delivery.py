@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from pubsub.errors import SlowConsumer
 from pubsub.interfaces import PeerKind
 from pubsub.router.long_lines import LINE_FACTOR
-from pubsub.router.python.holds import report_congestion
+from pubsub.router.python.backpressure import report_server
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import send_traced
 from pubsub.router.python.on_behalf import drops_renamed, marked
@@ -220,7 +220,7 @@ class Targets:
             self._report_sender(link)
         entry.delivered += 1
         link.expect_answer(reply)
-        send_frame(link, account, self._message, head, payload)
+        send_frame(link, account, self._message, head, payload, self._publisher, entry)
         return True
 
     def _report_sender(self, link: Link) -> None:
@@ -309,7 +309,15 @@ def sizes_and_payload(link: Link, message: Message, payload: bytes) -> tuple[lis
     return [b"%d" % len(payload)], payload
 
 
-def send_frame(link: Link, account: Account, message: Message, head: bytes, payload: bytes) -> None:
+def send_frame(
+    link: Link,
+    account: Account,
+    message: Message,
+    head: bytes,
+    payload: bytes,
+    publisher: Link | None = None,
+    sub: RemoteSubscription | None = None,
+) -> None:
     """Queue one message of ``account`` for a server; ``head`` is its line without CRLF."""
     link.out_msgs += 1
     link.out_bytes += len(payload)
@@ -325,5 +333,5 @@ def send_frame(link: Link, account: Account, message: Message, head: bytes, payl
             link.handler.traced("out", "MSG_PAYLOAD", payload)
     if link.pending_bytes > link.router.settings.most_pending(link.kind):
         link.handler.fault(SlowConsumer(f"{link.pending_bytes} bytes are pending"))
-    elif message.reply:
-        report_congestion(link, before, account.name, message.subject, message.reply)
+    else:
+        report_server(publisher, link, account, sub, message, before)

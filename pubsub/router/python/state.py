@@ -75,9 +75,9 @@ class Link(ABC):
         "deliver_check", "flushed_msgs", "handler", "home", "in_bytes", "in_msgs", "kind",
         "last_activity", "last_input", "mapped_replies", "message", "message_account", "mqtt",
         "no_deliveries", "out", "out_bytes", "out_msgs", "output_paused", "peer_account",
-        "pending_bytes", "publish_check", "remote_subs", "restriction", "router", "sender",
-        "shadow_accounts", "stalled", "stalls", "subs", "subscribe_check", "undelivered", "verb",
-        "waiting",
+        "pending_bytes", "publish_check", "remote_subs", "reports_all", "restriction", "router",
+        "sender", "shadow_accounts", "stalled", "stalls", "subs", "subscribe_check", "undelivered",
+        "verb", "waiting",
     )  # fmt: skip
 
     router: Router
@@ -89,6 +89,8 @@ class Link(ABC):
     peer_account: Account | None
     #: the cid of the server that was last reported as the sender; ``None`` without reports
     sender: int | None
+    #: whether its publishers are reported even if little output is pending
+    reports_all: bool
     announce_first_ping: bool
     closed: bool
     no_deliveries: bool

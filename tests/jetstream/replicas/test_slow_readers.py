@@ -100,6 +100,20 @@ def test_a_reader_without_progress_delays_no_other_and_is_disconnected(cluster):
     assert undelivered(cluster) == left - 20
 
 
+@pytest.mark.parametrize(("pattern", "is_held"), [(">", False), ("in.>", True), ("*.a", True)])
+def test_a_local_reader_is_waited_for_unless_it_only_watches(cluster, pattern, is_held):
+    client = cluster.client(cluster.leader_of())
+    slow, got = Client(client.machine, "A"), client.listen("in.a")
+    slow.listen(pattern)
+    slow.connection.transport.pauseProducing()
+    connection = slow.connection
+    client.consumer(deliver_subject="in.a")
+    cluster.advance(1)
+    assert (len(got) < COUNT) == is_held
+    resume(cluster, connection)
+    assert (len(got), connection.is_open) == (COUNT, is_held)
+
+
 def test_a_batch_does_not_pile_up_before_a_slow_link(cluster):
     leader = cluster.leader_of()
     reader = cluster.client(cluster.others(leader)[0])

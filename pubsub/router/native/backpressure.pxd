@@ -1,0 +1,24 @@
+# cython: language_level=3
+from libc.stdint cimport uint64_t
+
+from pubsub.router.native.types cimport Account, Conn, Message, Sub
+
+cdef enum:
+    # A bit of Conn.capabilities, above those of ``Capability``: see ``report_all_output``.
+    REPORTS_ALL = 512
+
+cdef int report_client(Conn* origin, Sub* sub, Message* m, size_t before, size_t after) except -1
+cdef int report_sink(Conn* origin, Sub* sub, Message* m) except -1
+cdef int report_server(
+    Conn* origin, Conn* dest, Account* account, Sub* sub, Message* m, const char* subject, int slen,
+    size_t before,
+) except -1
+
+
+cdef inline bint is_congested(Conn* dest, uint64_t pending) noexcept:
+    """See ``pubsub.values.jetstream.CONGESTED``."""
+    return pending > dest.core.max_pending // 16
+
+
+cdef inline bint has_reports(Conn* server) noexcept:
+    return is_congested(server, server.pending) or server.capabilities & REPORTS_ALL

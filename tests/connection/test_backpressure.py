@@ -1,0 +1,172 @@
+"""A burst pauses its publisher in proportion to its bytes, and no other connection."""
+
+from __future__ import annotations
+
+from math import inf
+
+import pytest
+from twisted.internet.task import Clock
+
+from pubsub.config.options import Options
+from pubsub.connection import backpressure, base
+from pubsub.connection.backpressure import MIN_RATE, PROGRESS_TIMEOUT, FullSignals, RemoteQueues
+from pubsub.connection.deadlines import Deadlines
+from pubsub.jetstream.replicas import leadership
+from tests.client.conftest import Peer, Server
+from tests.consensus.kit import needs_engine
+from tests.simulation.client import Client, Connection
+from tests.simulation.cluster import Cluster
+
+STEP = 65536
+MESSAGE = b"PUB x %d\r\n%b\r\n" % (STEP, bytes(STEP))
+
+
+@pytest.fixture
+def server() -> Server:
+    return Server().start(Options(), max_pending=100 * STEP)
+
+
+def behind(server: Server, subject: bytes = b"x", percent: int = 76) -> Peer:
+    reader = server.connect()
+    reader.send(b"SUB %b 1\r\n" % subject)
+    reader.transport.producer.pauseProducing()
+    reader.protocol.link.write(bytes(percent * STEP))
+    return reader
+
+
+def pause_after(server: Server, count: int) -> float:
+    """The simulated seconds for which so many messages pause their publisher."""
+    writer, began = server.connect(), server.clock.seconds()
+    writer.send(MESSAGE * count)
+    while writer.paused:
+        server.clock.advance(0.001)
+    return server.clock.seconds() - began
+
+
+@pytest.mark.parametrize(("count", "readers"), [(2, 1), (10, 1), (10, 3)])
+def test_the_pause_is_proportional_to_the_bytes_and_is_counted(server, count, readers):
+    for _ in range(readers):
+        behind(server)
+    seconds, totals = pause_after(server, count), server.context.registry.totals
+    assert seconds == pytest.approx(count * STEP / MIN_RATE, abs=0.004)
+    assert (totals.publisher_pauses, totals.publisher_pause_seconds) == (1, seconds)
+    assert not server.context.registry.pauses
+
+
+@pytest.mark.parametrize("end", ["drains", "closes"])
+def test_the_pause_ends_when_the_queue_has_room(server, end):
+    reader = behind(server)
+    ends = {"drains": reader.transport.producer.resumeProducing, "closes": reader.lost}
+    server.clock.callLater(0.02, ends[end])
+    assert pause_after(server, 10) == pytest.approx(0.02, abs=0.005)
+
+
+@pytest.mark.parametrize(
+    ("subject", "percent", "blocked"), [(b"x", 60, 0), (b">", 76, 0), (b"x", 76, 2)]
+)
+def test_no_publisher_waits_for_a_short_queue_a_watcher_or_a_stopped_reader(
+    server, subject, percent, blocked
+):
+    behind(server, subject, percent)
+    server.clock.advance(blocked * PROGRESS_TIMEOUT)
+    assert pause_after(server, 10) < 0.004
+
+
+@pytest.mark.parametrize(("is_native", "processed"), [(True, 1), (False, 10)])
+def test_the_rest_of_a_read_from_a_plain_socket_waits(server, is_native, processed):
+    behind(server)
+    writer = server.connect()
+    writer.protocol.native = is_native
+    writer.send(MESSAGE * 10)
+    assert writer.protocol.link.counters().in_msgs == processed
+    server.clock.pump([0.002] * 200)
+    assert (writer.protocol.link.counters().in_msgs, writer.paused) == (10, False)
+
+
+def test_a_signal_covers_one_subscription_while_its_queue_is_full():
+    clock, share = Clock(), 0.5
+    remote = RemoteQueues(clock.seconds)
+    signals = FullSignals(Deadlines(clock), remote.received)
+    for _ in range(10):
+        signals.add(lambda: share, "A", b"a.*")
+        clock.advance(0.4)
+        ((fill, _),) = remote.matching("A", b"a.b")
+        assert fill() == 1
+    assert remote.matching("B", b"a.b") == remote.matching("A", b"b.b") == []
+    share = 0.1
+    clock.advance(0.01)
+    assert (fill(), bool(remote), clock.getDelayedCalls()) == (0, False, [])
+
+
+def test_signals_are_validated_and_bounded_and_expire():
+    clock = Clock()
+    remote = RemoteQueues(clock.seconds)
+    assert not any(map(remote.received, [b"full,,", b"full,,6", b"full,,zz", b"path,"]))
+    for number in range(256):
+        assert remote.received(b"full,%02x,3e" % number)
+    assert not remote.matching("z", b"a")
+    ((fill, _),) = remote.matching("0", b"a")
+    clock.advance(3)
+    assert fill() == 0
+
+
+def burst(cluster: Cluster, writer: Connection, subject: str, count: int) -> None:
+    """Publish up to 100 MB/s, but no faster than the server reads."""
+    if not writer.transport.pending_bytes:
+        writer.publish(subject, bytes(100_000))
+        count -= 1
+    if count:
+        cluster.scheduler.after(0.001, burst, cluster, writer, subject, count)
+
+
+@pytest.fixture(params=["native", "python", "control"])
+def mode(request, monkeypatch):
+    # the compiled router measures this on the real clock
+    monkeypatch.setattr(base, "PROGRESS_TIMEOUT", inf)
+    if request.param == "control":
+        monkeypatch.setattr(backpressure, "MIN_RATE", inf)
+    return request.param
+
+
+@needs_engine
+@pytest.mark.parametrize("slow", ["local reader", "remote reader", "route"])
+def test_a_burst_closes_no_reader_and_no_route(mode, slow):
+    limit = "1MB" if slow == "route" else "8MB"
+    with Cluster(2, more=f"max_pending: {limit}\n" + "router: python" * (mode == "python")) as it:
+        reader = Client(it["n1" if slow == "local reader" else "n2"], "A")
+        got, connection = reader.listen("x"), reader.connection
+        others, writer = it.client("n2").listen("y"), Client(it["n1"], "A").connection
+        it.advance(0.1)
+        if slow == "route":
+            it.links(rate=5e6)
+        else:
+            connection.transport.pauseProducing()
+        burst(it, writer, "x", 120)
+        it.advance(0.3)
+        it.client("n1").connection.publish("y")
+        it.advance(0.05)
+        assert others or slow == "route"
+        with connection.process.entered():
+            connection.transport.resumeProducing()
+        it.advance(4)
+        assert (len(got) == 120) == (mode != "control")
+        assert it.failures == []
+
+
+@needs_engine
+@pytest.mark.parametrize("at", ["leader", "follower"])
+def test_a_burst_does_not_overflow_the_queue_of_a_stream(mode, at, monkeypatch):
+    more = "router: python" * (mode == "python")
+    with Cluster(3, jetstream="max_buffered_size: 6MB", more=more) as it:
+        it.client().stream(num_replicas=3, storage="memory")
+        leader = it.leader_of()
+        client = it.client(leader if at == "leader" else it.others(leader)[0])
+        it.links(delay=0.01)
+        # as if the replicas were behind
+        monkeypatch.setattr(leadership, "MOST_UNCOMMITTED", -1)
+        burst(it, client.connection, "S.a", 100)
+        it.advance(0.35)
+        monkeypatch.setattr(leadership, "MOST_UNCOMMITTED", 2**23)
+        it.advance(3)
+        stored = client.request("STREAM.INFO.S")["state"]["messages"]
+        assert (stored == 100) == (mode != "control")
