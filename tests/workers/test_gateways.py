@@ -137,10 +137,12 @@ def test_worker_pauses_its_publisher_for_a_full_queue(full: str) -> None:
         link.pause_output()
     elif full == "reader":
         shared.raw.send(b"RS- $G $NRG..RELAY full,2447,6d")
+    fills: list[float] = []
+    shared.client.link.handler.slow_down = lambda fill, *_: fills.append(fill())
     for _ in range(2):
         shared.client.send("PUB m 70000", "x" * 70_000)
         shared.clock.advance(0)
-    assert bool(shared.client.protocol.paused) == (full != "nothing")
+    assert any(fills) == (full != "nothing")
 
 
 def test_worker_that_has_ended_receives_nothing() -> None:
