@@ -36,6 +36,11 @@ _LOG_INTERVAL, _WARNING_DURATION = 10.0, 30.0
 #: Characters of a name in a warning.
 _MAX_NAME_LENGTH = 100
 _SINGLE_SENDERS = (PeerKind.CLIENT, PeerKind.INTERNAL)
+#: A watch of nats.go or nats.js ends for good if its next consumer is refused with 429/10167. They
+#: retry after the error 10008, and after the code 503, respectively.
+_RESUME_LATER = errors.CLUSTER_NOT_AVAIL._replace(
+    text=f"{errors.CLUSTER_NOT_AVAIL.text}: {errors.STREAM_TOO_MANY_REQUESTS.text}"
+)
 
 
 def refusal(row: Row, error: ApiError) -> bytes:
@@ -62,7 +67,7 @@ class EnteredRequest(RequestTicket):
     :param begin: starts the work.
     """
 
-    __slots__ = ("begin", "describe", "outlet", "reply", "row")
+    __slots__ = ("begin", "describe", "outlet", "payload", "reply", "row")
 
     def __init__(
         self,
@@ -82,7 +87,7 @@ class EnteredRequest(RequestTicket):
         size = _OVERHEAD + sum(map(len, message))
         super().__init__(account, stream, requester, size, row.is_reading, row.is_urgent)
         self.row, self.reply, self.outlet = row, message.reply, outlet
-        self.describe, self.begin = describe, begin
+        self.describe, self.begin, self.payload = describe, begin, message.payload
 
 
 @dataclass
@@ -113,8 +118,8 @@ class ApiEntry:
         self._clock = clock
         self.admission = RequestAdmission(clock, self._begin, self._refuse, limits)
         self._overloads: dict[str, _Overload] = {}
-        #: The answers by the type of request, since a refusal has to be cheap.
-        self._answers: dict[str, bytes] = {}
+        #: The answers by the type of request and the error, since a refusal has to be cheap.
+        self._answers: dict[tuple[str, int], bytes] = {}
 
     def withdraw(self, account: str, problem: errors.Problem) -> None:
         """Refuse the waiting requests of an account whose JetStream stops."""
@@ -154,9 +159,21 @@ class ApiEntry:
         if row.type == RELAY and not row.is_urgent:
             request.outlet.publish(request.reply, b"", headers=status(429, "Too Many Requests"))
             return
-        if row.type not in self._answers:
-            self._answers[row.type] = refusal(row, ApiError(errors.STREAM_TOO_MANY_REQUESTS))
-        send_answer(request.outlet, row, request.reply, self._answers[row.type])
+        problem = _RESUME_LATER if _resumes_watch(request) else errors.STREAM_TOO_MANY_REQUESTS
+        if (key := (row.type, problem.number)) not in self._answers:
+            self._answers[key] = refusal(row, ApiError(problem))
+        send_answer(request.outlet, row, request.reply, self._answers[key])
+
+
+def _resumes_watch(request: EnteredRequest) -> bool:
+    """Whether it seems to replace an ordered push consumer, and not that of a mirror or source.
+    A wrong guess changes only the code of the refusal."""
+    return (
+        request.row.type == "consumer_create"
+        and b'"by_start_sequence"' in request.payload
+        and b'"deliver_subject"' in request.payload
+        and b'"direct":true' not in request.payload
+    )
 
 
 def _cause(request: EnteredRequest) -> str:

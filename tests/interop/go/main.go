@@ -24,6 +24,10 @@ func main() {
 		rounds(os.Args[2], os.Args[3], os.Args[4], os.Args[5:])
 		return
 	}
+	if os.Args[1] == "watch" {
+		watch(os.Args[2])
+		return
+	}
 	if os.Args[1] == "grants" {
 		grants(os.Args[2])
 		return
