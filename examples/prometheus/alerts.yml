@@ -97,6 +97,26 @@ groups:
         annotations:
           summary: "Clients of {{ $labels.instance }} wait {{ $value | humanizeDuration }} at times"
 
+      - alert: ApiOverloaded
+        expr: increase(pubsub_api_refused_requests_total[5m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has refused JetStream API requests; its log names the busiest client"
+
+      - alert: ApiRequestsWait
+        expr: rate(pubsub_api_wait_seconds_total[5m]) / rate(pubsub_api_admitted_requests_total[5m]) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "JetStream API requests wait {{ $value | humanizeDuration }} for admission at {{ $labels.instance }}"
+
+      - alert: PublishersPaused
+        expr: rate(pubsub_publisher_pause_seconds_total[5m]) > 0.5
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} keeps pausing publishers for a slow reader, link or stream"
+
       - alert: SlowDisk
         expr: histogram_quantile(0.99, rate(pubsub_store_sync_seconds_bucket[5m])) > 0.1
         for: 5m

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 from urllib.request import urlopen
 
@@ -11,6 +12,7 @@ import pytest
 
 from pubsub.monitor.subsz import SUBLIST_STATS
 from pubsub.workers.pages import _add_match_stats
+from tests.monitor.metrics.everything import samples
 from tests.patience import PATIENCE, wait_for
 from tests.workers.server import WorkerServer, running
 
@@ -161,3 +163,31 @@ def test_rates_of_matching_are_means_of_all_workers() -> None:
     _add_match_stats(pages[0], pages[1:])
     assert (pages[0]["cache_hit_rate"], pages[0]["avg_fanout"], pages[0]["max_fanout"]) == (1, 2, 2)
     assert pages[0]["num_subscriptions"] == 6
+
+
+def test_metrics_count_the_api_requests_of_any_worker(tmp_path: Path) -> None:
+    config = (
+        f'http: "127.0.0.1:-1", jetstream {{ store_dir: "{tmp_path}", request_queue_limit: 5 }}'
+    )
+    with running(tmp_path, config) as server:
+        client, lines = server.client(1), []
+        client.run("SUB answers 1")
+        wait_for(
+            lambda: any("MSG" in each for each in client.run("PUB $JS.API.INFO answers 0", ""))
+        )
+        client.run("UNSUB 1", "SUB created 2")
+        client.send(*["PUB $JS.API.STREAM.CREATE.S created 12", '{"name":"S"}'] * 500)
+
+        def answers() -> int:
+            lines.extend(each for each in client.run() if each.startswith("{"))
+            return len(lines)
+
+        wait_for(lambda: answers() == 500, "the answers")
+        refused = sum('"err_code":10167' in each for each in lines)
+        with urlopen(f"{server.child.http_url}/metrics") as answer:
+            found = samples(answer.read().decode())
+        assert found["pubsub_api_refused_requests_total"][()] == refused > 0
+        assert found["pubsub_api_admitted_requests_total"][()] > 500 - refused
+        assert found["pubsub_api_wait_seconds_total"][()] > 0
+        assert found["pubsub_api_waiting_requests"][()] == 0
+        assert "api_overloaded" in str(page(server, "healthz"))

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger
 
+from pubsub.monitor.api_load import admission_figures
 from pubsub.monitor.combined import combined
 from pubsub.monitor.varz import varz
 from pubsub.traffic import slow_consumers
@@ -103,6 +104,7 @@ class Sampler:
             # in milliseconds: the longest delay of a timer since the previous sample
             "lag": round(lag * 1000, 2),
             **sums,
+            **admission_figures(state),
         }
         self.samples.append(sample)
         self._added(sample)
@@ -114,11 +116,14 @@ _FIGURES = {
     **{f"{way}_{of}": f"{way}_client_{of}" for way in ("in", "out") for of in ("msgs", "bytes")},
     **{name: name for name in ("connections", "subscriptions", "slow_consumers", "cpu", "mem")},
 }
+#: ``/varz`` omits these while they are 0.
+_PAUSES = ("publisher_pauses", "publisher_pause_seconds")
 
 
 def figures_of(page: dict[str, Any]) -> dict[str, Any]:
     """The figures in ``/varz``."""
-    return {name: page[field] for name, field in _FIGURES.items()}
+    pauses = {name: page.get(name, 0) for name in _PAUSES}
+    return {name: page[field] for name, field in _FIGURES.items()} | pauses
 
 
 def figures(state: IServerState) -> dict[str, Any]:
@@ -132,6 +137,8 @@ def figures(state: IServerState) -> dict[str, Any]:
         "connections": len(state.registry.open),
         "subscriptions": int(state.router.stats()["num_subscriptions"]),
         "slow_consumers": sum(slow_consumers(state).values()),
+        "publisher_pauses": state.registry.totals.publisher_pauses,
+        "publisher_pause_seconds": state.registry.totals.publisher_pause_seconds,
         "cpu": usage.cpu,
         "mem": usage.rss,
     }

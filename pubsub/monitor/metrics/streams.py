@@ -10,6 +10,7 @@ from functools import partial
 from operator import itemgetter
 from typing import TYPE_CHECKING
 
+from pubsub.monitor.api_load import admission_figures
 from pubsub.monitor.copies import StreamCopy
 from pubsub.monitor.fullness import reached_limit
 from pubsub.monitor.jsz import stream_totals
@@ -86,7 +87,8 @@ def _jetstream(scrape: Scrape) -> Rows:
         )
         totals = yield from stream_totals(running)
         disk = {"sync_age": service.disk.age, "disk_slow": len(service.disk.problems())}
-        yield Labelled((), {"disabled": 0, **totals, **disk, **service.usage.most})
+        api = admission_figures(scrape.state)
+        yield Labelled((), {"disabled": 0, **totals, **disk, **api, **service.usage.most})
 
 
 def _server(name: str, description: str, key: str) -> Metric:
@@ -114,6 +116,29 @@ JETSTREAM = MetricGroup(
             "pubsub_store_disk_slow",
             "1 while the disk hangs, or is far slower than those of the other servers.",
             field_of("disk_slow"),
+        ),
+        Metric(
+            "pubsub_api_admitted_requests_total",
+            "API requests that have entered at this server, and have begun.",
+            field_of("api_begun"),
+            COUNTER,
+        ),
+        Metric(
+            "pubsub_api_wait_seconds_total",
+            "Seconds that those requests have waited for admission.",
+            field_of("api_waited"),
+            COUNTER,
+        ),
+        Metric(
+            "pubsub_api_waiting_requests",
+            "API requests that wait for admission.",
+            field_of("api_waiting"),
+        ),
+        Metric(
+            "pubsub_api_refused_requests_total",
+            "API requests that were refused because of overload.",
+            field_of("api_refused"),
+            COUNTER,
         ),
     ),
     _jetstream,

@@ -25,6 +25,7 @@ from tests.auth.jwt.world import UNLIMITED, World
 from tests.certs import Authority
 from tests.chromium import Chromium
 from tests.monitor.dashboard.page import Application, Page
+from tests.overload import Overload
 from tests.patience import PATIENCE, wait_for
 
 PASSWORD = "s3cr3t-pä55"
@@ -830,3 +831,25 @@ def test_three_servers(tab: Page, tmp_path: Path, free_port: Callable[[], int]) 
         tab.shows(".peers tr", f"{follower}offline")
         tab.click("Messages", "main")
         tab.lists(".payload", ["kept"])
+
+
+def test_refused_requests_are_repeated_and_counted(page: Page, tmp_path: Path) -> None:
+    overload = Overload(tmp_path, every=2)
+    with (
+        ChildServer(tmp_path, CONFIG, command=overload.command, jetstream=True) as server,
+        closing(Application(server.url, user="ann", password=PASSWORD)) as app,
+    ):
+        app(app(app.js.create_key_value(bucket="b")).put("k", b"value"))
+        former = page.url
+        page.open(server.http_url)
+        page.shows(".figures", "0 waiting · 0 refused")
+        page.shows(".figures", "0 pauses")
+        page.log_in("ann")
+        overload.refuse()
+        page.go("keys", bucket="b")
+        page.lists(".messages pre", ["value"])
+        overload.end()
+        page.go("overview")
+        page.shows(".figures", f"0 waiting · {len(overload.refused)} refused")
+        assert overload.refused
+        page.open(former)

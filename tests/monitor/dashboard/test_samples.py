@@ -19,6 +19,8 @@ def test_sample_has_counters_and_state(busy: FakeServer) -> None:
         "time": round(busy.now() * 1000), "uptime": 3725, "in_msgs": 3, "in_bytes": 30,
         "out_msgs": 5, "out_bytes": 50, "connections": 2, "subscriptions": 2,
         "slow_consumers": 0, "lag": 0.0, "cpu": 12.5, "mem": 40960,
+        "publisher_pauses": 0, "publisher_pause_seconds": 0,
+        "api_begun": 0, "api_refused": 0, "api_waited": 0, "api_waiting": 0,
     }  # fmt: skip
     busy.time += 1
     busy.clock.pump([SAMPLE_SECONDS / 5] * 5)
@@ -55,7 +57,8 @@ def test_sample_of_several_workers_has_their_sums(server: FakeServer, logged_fai
         name: number
         for number, name in enumerate(
             ("in_client_msgs", "out_client_msgs", "in_client_bytes", "out_client_bytes",
-             "connections", "subscriptions", "slow_consumers", "cpu", "mem", "cores")
+             "connections", "subscriptions", "slow_consumers", "cpu", "mem", "cores",
+             "publisher_pauses")
         )
     }  # fmt: skip
 
@@ -71,6 +74,7 @@ def test_sample_of_several_workers_has_their_sums(server: FakeServer, logged_fai
     sampler.start()
     server.clock.pump([0, 0])
     assert (added[0]["connections"], added[0]["mem"], "cores" in added[0]) == (4, 8, False)
+    assert (added[0]["publisher_pauses"], added[0]["publisher_pause_seconds"]) == (10, 0)
     sampler.stop()
     sampler.start()
     sampler.stop()

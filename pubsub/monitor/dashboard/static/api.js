@@ -2,8 +2,13 @@
 
 import { decode, encode } from "./bytes.js";
 import { checkSubject } from "./client.js";
+import { status } from "./headers.js";
 import { parse, stringify } from "./json.js";
 import { session } from "./login.js";
+
+// the milliseconds before each retry of a request that an overloaded server has refused
+const BACKOFF = [100, 250, 500, 1000, 2000, 4000];
+const TOO_MANY_REQUESTS = 10167;
 
 export function client() {
   if (!session.client) throw new Error(session.ended);
@@ -23,10 +28,32 @@ function read({ payload }) {
   return answer;
 }
 
+// A refused request has had no effect, so even a change can be repeated.
+async function retrying(attempt) {
+  const first = client();
+  for (const pause of BACKOFF) {
+    try {
+      return await attempt(first);
+    } catch (error) {
+      if (error.code !== TOO_MANY_REQUESTS) throw error;
+      await new Promise((resolve) => setTimeout(resolve, pause));
+      // another user may have logged in meanwhile
+      if (client() !== first) throw error;
+    }
+  }
+  return attempt(first);
+}
+
+export const directGet = (stream, body) => retrying(async (connection) => {
+  const answer = await connection.request(`$JS.API.DIRECT.GET.${checkName(stream)}`, encode(stringify(body)));
+  if (status(answer).startsWith("429")) throw Object.assign(new Error(status(answer)), { code: TOO_MANY_REQUESTS });
+  return answer;
+});
+
 // api("CONSUMER.INFO", [stream, consumer]); filter: further tokens of the subject
 export async function api(operation, names = [], body = null, filter = "") {
   const subject = ["$JS.API", operation, ...names.map(checkName), filter].filter(Boolean).join(".");
-  return read(await client().request(subject, encode(body ? stringify(body) : "")));
+  return retrying(async (connection) => read(await connection.request(subject, encode(body ? stringify(body) : ""))));
 }
 
 // Publishes a message, and returns the acknowledgement of its stream.

@@ -62,6 +62,16 @@ const figures = () => [
     const note = `${exact(lately)} ${sums.servers ? "lately on this server" : "in the last minutes"}`;
     return [exact(sums.value("slow_consumers")), lately ? note : "since the start", lately > 0];
   }, { tip: "Connections that were closed because they read too slowly", href: "#connections?sort=pending" }),
+  new Figure("API wait", (sums, all) => {
+    const begun = recent(all, "api_begun");
+    const refused = all.at(-1).api_refused - (all.at(-61) ?? all[0]).api_refused;
+    const note = `${count(all.at(-1).api_waiting)} waiting · ${count(Math.max(0, refused))} refused${sums.servers ? " on this server" : ""}`;
+    return [milliseconds(begun && 1000 * recent(all, "api_waited") / begun), note, refused > 0];
+  }, { tip: "The mean time that JetStream API requests wait for admission, the number that wait now, and the refusals in the last minute" }),
+  new Figure("Paused publishers", (sums, all) => {
+    const paused = recent(all, "publisher_pause_seconds");
+    return [paused.toFixed(paused ? 1 : 0), `${count(all.at(-1).publisher_pauses)} pauses ${sums.servers ? "on this server" : "since the start"}`, paused >= 0.5];
+  }, { tip: "The mean number of clients that are paused for the full queue of a reader, a link or a stream" }),
   new Figure("CPU", (sums) => [`${sums.value("cpu").toFixed(0)} %`, `${bytes(sums.value("mem"))} of memory`]),
 ];
 

@@ -1,11 +1,10 @@
 // Reads stored messages one by one. A consumer would count against limits, keep messages in a
 // stream with interest retention, and be refused by a work queue. Sequences are BigInt.
 
-import { api, checkName, client } from "./api.js";
-import { encode, fromBase64 } from "./bytes.js";
+import { api, directGet } from "./api.js";
+import { fromBase64 } from "./bytes.js";
 import { checkSubject, isDenied } from "./client.js";
 import { header, headerBlock, status } from "./headers.js";
-import { stringify } from "./json.js";
 
 const NO_MESSAGE = 10037;
 // so many sequences are read in order, without dividing them further
@@ -42,7 +41,7 @@ export class Reader {
   }
 
   async getDirectly(request) {
-    const answer = await client().request(`$JS.API.DIRECT.GET.${checkName(this.config.name)}`, encode(stringify(request)));
+    const answer = await directGet(this.config.name, request);
     if (status(answer).startsWith("404")) return null;
     if (status(answer)) throw new Error(status(answer));
     return {
