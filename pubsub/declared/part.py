@@ -35,6 +35,7 @@ from pubsub.jetstream.declarations import (
 from pubsub.jetstream.responses import ApiCallFailed, read_response
 from pubsub.part_interfaces import IReportingPart, IServerPartPlugin
 from pubsub.parts.part import (
+    API_OVERLOADED,
     CHANGE_REJECTED,
     CONFIG_DRIFT,
     PART_BUSY,
@@ -54,11 +55,11 @@ __all__ = ["DeclaredStreams", "DeclaredStreamsPlugin"]
 #: Seconds for an answer; and the shortest and the longest pause between two attempts.
 _PATIENCE, _FIRST_PAUSE, _LONGEST_PAUSE = 5.0, 0.1, 5.0
 #: The values of ``err_code`` are part of the protocol.
-_NO_PEERS, _NOT_AVAILABLE, _NO_REPLICAS = 10005, 10008, 10074
+_NO_PEERS, _NOT_AVAILABLE, _NO_REPLICAS, _OVERLOADED = 10005, 10008, 10074, 10167
 #: There is no such stream, or consumer.
 _ABSENT = {10059, 10014}
-#: The cluster has no leader yet, or another server was quicker with a stream or a consumer.
-_PASSING = {0, _NOT_AVAILABLE, 10058, 10148}
+#: The cluster has no leader yet, the API is overloaded, or another server was quicker.
+_PASSING = {0, _NOT_AVAILABLE, _OVERLOADED, 10058, 10148}
 #: The servers of a stream or a consumer are down.
 _OFFLINE = {10118, 10119}
 #: A stream has no leader, or cannot be opened, which its own server reports.
@@ -75,6 +76,9 @@ class _Refused(ApiCallFailed):
         self.condition = PART_BUSY if code in _PASSING else PART_FAILED
         if code in _OFFLINE or (code == _NO_PEERS and "peer offline" in text):
             self.condition = STREAM_UNAVAILABLE
+        elif code == _OVERLOADED:
+            # a failed probe would take capacity away
+            self.condition = API_OVERLOADED
 
 
 @implementer(IReportingPart)

@@ -43,6 +43,8 @@ _PULL, _HEARTBEAT, _SILENCE = 15, 1, 3.0
 _CREATION, _ABANDONED = 2.0, 30
 #: The first and the longest pause between two attempts.
 _PAUSE, _LONGEST_PAUSE = 0.25, 4.0
+#: Seconds until a refused pull is repeated, as in ``Retry-After``.
+_OVERLOAD_PAUSE = 1.0
 _NANO = 10**9
 #: Consumers that try to deliver one message. A deny list withholds it without an error.
 _ATTEMPTS = 3
@@ -277,6 +279,11 @@ class _Follower:
             elif status.startswith(b"408"):
                 # proxies close connections that stay silent
                 await self._call.send_events(b":\n\n")
+            elif status.startswith(b"429"):
+                # a new consumer would add to the overload, and this one is not at fault
+                self._fruitless = 0
+                await self._call.send_events(b":\n\n")
+                await deferLater(self._call.clock, _OVERLOAD_PAUSE * uniform(0.5, 1))
             elif status.startswith(b"403"):
                 raise HttpError(403, "the user may not pull from its consumer")
             else:
@@ -296,7 +303,9 @@ class _Follower:
                         status = message.headers[9:64]
                     elif message.subject == reply and message is messages[-1]:
                         is_whole = is_whole and await self._idle(events, message)
-            except HttpError:
+            except HttpError as error:
+                if error.status == 429:
+                    self._fruitless = 0
                 # the position has passed the events, so they have to be sent
                 is_whole = False
             if data := b"".join(events):

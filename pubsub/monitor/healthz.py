@@ -46,6 +46,9 @@ _WARNINGS = 10
 _CLOSED = (health.NOT_RUNNING, health.NOT_LISTENING)
 _UNWRITABLE = (health.DISK_FULL, health.WRITE_FAILED)
 
+#: The description of JetStream's error 10167, which is part of the protocol.
+_REFUSED = "too many requests"
+
 
 @dataclass(frozen=True)
 class HealthzOptions:
@@ -163,11 +166,11 @@ def findings(state: IServerState, options: HealthzOptions) -> Steps[list[HealthF
     if state.mqtt is not None and not options.meta_only and not options.stream:
         # if the sessions are on another server, that one reports its own fault
         condition = health.STREAM_UNAVAILABLE if state.options.has_links else health.PART_FAILED
-        found += [
-            HealthFinding(condition, f"MQTT sessions are unavailable: {text}", "ACCOUNT", name)
-            for name, text in state.mqtt.unavailable().items()
-            if options.account in ("", name)
-        ]
+        for name, text in state.mqtt.unavailable().items():
+            if options.account in ("", name):
+                cause = health.API_OVERLOADED if text.endswith(_REFUSED) else condition
+                problem = f"MQTT sessions are unavailable: {text}"
+                found.append(HealthFinding(cause, problem, "ACCOUNT", name))
     return found
 
 

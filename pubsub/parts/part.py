@@ -6,7 +6,14 @@ from typing import TYPE_CHECKING, Any
 
 from zope.interface import implementer
 
-from pubsub.health import CHANGE_REJECTED, CONFIG_DRIFT, PART_BUSY, PART_FAILED, STREAM_UNAVAILABLE
+from pubsub.health import (
+    API_OVERLOADED,
+    CHANGE_REJECTED,
+    CONFIG_DRIFT,
+    PART_BUSY,
+    PART_FAILED,
+    STREAM_UNAVAILABLE,
+)
 from pubsub.part_interfaces import IServerPart
 
 if TYPE_CHECKING:
@@ -16,6 +23,7 @@ if TYPE_CHECKING:
     from pubsub.part_interfaces import Reload
 
 __all__ = [
+    "API_OVERLOADED",
     "CHANGE_REJECTED",
     "CONFIG_DRIFT",
     "PART_BUSY",

@@ -11,11 +11,13 @@ import pytest
 from pubsub.admin.main import main
 from pubsub.admin.move import command, messages, own_messages, side, update
 from pubsub.admin.move.marks import CopyMark
+from pubsub.testing.child import ChildServer
 from tests.cluster.processes import command_of
 from tests.consensus.kit import needs_engine
 from tests.interop.conftest import version_of
 from tests.jetstream.processes.clients import NO_RESPONDERS, Site, account_jwt, code
 from tests.mqtt.device import Device
+from tests.overload import Overload
 from tests.patience import wait_for
 from tests.ports import free_port
 from tests.server.auth_nsc import Key, Operator, creds_file, user_token
@@ -644,3 +646,23 @@ def test_a_cluster_moves_in_and_back(site, move, tmp_path):
     assert old.api("CONSUMER.INFO.ORDERS.explicit")["config"]["num_replicas"] == 3
     check_goes_on(new, old, 3, is_rewound=True)
     check_goes_on(old, new, 3, is_rewound=True)
+
+
+def test_a_move_survives_overloaded_servers(site, move, monkeypatch):
+    monkeypatch.setattr(side, "_BACKOFF", [0] * 20)
+    overload = Overload(site.directory, every=2)
+    for name in ("old", "new"):
+        (directory := site.directory / name).mkdir()
+        server = ChildServer(directory, USERS, command=overload.command, jetstream=True)
+        site.servers[name] = site._stack.enter_context(server)
+    source, target = (site.client("a", name) for name in ("old", "new"))
+    assert not source.create("S")
+    assert not source.consumer(stream="S")
+    for total in (20, 40):
+        for number in range(20):
+            source.request("S", str(number))
+        overload.refuse()
+        status, output = move("old", "new", "--yes")
+        overload.end()
+        assert (status, target.stored("S")) == (0, total), output
+    assert {"stream_snapshot S", "stream_restore S", "stream_msg_get S"} <= {*overload.refused}

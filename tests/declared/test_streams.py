@@ -27,6 +27,7 @@ from tests.consensus.kit import needs_engine
 from tests.monitor.clustered import test_probes
 from tests.monitor.dashboard.page import Application
 from tests.mqtt.device import Nats
+from tests.overload import Overload
 from tests.patience import wait_for
 from tests.ports import free_port
 from tests.simulation.cluster import Cluster
@@ -420,3 +421,21 @@ def test_a_leaf_node_creates_its_streams_in_its_own_domain():
         for server, name in (hub, "H"), (edge, "E"):
             with closing(Nats(server.port)) as client:
                 assert client.request("$JS.API.STREAM.NAMES")["streams"] == [name]
+
+
+@pytest.mark.parametrize("kind", ["stream_info", "stream_update", "consumer_create"])
+def test_overload_only_delays_a_change_and_fails_no_probe(tmp_path, kind):
+    overload, text = Overload(tmp_path), "http: 127.0.0.1:-1\n" + ORDERS
+    server = ChildServer(
+        tmp_path, text % ("max_msgs: 1", "max_deliver: 1"), command=overload.command, jetstream=True
+    )
+    with server:
+        overload.refuse(f"{kind} S")
+        server.reload(text % ("max_msgs: 2", "max_deliver: 2"))
+        wait_for(lambda: len(overload.refused) > 2, "the retries")
+        for query in ("", "?js-enabled-only=true", "?js-server-only=true", "?account=$G&stream=S"):
+            assert health(server, query) == ""
+        overload.end()
+        wait_for(lambda: "S > c is updated" in server.log, "the change")
+        assert "S is updated" in server.log
+        assert not re.search("cannot be created|is not changed", server.log)

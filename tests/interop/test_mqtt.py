@@ -18,6 +18,7 @@ from tests.certs import Authority
 from tests.interop.conftest import program
 from tests.mqtt.conftest import Site, Start, start, unused_cluster  # noqa: F401  fixtures
 from tests.mqtt.device import PUBCOMP, PUBREC, PUBREL, LastWill
+from tests.overload import Overload
 from tests.patience import PATIENCE, wait_for
 
 # ruff: noqa: F811
@@ -235,8 +236,12 @@ def test_imported_sessions_and_retained_messages_go_on(
     assert (
         admin(["import", *(str(tmp_path / each / "jetstream") for each in ("theirs", "ours"))]) == 0
     )
-    ours = start(name="ours")
+    overload = Overload(tmp_path, every=2)
+    overload.refuse("stream_delete .*")
+    ours = start(name="ours", command=overload.command)
     sender = ours.session("sender")
+    assert overload.refused
+    assert "was not deleted" not in ours.server.log
     sender.answer(PUBREL, 9)
     sender.expect(PUBCOMP)
     ours.crash()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -12,6 +13,7 @@ from twisted.internet.task import Clock
 from pubsub.jetstream.store.files.store import FileStore
 from tests.mqtt.conftest import Site, Start
 from tests.mqtt.device import PUBACK, LastWill
+from tests.overload import Overload
 from tests.patience import wait_for
 
 
@@ -214,3 +216,23 @@ def test_the_rules_hold_on_a_server_without_an_mqtt_port(start: Start) -> None:
     }.items():
         consumer = {"stream_name": "S", "config": {"deliver_subject": subject}}
         assert ("error" in nats.request("$JS.API.CONSUMER.CREATE.S", consumer)) == is_refused
+
+
+def test_first_client_waits_while_the_streams_are_refused(start: Start, tmp_path: Path) -> None:
+    overload = Overload(tmp_path, every=2)
+    overload.refuse("stream_create .*")
+    site = start(command=overload.command)
+    site.offline("a", "t")
+    assert len({*overload.refused}) == 2
+    assert site.is_healthy()
+    assert "unavailable" not in site.server.log
+
+
+def test_a_longer_overload_fails_no_probe(start: Start, tmp_path: Path) -> None:
+    overload = Overload(tmp_path)
+    overload.refuse()
+    site = start(mqtt="js_api_timeout: 1s", command=overload.command)
+    site.device()
+    wait_for(lambda: "MQTT sessions are unavailable" in str(site.page("healthz")), "the warning")
+    overload.end()
+    wait_for(site.has_sessions, "the sessions")

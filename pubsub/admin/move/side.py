@@ -16,6 +16,7 @@ from nats.aio.client import Client
 
 from pubsub.admin.move.login import Endpoint, connect_arguments
 from pubsub.errors import PubSubError
+from pubsub.jetstream.errors import STREAM_TOO_MANY_REQUESTS
 
 if TYPE_CHECKING:
     from nats.aio.msg import Msg
@@ -36,6 +37,9 @@ _CLIENT = [2, 17]
 #: Seconds before each retry of a request without responders. In a cluster, an answer can overtake
 #: the subscription to the subject that it names.
 _RETRIES = (0.01, 0.05, 0.2, 0.5, 1.0)
+#: Seconds before each retry of a request that an overloaded server has refused, which has had no
+#: effect: five minutes in all.
+_BACKOFF = (0.1, 0.2, 0.5, 1.0, *[2.0] * 150)
 
 
 class MoveFailed(PubSubError):
@@ -52,8 +56,13 @@ class MoveFailed(PubSubError):
 class _Batch(NamedTuple):
     reply: str
     size: int
-    answers: list[bytes]
+    #: by the index of the request
+    answers: dict[int, bytes]
     done: asyncio.Event
+
+
+def _code(answer: Fields) -> int:
+    return int(answer.get("error", {}).get("err_code", 0))
 
 
 class Side:
@@ -135,9 +144,17 @@ class Side:
         return answer
 
     async def api(self, verb: str, **fields: object) -> Fields:
-        """The same for the API."""
+        """The same for the API, with retries while that is overloaded."""
         data = json.dumps(fields).encode() if fields else b""
-        return await self.send(f"{self._prefix}.{verb}", data)
+        subject = f"{self._prefix}.{verb}"
+        for pause in _BACKOFF:
+            try:
+                return await self.send(subject, data)
+            except MoveFailed as error:
+                if error.code != STREAM_TOO_MANY_REQUESTS.number:
+                    raise
+            await asyncio.sleep(pause)
+        return await self.send(subject, data)
 
     async def listen(self) -> None:
         """Subscribe for :meth:`api_all`: early, so that all servers of a cluster know it."""
@@ -145,23 +162,34 @@ class Side:
         await self.client.subscribe(f"{self._inbox}.*", cb=self._collect)
 
     async def _collect(self, message: Msg) -> None:
-        if (batch := self._batch) is not None and message.subject == batch.reply:
-            batch.answers.append(message.data)
+        reply, _, index = message.subject.rpartition("-")
+        if (batch := self._batch) is not None and reply == batch.reply:
+            batch.answers[int(index)] = message.data
             if len(batch.answers) == batch.size:
                 batch.done.set()
 
     async def api_all(self, verb: str, bodies: Sequence[bytes], ignored: int) -> list[Fields]:
         """Send requests together; return the answers without those with one error, in any order."""
+        answers = await self._send_all(verb, dict(enumerate(bodies)))
+        overloaded = STREAM_TOO_MANY_REQUESTS.number
+        for pause in _BACKOFF:
+            refused = {at: bodies[at] for at, each in answers.items() if _code(each) == overloaded}
+            if not refused:
+                break
+            await asyncio.sleep(pause)
+            answers |= await self._send_all(verb, refused)
+        return [self._checked(each) for each in answers.values() if _code(each) != ignored]
+
+    async def _send_all(self, verb: str, bodies: dict[int, bytes]) -> dict[int, Fields]:
         subject, reply = f"{self._prefix}.{verb}", f"{self._inbox}.{next(self._numbers)}"
-        self._batch = batch = _Batch(reply, len(bodies), [], asyncio.Event())
+        self._batch = batch = _Batch(reply, len(bodies), {}, asyncio.Event())
         try:
-            for body in bodies:
-                await self.client.publish(subject, body, reply)
+            for index, body in bodies.items():
+                await self.client.publish(subject, body, f"{reply}-{index}")
             await asyncio.wait_for(batch.done.wait(), _PATIENCE)
-            answers = [*map(json.loads, batch.answers)]
+            return {index: json.loads(answer) for index, answer in batch.answers.items()}
         except (nats.errors.Error, asyncio.TimeoutError, ValueError):
             raise self.failure(f"has not answered {subject}") from None
-        return [self._checked(a) for a in answers if a.get("error", {}).get("err_code") != ignored]
 
     async def pages(self, verb: str, member: str) -> list[Any]:
         """All items of a list."""

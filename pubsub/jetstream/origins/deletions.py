@@ -6,6 +6,7 @@ so only an answer ends a deletion. The pending ones are stored for a restart or 
 
 from __future__ import annotations
 
+import re
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -126,8 +127,8 @@ class ConsumerDeletions:
         return bool(self._client.publish(subject.encode(), b"", reply))
 
     def _answered(self, subject: str, message: InternalMessage) -> None:
-        # after a status or an error 5xx, the origin may still have the consumer
-        if message.payload and b'"code":5' not in message.payload:
+        # after a status or an error 5xx or 429, the origin may still have the consumer
+        if message.payload and not re.search(rb'"code":(5|429)', message.payload):
             self.discard(subject)
             self.interest_changed(0)
 

@@ -480,6 +480,11 @@ class OriginReader:
 
         if error.problem.number == errors.CONSUMER_STREAM_IDENTITY_MISMATCH.number:
             self._replace_origin(shared, request_again)
+        elif error.problem.number == errors.STREAM_TOO_MANY_REQUESTS.number:
+            pause, is_reported = self._retries.overloaded()
+            if is_reported and not self._is_lasting:
+                self._report(error)
+            self._wait(pause)
         elif error.problem.number in _OLDER and self._level:
             self._level = LEVELS[LEVELS.index(self._level) + 1]
             self._request()

@@ -15,6 +15,8 @@ _ELECTION = 2.0
 _PAUSE, _MORE, _LONGEST = 2.0, 10.0, 120.0
 #: The longest pause while a message does not arrive, if each attempt costs a window of traffic.
 _LONGEST_COSTLY = 900.0
+#: Refusals in a row by an overloaded origin that are no error yet. Each adds a ``_PAUSE``.
+_BRIEF_OVERLOAD = 3
 #: Each delay is longer by a random time in this range, so that many streams do not begin together.
 _JITTER = 0.1, 0.2
 
@@ -33,6 +35,8 @@ class RetryPolicy:
         self._requested: float | None = None
         #: the requests in a row that have failed, and those that were repeated early
         self._failures = self._repeated = 0
+        #: the refusals by an overloaded origin since the last consumer
+        self._overloads = 0
         #: whether the open request has only reached tools that watch the traffic
         self._is_unheard = False
 
@@ -75,9 +79,15 @@ class RetryPolicy:
         """The request was refused, or has timed out."""
         self._failures += 1
 
+    def overloaded(self) -> tuple[float, bool]:
+        """Record a refusal by admission control; return a pause, and whether to report it."""
+        self._failures, self._overloads = 0, self._overloads + 1
+        longest = _PAUSE * min(self._overloads, _BRIEF_OVERLOAD)
+        return random.uniform(0, longest), self._overloads > _BRIEF_OVERLOAD
+
     def succeeded(self) -> None:
         """The reader has a consumer."""
-        self._failures = 0
+        self._failures = self._overloads = 0
 
     def reconnected(self, *, is_new: bool, is_waiting: bool) -> bool:
         """The requests have a subscriber; return whether to start over.

@@ -10,8 +10,10 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
+from pubsub.jetstream.errors import STREAM_TOO_MANY_REQUESTS
 from pubsub.mqtt import names
 from pubsub.mqtt.channel import FOREVER
 from pubsub.mqtt.publisher import TO_SESSIONS
@@ -36,6 +38,9 @@ _log = Logger()
 _SESSIONS, _MESSAGES, _RELEASES, _HELD = OLD_STREAMS
 #: seconds for the deletion of a stream
 _TIMEOUT = 60.0
+#: seconds until a deletion is repeated that an overloaded server has refused
+_PAUSE = 0.5
+_OVERLOADED = b'"err_code":%d,' % STREAM_TOO_MANY_REQUESTS.number
 
 
 def convert(
@@ -56,8 +61,11 @@ def convert(
         text = "Account {account}: the MQTT sessions of nats-server were converted; it has {count}"
         _log.info(text, account=account.name, count=len(state.named))
     for name in old:
-        request = publisher.call(f"$JS.API.STREAM.DELETE.{name}".encode(), b"", _TIMEOUT)
-        answer = yield from awaited(request)
+        subject = f"$JS.API.STREAM.DELETE.{name}".encode()
+        while _OVERLOADED in (
+            answer := (yield from awaited(publisher.call(subject, b"", _TIMEOUT)))
+        ):
+            yield from awaited(deferLater(account.clock, _PAUSE))
         if b'"success":true' not in answer:
             raise StoreFailed(f"{name} was not deleted: {answer.decode(errors='replace')}")
 

@@ -442,3 +442,28 @@ def test_copying_waits_while_consumers_have_not_seen_many_removals(
     assert stream.store.last_seq < 10
     world.advance()
     assert (stream.store.last_seq, stream.notices.backlog) == (30, [])
+
+
+def test_an_overloaded_origin_is_retried_soon_and_reported_late(
+    world: World, origin: _Origin
+) -> None:
+    for attempt in range(6):
+        origin.refuse(origin.requests[attempt], 10167)
+        assert ("error" in state(world)) == (attempt >= 3)
+        wait(world, 10)
+    origin.answer(origin.requests[6])
+    origin.deliver(1, 1)
+    assert (_seqs(world), "error" in state(world)) == ([1], False)
+
+
+def test_a_refused_deletion_of_the_consumer_is_repeated(world: World) -> None:
+    deletions = world.listen("ext.CONSUMER.DELETE.>")
+    config = {"name": "N", "sources": [{"name": "P", "external": {"api": "ext"}}]}
+    world.request("STREAM.CREATE.N", config)
+    world.request("STREAM.UPDATE.N", {"name": "N"})
+    for code, is_repeated in (429, True), (404, False):
+        answer = b'{"error":{"code":%d}}' % code
+        world.client().publish(deletions[-1].reply.encode(), answer)
+        deletions.clear()
+        wait(world, 10)
+        assert bool(deletions) == is_repeated
