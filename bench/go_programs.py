@@ -30,14 +30,19 @@ def build(source: Path, folder: Path) -> Path:
     return program
 
 
-def output(program: Path, *arguments: str) -> str:
+def output(program: Path, *arguments: str, seconds: float = 0) -> str:
     """Run a client, and return what it prints.
 
+    :param seconds: the time that it is expected to take, if that is long.
     :raises ServerFailed: it has failed.
     """
     try:
         done = subprocess.run(
-            [program, *arguments], capture_output=True, text=True, timeout=_PATIENCE, check=False
+            [program, *arguments],
+            capture_output=True,
+            text=True,
+            timeout=seconds + _PATIENCE,
+            check=False,
         )
     except subprocess.TimeoutExpired as error:
         raise ServerFailed(f"the client did not end: {error}") from None

@@ -6,6 +6,7 @@ import contextlib
 import json
 import sys
 import tempfile
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -13,7 +14,7 @@ from bench import certificates, go_programs, publishing
 from bench.replicas.cluster import running_cluster
 from bench.servers import RunningServer, Server, ServerFailed
 
-__all__ = ["OPERATIONS", "RECIPES", "SETUPS", "Setup", "build_load", "measure"]
+__all__ = ["OPERATIONS", "RECIPES", "SETUPS", "Setup", "build_load", "measure", "running"]
 
 #: The rows of ``load/rows.go``.
 OPERATIONS = (
@@ -74,24 +75,20 @@ def build_load() -> Path:
     return go_programs.build(source, publishing.path("bench/build/everyday"))
 
 
-def measure(
+@contextlib.contextmanager
+def running(
     program: Path,
     setup: Setup,
-    operation: str,
     server: Server,
-    seconds: float,
-    jetstream: str,
+    jetstream: str = "",
     parent: Path | None = None,
-) -> dict[str, float]:
-    """Run the load on new servers with empty stores.
+    users: str = "",
+) -> Iterator[tuple[list[RunningServer], list[str]]]:
+    """Start servers with empty stores; yield them, and the flags with which the load finds them.
 
-    :param jetstream: further members of the block ``jetstream``.
-    :param parent: the directory for the stores, instead of the usual temporary one.
-    :raises ServerFailed: a server or the load has failed, or a single call on this server.
+    :param users: the configuration of accounts, unless the setup has an operator.
     """
-    flags = [f"-r={setup.servers}", f"-t={seconds}", f"-rate={setup.rate}"]
-    flags.append(f"-c={_FIXED_CLIENTS.get(operation, setup.clients)}")
-    tls = users = ""
+    flags, tls = [f"-r={setup.servers}"], ""
     with contextlib.ExitStack() as stack:
         temporary = tempfile.TemporaryDirectory(prefix="pubsub-bench-", dir=parent)
         directory = Path(stack.enter_context(temporary))
@@ -113,7 +110,28 @@ def measure(
             members[0].wait_ready()
         flags.append("-s=" + ",".join(f"127.0.0.1:{each.port}" for each in members))
         flags.append("-pids=" + ",".join(str(each.pid) for each in members))
-        found = json.loads(go_programs.output(program, *flags, operation))
+        yield members, flags
+
+
+def measure(
+    program: Path,
+    setup: Setup,
+    operation: str,
+    server: Server,
+    seconds: float,
+    jetstream: str,
+    parent: Path | None = None,
+) -> dict[str, float]:
+    """Run the load on new servers with empty stores.
+
+    :param jetstream: further members of the block ``jetstream``.
+    :param parent: the directory for the stores, instead of the usual temporary one.
+    :raises ServerFailed: a server or the load has failed, or a single call on this server.
+    """
+    flags = [f"-t={seconds}", f"-rate={setup.rate}"]
+    flags.append(f"-c={_FIXED_CLIENTS.get(operation, setup.clients)}")
+    with running(program, setup, server, jetstream, parent) as (_, access):
+        found = json.loads(go_programs.output(program, *access, *flags, operation))
     if errors := found.pop("error"):
         complaint = f"{found['failed']} calls failed: {errors[0]}"
         if server.ours:

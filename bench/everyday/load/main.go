@@ -53,7 +53,7 @@ func main() {
 		return
 	}
 	prepare, servers, processes := rows[flag.Arg(0)], strings.Split(*urls, ","), strings.Split(*pids, ",")
-	if prepare == nil || *urls == "" || *pids == "" {
+	if (*factor == 0 && prepare == nil) || (*factor != 0 && surges[flag.Arg(0)] == nil) || *urls == "" || *pids == "" {
 		log.Fatal("usage: everyday -s URLS -pids PIDS [flags] ROW")
 	}
 	payload = make([]byte, *size)
@@ -64,6 +64,10 @@ func main() {
 	}
 	if *creds != "" {
 		options = append(options, nats.UserCredentials(*creds))
+	}
+	if *factor != 0 {
+		surge(surges[flag.Arg(0)], servers, options)
+		return
 	}
 	var operations []func(int) error
 	for i := range *clients {
