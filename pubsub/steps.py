@@ -315,6 +315,10 @@ class Slices:
             return fail()
         return self.run(steps if waiting is None else _resume(waiting, steps))
 
+    def seconds(self) -> float:
+        """The time of the reactor's clock."""
+        return self._clock.seconds()
+
     def has_time(self) -> bool:
         """Whether this turn has time to begin another piece of work."""
         if self._stopped:

@@ -14,8 +14,6 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from twisted.logger import Logger
-
 from pubsub.gojson import InvalidJson, go_json, omit_empty
 from pubsub.server_interfaces import IServerState, PageRequest
 from pubsub.steps import Steps, result_of
@@ -35,7 +33,6 @@ if TYPE_CHECKING:
 
 __all__ = ["AccountRequests", "find_requester", "user_details"]
 
-_log = Logger()
 #: position of the account in ``$SYS.REQ.ACCOUNT.<account>.<type>``
 _ACCOUNT_TOKEN = 3
 _STATZ_FIELDS: Mapping[str, str] = {"accounts": "[]string", "include_unused": "bool"}
@@ -81,10 +78,13 @@ class AccountRequests:
         client.subscribe(b"$SYS.REQ.ACCOUNT.*.INFO", self._info_requested)
         client.subscribe(b"$SYS.REQ.ACCOUNT.*.STATZ", self._statz_requested)
         client.subscribe(b"$SYS.REQ.ACCOUNT.PING.STATZ", self._all_statz_requested)
+        client.subscribe(
+            b"$SYS.REQ.USER.*.INFO",
+            lambda message: self._requests.begin(message, self._user_info_requested(message)),
+        )
         for subject, answer in {
             b"$SYS.REQ.ACCOUNT.*.CONNS": self._connections_requested,
             b"$SYS.REQ.ACCOUNT.NSUBS": self._subscribers_requested,
-            b"$SYS.REQ.USER.*.INFO": self._user_info_requested,
             b"$SYS.DEBUG.SUBSCRIBERS": self._debug_subscribers,
         }.items():
             client.subscribe(subject, partial(self._begin, answer))
@@ -92,7 +92,7 @@ class AccountRequests:
     def _begin(
         self, answer: Callable[[InternalMessage], Steps[None]], message: InternalMessage
     ) -> None:
-        self._requests.begin(answer(message))
+        self._requests.begin(message, answer(message), has_envelope=False)
 
     def stop(self) -> None:
         """Stop waiting for answers of other servers."""
@@ -175,7 +175,7 @@ class AccountRequests:
             group = base64.b64decode(queue, validate=True)
         except (binascii.Error, ValueError):
             return
-        self._count(
+        yield from self._count(
             account,
             subject.encode("utf-8", "replace"),
             group,
@@ -195,7 +195,7 @@ class AccountRequests:
             return
         account = _text(info, "svc") or _text(info, "acc") or bus.account
         subject, queue = [*message.payload.strip().split(b" "), b""][:2]
-        self._count(
+        yield from self._count(
             account,
             subject,
             queue,
@@ -209,15 +209,14 @@ class AccountRequests:
 
     def _count(
         self, account: str, subject: bytes, queue: bytes, then: Callable[[int], None]
-    ) -> None:
+    ) -> Steps[None]:
         """Call ``then`` with the number of subscribers on this server. There is no answer for a
         subject that is too long for subscriptions."""
         if len(subject) > LONG:
             return
-        work = self._subscribers(account, subject, queue)
-        self._requests.slices.run(work).addCallback(then).addErrback(
-            lambda reason: _log.failure("Counting subscribers failed", failure=reason)
-        )
+        # the search must not run within the router's delivery
+        yield
+        then((yield from self._subscribers(account, subject, queue)))
 
     def _subscribers(self, account: str, subject: bytes, queue: bytes) -> Steps[int]:
         workers = self._state.workers

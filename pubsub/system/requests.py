@@ -9,7 +9,9 @@ Requests about accounts and users are in :mod:`pubsub.system.account_requests`.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any
+from weakref import WeakValueDictionary
 
 from twisted.logger import Logger
 
@@ -21,6 +23,7 @@ from pubsub.steps import Slices, Steps, discard, gzipped, result_of
 from pubsub.system.request_options import RequestError, is_for_this_server, read_options
 from pubsub.wire.headers import build_headers, get_header
 from pubsub.wire.json_pieces import go_json_pieces
+from pubsub.work_queue import OverloadLog, WorkQueue
 
 if TYPE_CHECKING:
     from pubsub.client.context import ClientContext
@@ -34,6 +37,10 @@ _CID: Mapping[str, str] = {"cid": "uint64"}
 
 _BAD_REQUEST = 400
 _SERVER_ERROR = 500
+_OVERLOADED = {"error": {"code": 429, "description": "too many requests"}}
+#: The requests on one subject that are answered at a time. Each may hold a page of megabytes, and
+#: more than one is only of use while they wait for workers or a disk.
+_MAX_RUNNING = 8
 
 
 class SkipRequest(Exception):
@@ -53,6 +60,10 @@ class ZRequests:
         self.bus = bus
         self.context = context
         self.slices = Slices(bus.server.clock)
+        #: By subject, so that a flood affects neither other accounts nor other kinds of requests.
+        #: The running requests keep their queue alive.
+        self._queues: WeakValueDictionary[str, WorkQueue] = WeakValueDictionary()
+        self._overload = OverloadLog(bus.server.clock.seconds, "The server")
 
     def answer(
         self,
@@ -73,7 +84,7 @@ class ZRequests:
             ``"data":null`` to errors.
         """
         if message.reply:
-            self.slices.run(self._answer(message, struct, fields, make, shows))
+            self.begin(message, self._answer(message, struct, fields, make, shows))
 
     def _answer(
         self,
@@ -83,6 +94,8 @@ class ZRequests:
         make: Callable[[Mapping[str, Any]], Any],
         shows: bool,
     ) -> Steps[None]:
+        # a reload or a kick must not run within the router's delivery
+        yield
         body: dict[str, Any]
         code = _BAD_REQUEST
         try:
@@ -109,11 +122,32 @@ class ZRequests:
         headers = build_headers([(b"Content-Encoding", encoding)]) if encoding else b""
         self.bus.answer(message.reply, b"".join(pieces), headers)
 
-    def begin(self, answer: Steps[None]) -> None:
-        """Start to answer a request that has no envelope."""
-        self.slices.begin(answer).addErrback(
-            lambda reason: self._log.failure("Error answering a request", failure=reason)
-        )
+    def begin(
+        self, message: InternalMessage, answer: Steps[None], *, has_envelope: bool = True
+    ) -> None:
+        """Start to answer a request in its turn, or refuse it if the server is overloaded.
+
+        :param has_envelope: false if the answer has no place for an error; a refusal is silent.
+        """
+        name = self._queue_name(message.subject)
+        if (queue := self._queues.get(name)) is None:
+            queue = self._queues[name] = WorkQueue(self.slices, _MAX_RUNNING)
+        refuse = partial(self._refuse, message, name, has_envelope)
+        queue.add(answer, sum(map(len, message)), refuse)
+
+    def _queue_name(self, subject: bytes) -> str:
+        """The subject, with ``*`` for an unknown account, since a request can name any."""
+        name = subject.decode(errors="replace")
+        match name.split("."):
+            case [_, _, "ACCOUNT" | "USER" as scope, account, kind]:
+                if account != "PING" and self.bus.server.accounts.find(account) is None:
+                    return f"$SYS.REQ.{scope}.*.{kind}"
+        return name
+
+    def _refuse(self, message: InternalMessage, name: str, has_envelope: bool) -> None:
+        self._overload.add(f"it refuses requests on {name}")
+        if message.reply and has_envelope:
+            self.respond(message, _OVERLOADED)
 
     def respond(self, message: InternalMessage, body: Mapping[str, Any]) -> None:
         """Send a short ``body`` in an envelope, at once."""
@@ -199,7 +233,7 @@ class ServerRequests:
     def _statsz_requested(self, message: InternalMessage) -> None:
         """Send the statistics as an answer, or publish them as an event if there is no reply
         subject."""
-        self._requests.begin(self._answer_statsz(message))
+        self._requests.begin(message, self._answer_statsz(message))
 
     def _answer_statsz(self, message: InternalMessage) -> Steps[None]:
         context = self._requests.context

@@ -8,6 +8,8 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from twisted.internet.task import deferLater
+from twisted.logger import capturedLogs
 
 from pubsub.interfaces import Identity, Permissions
 from pubsub.system.account_requests import AccountRequests
@@ -22,7 +24,7 @@ from tests.system.test_requests import FakePage
 class Case:
     """A server with accounts A, $G and SYS, and a requester in SYS."""
 
-    def __init__(self) -> None:
+    def __init__(self, **replaced: FakePage) -> None:
         self.server = FakeServer()
         self.server.accounts.clients = {"A": 2}
         context: Any = SimpleNamespace(
@@ -31,7 +33,7 @@ class Case:
         )  # fmt: skip
         bus, figures = self.server.bus(), self.server.figures()
         names = ("SUBSZ", "CONNZ", "LEAFZ", "JSZ")
-        pages = {name: FakePage() for name in names}
+        pages = {name: FakePage() for name in names} | replaced
         pages["ACCOUNTZ"] = FakePage(lambda request: {"account_detail": dict(request)})
         events = SystemEvents(bus, figures)
         AccountRequests(ZRequests(bus, context), events, figures, pages, self.server).start()
@@ -218,3 +220,24 @@ def test_user_info_without_a_valid_requester_is_a_bad_request() -> None:
     assert answer["error"] == {"code": 400}
     assert case.data("$SYS.REQ.USER.A.INFO") == {"user": "", "account": ""}
     case.requester.client.publish(b"$SYS.REQ.USER.A.INFO", b"")
+
+
+@pytest.mark.parametrize("flooded", ["A", "unknown{}"])
+def test_flood_of_requests_is_refused_and_delays_no_other_account(flooded: str) -> None:
+    def slow(request: Mapping[str, Any]) -> Any:
+        if request["acc"] != "$G":
+            yield deferLater(case.server.clock, 5)
+        return "page"
+
+    case = Case(CONNZ=FakePage(slow))
+    answers = Listener.on(case.server, "flood")
+    for number in range(20):
+        subject = f"$SYS.REQ.ACCOUNT.{flooded.format(number)}.CONNZ"
+        case.requester.client.publish(subject.encode(), b"", b"flood")
+    assert case.data("$SYS.REQ.ACCOUNT.$G.CONNZ") == "page"
+    assert case.data("$SYS.REQ.ACCOUNT.A.INFO")
+    with capturedLogs() as events:
+        case.server.clock.advance(5)
+    codes = [answer.get("error", {}).get("code", 200) for _, answer in answers.take()]
+    assert sorted(codes) == [200] * 8 + [429] * 12
+    assert ["refuses requests on $SYS.REQ.ACCOUNT." in each["text"] for each in events] == [True]

@@ -1,0 +1,132 @@
+"""Bounds the requests that are answered in steps, and logs those that are refused.
+
+:class:`~pubsub.steps.Slices` advances all its generators in turn. With one for each request of a
+flood, none would end in time, each would hold a part of its answer, and other work would starve.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from math import inf
+from typing import TYPE_CHECKING, NamedTuple
+
+from twisted.logger import Logger
+
+if TYPE_CHECKING:
+    from pubsub.steps import Slices, Steps
+
+__all__ = ["OverloadLog", "WorkQueue"]
+
+#: Seconds that a request of a burst may wait. Clients usually time out after five.
+_MAX_WAIT = 4.0
+#: The same from the first refusal until the queue is empty, so that answers are still of use.
+_MAX_OVERLOADED_WAIT = 0.5
+#: The memory of all waiting requests: the default of ``max_pending``, which bounds their answers.
+_MAX_BYTES = 64 * 1024 * 1024
+#: The memory that a waiting request needs besides its own bytes.
+_OVERHEAD = 1024
+#: Seconds between two log lines about the same limit.
+_LOG_INTERVAL = 10.0
+
+
+class OverloadLog:
+    """Logs at a limited rate that something was refused or dropped.
+
+    :param seconds: returns the time in seconds.
+    :param source: begins each line.
+    """
+
+    _log = Logger()
+
+    def __init__(self, seconds: Callable[[], float], source: str) -> None:
+        self._seconds = seconds
+        self._source = source
+        #: by text, the time of its last line, and the total count
+        self._events: dict[str, tuple[float, int]] = {}
+
+    def add(self, text: str, count: int = 1) -> None:
+        """Count an event, and log it unless that was done recently.
+
+        :param text: says what happened. It is kept, so it must not contain a client's input.
+        """
+        logged, total = self._events.get(text, (-inf, 0))
+        now, total = self._seconds(), total + count
+        if now - logged >= _LOG_INTERVAL:
+            logged = now
+            line = "{source} is overloaded: {text} ({total} so far)"
+            self._log.warn(line, source=self._source, text=text, total=total)
+        self._events[text] = logged, total
+
+
+class _Waiting(NamedTuple):
+    steps: Steps[None]
+    size: int
+    refuse: Callable[[], object]
+    since: float
+
+
+class WorkQueue:
+    """Runs a few requests at a time. The others wait in order, within limits of time and memory.
+
+    :param max_running: how many run at a time, including those that wait for a Deferred.
+    :param max_wait: the seconds that a request of a burst may wait.
+    """
+
+    _log = Logger()
+
+    def __init__(self, slices: Slices, max_running: int, max_wait: float = _MAX_WAIT) -> None:
+        self._slices = slices
+        self._free = max_running
+        #: empty while ``_free`` is above 0
+        self._waiting: deque[_Waiting] = deque()
+        self._bytes = 0
+        self._max_wait = self._burst_wait = max_wait
+
+    def add(self, steps: Steps[None], size: int, refuse: Callable[[], object]) -> None:
+        """Run a request to its end, or call ``refuse`` without beginning it.
+
+        :param size: the bytes of the request.
+        """
+        if self._free:
+            self._free -= 1
+            self._slices.start(self._serve(steps))
+            return
+        size += _OVERHEAD
+        if self._bytes + size > _MAX_BYTES:
+            refuse()
+        else:
+            self._bytes += size
+            self._waiting.append(_Waiting(steps, size, refuse, self._slices.seconds()))
+        # Two for each new one, so that the queue shrinks even while the running requests hang.
+        if self._refuse_overdue():
+            self._refuse_overdue()
+
+    def _serve(self, steps: Steps[None]) -> Steps[None]:
+        while True:
+            try:
+                yield from steps
+            except Exception:  # noqa: BLE001  the other requests still need their answers
+                self._log.failure("Error answering a request")
+            if self._waiting:
+                yield
+                while self._refuse_overdue():
+                    yield
+            if not self._waiting:
+                break
+            steps = self._pop().steps
+        self._free += 1
+        self._max_wait = self._burst_wait
+
+    def _refuse_overdue(self) -> bool:
+        """Refuse the oldest request if it has waited too long; return whether it has."""
+        if not self._waiting or self._slices.seconds() - self._waiting[0].since <= self._max_wait:
+            return False
+        self._max_wait = min(self._burst_wait, _MAX_OVERLOADED_WAIT)
+        self._pop().refuse()
+        return True
+
+    def _pop(self) -> _Waiting:
+        first = self._waiting.popleft()
+        self._bytes -= first.size
+        return first

@@ -1,0 +1,78 @@
+"""The bounds on requests that are answered in steps."""
+
+from collections import Counter
+
+from twisted.internet.task import Clock, deferLater
+from twisted.logger import capturedLogs, formatEvent
+
+from pubsub.steps import Slices
+from pubsub.work_queue import OverloadLog, WorkQueue
+
+
+class Case:
+    """A queue with one place."""
+
+    def __init__(self):
+        self.clock = Clock()
+        self.queue = WorkQueue(Slices(self.clock), 1)
+        self.begun, self.refused = [], []
+
+    def add(self, *names, seconds=1.0, size=0):
+        def answer(name):
+            self.begun.append(name)
+            yield deferLater(self.clock, seconds)
+
+        for name in names:
+            self.queue.add(answer(name), size, lambda name=name: self.refused.append(name))
+
+
+def test_requests_run_in_order_unless_they_have_waited_for_four_seconds():
+    case = Case()
+    for _ in range(2):
+        case.add(*"abcdefg")
+        case.clock.pump([1] * 5)
+    assert (case.begun, case.refused) == ([*"abcde"] * 2, [*"fg"] * 2)
+
+
+def test_under_lasting_overload_waits_are_short():
+    case, waits = Case(), Counter()
+    for tick in range(100):
+        case.add(tick, tick, tick, seconds=0.25)
+        waits[tick - case.begun[-1]] += 1
+        case.clock.advance(0.25)
+    assert waits.most_common(1)[0][0] <= 2
+
+
+def test_queue_shrinks_while_the_running_request_hangs():
+    case = Case()
+    case.add(*"abc", seconds=100)
+    case.clock.advance(5)
+    case.add("d")
+    assert case.refused == ["b", "c"]
+
+
+def test_memory_of_waiting_requests_is_bounded():
+    case = Case()
+    case.add(*"abcd", size=30_000_000)
+    case.clock.advance(1)
+    case.add(*"ef", size=30_000_000)
+    assert case.refused == ["d", "f"]
+
+
+def test_failing_request_frees_its_place(logged_failures):
+    case = Case()
+    case.queue.add((1 / 0 for _ in "a"), 0, list)
+    case.add("b")
+    logged_failures.flush(ZeroDivisionError)
+    assert case.begun == ["b"]
+
+
+def test_refusals_are_logged_every_ten_seconds():
+    clock = Clock()
+    log = OverloadLog(clock.seconds, "X")
+    with capturedLogs() as events:
+        for _ in range(15):
+            log.add("it refuses")
+            clock.advance(1)
+    lines = [f"X is overloaded: it refuses ({total} so far)" for total in (1, 11)]
+    assert [*map(formatEvent, events)] == lines
