@@ -79,6 +79,8 @@ _FOR_PENDING = ("ack_wait", "backoff", "max_deliver", "deliver_subject")
 _FARTHEST = 86400.0
 #: The most acknowledgements that wait for the disk before the later ones have to wait, too.
 _UNCHECKED = 4096
+#: The most confirmations of a stream that wait for one commit; they take up to 60 MB.
+_MAX_CONFIRMATIONS = 131_072
 _NEVER = float("inf")
 
 
@@ -359,7 +361,7 @@ class Consumer:
         if ack.kind == AckKind.NEXT:
             self.pull_requested(reply, ack.text, headers)
             return
-        if reply:
+        if reply and self._may_confirm(1):
             if ack.kind != AckKind.UNKNOWN:
                 self._stream.commits.changed()
             self._stream.commits.after_takeover(partial(self._outlet.publish, reply, b""))
@@ -473,10 +475,22 @@ class Consumer:
         was_waiting = self.sender.waits_for_acks
         self._done_each(seqs)
         self._inactivity.used()
-        if confirmations:
+        if confirmations and self._may_confirm(len(seqs)):
             self._stream.commits.changed()
             self._stream.commits.after_takeover(partial(confirmations.send_all, b""))
         self._after_acks(was_waiting=was_waiting)
+
+    def _may_confirm(self, count: int) -> bool:
+        """Count confirmations; return false if too many wait for a commit. Clients take any answer
+        for a success, so they get none, and repeat the acknowledgement."""
+        commits = self._stream.commits
+        if commits.ended == commits.begun:
+            return True
+        if commits.confirmations >= _MAX_CONFIRMATIONS:
+            self._stream.overload.add("it applies acknowledgements without confirming them", count)
+            return False
+        commits.confirmations += count
+        return True
 
     def _after_acks(self, *, was_waiting: bool) -> None:
         """Go on after acknowledgements that have set no new deadline."""

@@ -119,6 +119,7 @@ class PullRequests:
         self._seconds: Callable[[], float] = stream.clock.seconds
         self._slices = stream.account.slices
         self._account = stream.account
+        self._overload = stream.overload
         self._subscribers = stream.account.subscribers
         self._last = last
         self._pinned = pinned
@@ -233,6 +234,7 @@ class PullRequests:
                 self.last_active = self._seconds()
                 raise Refused(408, "Requests Pending")
         if self._waiting.count >= self.config.max_waiting > 0:
+            self._overload.add("a consumer refuses pull requests above its max_waiting")
             # a client with heartbeats notices that they are missing; an error would only make it
             # send the next request at once
             silent = body.idle_heartbeat > 0

@@ -77,6 +77,7 @@ class Commits:
         collected for it.
     :ivar begun: the number of commits so far.
     :ivar ended: the number of those that have succeeded or failed.
+    :ivar confirmations: the confirmations that consumers have added since a commit last ended.
     :ivar durable: the number of the last commit that succeeded after all earlier ones had ended.
     :ivar failed_last: the number of the last commit that failed. Earlier ones may be under way.
     :ivar broken: set for good when a commit has failed with another exception than StoreFailed. The
@@ -104,7 +105,7 @@ class Commits:
         self._outcomes: dict[Deferred[None], None] | None = {}
         self._clock = clock
         self._failed = failed
-        self.begun = self.ended = self.durable = self.failed_last = 0
+        self.begun = self.ended = self.durable = self.failed_last = self.confirmations = 0
         self._failure = StoreFailed("")
         self.broken: StoreFailed | None = None
         self._confirmed_until = 0.0
@@ -335,6 +336,7 @@ class Commits:
     def _ended(self, commit: Commit) -> None:
         group, number, until = commit.waiting
         self.ended += 1
+        self.confirmations = 0
         if group is self._last:
             self._last = None if self.ended == self.begun else self._under_way()[-1]
         error = self.broken or commit.error

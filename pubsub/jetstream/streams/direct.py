@@ -44,6 +44,7 @@ from pubsub.steps import Hurried
 from pubsub.store_interfaces import StoredMessage, StoreFailed, SubjectState
 from pubsub.wire.headers import get_header
 from pubsub.wire.long_json import read_payload
+from pubsub.work_queue import WorkQueue
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.commits import Commits
@@ -54,6 +55,10 @@ __all__ = ["DirectGet", "GetRequest", "GetRefused", "get_subjects", "queue_group
 
 #: The gets, and about their bytes, above which no more answers are loaded until a commit has ended.
 _FEW_BEHIND, _MOST_BEHIND = 32, 32 * 1024 * 1024
+#: The gets that may wait for one commit, with a kilobyte each. A longer one counts as several.
+_MAX_GETS_BEHIND, _GET_BYTES = 65_536, 1024
+#: The gets that are answered in steps at a time: twice the threads that read for one stream.
+_MAX_RUNNING = 32
 #: The maximum number of subjects in an answer to ``multi_last``.
 _MOST_SUBJECTS = 1024
 #: The default of ``max_bytes``, unless ``max_pending`` is lower.
@@ -69,6 +74,7 @@ _SELECTIONS = _MOST_SUBJECTS + 1
 #: The bytes up to which a request is parsed at once, and its subject within all limits.
 _SHORT = 256
 _NOT_FOUND = status(404, "Message Not Found")
+_OVERLOADED = status(429, "Too Many Requests")
 #: above all sequences
 _NO_LIMIT = 2**64
 #: The number of messages that are sent in one step: by Python code, and by compiled code.
@@ -157,8 +163,9 @@ class DirectGet:
         self._stream = stream
         self._commits = commits
         self._name = stream.config.name
-        #: the number of requests that are being answered in steps
+        #: the number of requests that are being answered in steps, or wait for that
         self.running = 0
+        self._queue: WorkQueue | None = None
         #: the number of ended commits at the last get, and the gets that wait for the next one
         self._ended = self._behind = 0
         self._reader = compiled_pages(stream)
@@ -173,11 +180,10 @@ class DirectGet:
             return
         level = get_header(headers, h.REQUIRED_API_LEVEL) if headers else None
         commits = self._commits
-        if commits is not None and (commits.ended != self._ended or commits.ended == commits.begun):
-            self._ended, self._behind = commits.ended, 0
-        self._behind += 1
         if level and h.read_number(level) > API_LEVEL:
             self._stream.outlet.publish(reply, b"", headers=status(412, "Required Api Level"))
+        elif not self._admits(len(body)):
+            self._refuse_excess(reply)
         elif commits is not None and self._behind > _FEW_BEHIND and self._holds_too_much():
             self.running += 1
             later = partial(self._fetched, None, subject, reply, body, b"", 0)
@@ -187,13 +193,32 @@ class DirectGet:
 
     def answer_parsed(self, request: GetRequest, reply: bytes) -> None:
         """Answer a request that :func:`read_get` has returned."""
-        if reply:
+        if not reply:
+            return
+        if self._admits(_size(request)):
             self._begin(b"", reply, request, _ATTEMPTS)
+        else:
+            self._refuse_excess(reply)
 
     def refuse(self, reply: bytes, reason: str) -> None:
         """Answer a request with an error."""
         if reply:
             self._stream.outlet.publish(reply, b"", headers=status(500, reason))
+
+    def _admits(self, size: int) -> bool:
+        """Count a get among those that wait for a commit; return whether there is room for it."""
+        commits = self._commits
+        if commits is None:
+            return True
+        if commits.ended != self._ended or commits.ended == commits.begun:
+            self._ended, self._behind = commits.ended, 0
+        self._behind += 1 + size // _GET_BYTES
+        return self._behind <= _MAX_GETS_BEHIND
+
+    def _refuse_excess(self, reply: bytes) -> None:
+        if not self._stream.closed:
+            self._stream.overload.add("it refuses direct gets")
+            self._stream.outlet.publish(reply, b"", headers=_OVERLOADED)
 
     def _holds_too_much(self) -> bool:
         """Whether further gets have to wait before they load their messages, as a commit hangs."""
@@ -207,8 +232,13 @@ class DirectGet:
             finally:
                 self.running -= 1
 
+        def refuse() -> None:
+            self.running -= 1
+            self._refuse_excess(reply)
+
         self.running += 1
-        self._stream.account.slices.begin(counted())
+        self._queue = self._queue or WorkQueue(self._stream.account.slices, _MAX_RUNNING)
+        self._queue.add(counted(), len(subject) + len(reply) + _size(body), refuse)
 
     def _answer_at_once(
         self, subject: bytes, reply: bytes, body: bytes, key: bytes = b"", seq: int = 0
@@ -299,7 +329,7 @@ class DirectGet:
         """Send the answers when the messages are durable, some of them in each step."""
         stream = self._stream
         answers: list[Answer | Sender] = []
-        has_sent = has_failed = False
+        has_sent = has_failed = is_batch = False
 
         def send(some: list[Answer | Sender]) -> None:
             nonlocal has_sent
@@ -320,6 +350,7 @@ class DirectGet:
                 request = body
             else:
                 request = yield from read_get(subject.decode(errors="replace"), body)
+            is_batch = bool(request.batch or request.multi_last)
             for answer in () if stream.closed else self._find(request):
                 waiting = None
                 if answer is None or isinstance(answer, Deferred):
@@ -342,6 +373,15 @@ class DirectGet:
             answers.append((b"", status(500, str(error))))
         if answers and not stream.closed:
             stream.answer(partial(send, answers), lost)
+            if is_batch:
+                yield from self._wait_until_sent()
+
+    def _wait_until_sent(self) -> Steps[None]:
+        """Keep a batch's place in the queue while its messages wait in memory for a commit."""
+        sent: Deferred[object] = Deferred()
+        self._stream.answer(partial(sent.callback, None), sent.callback)
+        if not sent.called:
+            yield sent
 
     def _send(self, reply: bytes, answers: list[Answer | Sender]) -> None:
         for answer in answers:
@@ -564,6 +604,11 @@ class DirectGet:
         page = self._page(request, wanted, len(found), plain=False)
         yield from self._load(page, found)
         yield page.end((b"Nats-UpTo-Sequence", b"%d" % limit))
+
+
+def _size(body: bytes | GetRequest) -> int:
+    """The approximate bytes of a request."""
+    return len(body) if isinstance(body, bytes) else sum(map(len, body.multi_last))
 
 
 def _read_simple(body: bytes) -> tuple[bytes, int]:

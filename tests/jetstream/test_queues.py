@@ -1,0 +1,104 @@
+"""What clients can queue at a stream is bounded, and refusals are logged."""
+
+import pytest
+from twisted.logger import capturedLogs, formatEvent
+
+from pubsub.interfaces import RouterSettings
+from pubsub.jetstream.consumers import consumer
+from pubsub.jetstream.limits import ServerLimits
+from pubsub.jetstream.store.files import cold_reads
+from pubsub.jetstream.store.files.store import FileStore
+from pubsub.jetstream.streams import direct
+from tests.jetstream.store.disk import TestDisk
+from tests.jetstream.store.stores import Threads
+from tests.jetstream.test_cold_reads import GET, Cold
+from tests.jetstream.world import SlowClock, World
+from tests.router.recording import native_backend
+
+REFUSED = ["NATS/1.0 429 Too Many Requests"]
+
+
+@pytest.fixture
+def logged():
+    """Returns the number of lines about overload that contain a text."""
+    with capturedLogs() as events:
+        yield lambda text: sum("overloaded" in it and text in it for it in map(formatEvent, events))
+
+
+class Hanging(World):
+    """A stream with a delivered message, whose next commit does not end."""
+
+    def __init__(self, router=None):
+        clock = SlowClock()
+        self.threads = Threads(clock)
+        store = FileStore("/store", clock, self.threads, 0.0, TestDisk())
+        super().__init__(files=lambda _: store, clock=clock, router=router)
+        self.stream("S", "a", "b", storage="file", allow_direct=True)
+        self.publish("a", b"value")
+        self.consumer(ack_policy="explicit")
+        (self.delivery,) = self.pull()
+        self.threads.hold()
+        self.send("b")
+
+    def recover(self):
+        self.threads.release()
+        self.advance()
+
+
+@pytest.mark.parametrize("body", [b'{"seq":1,"batch":1}', b'{"multi_last":["a"]}'])
+def test_few_batches_are_loaded_at_a_time_and_late_ones_are_refused(monkeypatch, logged, body):
+    monkeypatch.setattr(direct, "_MAX_RUNNING", 2)
+    world = Hanging()
+    sent = [world.send(f"$JS.API.{GET}", body) for _ in range(5)]
+    world.advance(5)
+    world.recover()
+    assert [got[0].payload for got in sent[:2]] == [b"value"] * 2
+    assert [answer.headers for (answer,) in sent[2:]] == [REFUSED] * 3
+    assert logged("direct gets") == 1
+    assert world.send(f"$JS.API.{GET}", body)[0].payload == b"value"
+    # a handover waits for this
+    assert not world.jetstream.accounts["A"].streams["S"]._direct.running
+
+
+@pytest.mark.parametrize(("padding", "admitted"), [(0, 4), (1024, 2)])
+def test_gets_that_wait_for_a_commit_are_bounded(monkeypatch, padding, admitted):
+    monkeypatch.setattr(direct, "_MAX_GETS_BEHIND", 4)
+    world = Hanging()
+    sent = [world.send(f"$JS.API.{GET}", b'{"seq":1}' + b" " * padding) for _ in range(6)]
+    assert [answer.headers for (answer,) in sent[admitted:]] == [REFUSED] * (6 - admitted)
+    world.recover()
+    assert [answer.payload for (answer,) in sent[:admitted]] == [b"value"] * admitted
+    assert world.send(f"$JS.API.{GET}.a")[0].payload == b"value"
+
+
+@pytest.mark.parametrize("is_compiled", [False, True])
+def test_confirmations_that_wait_for_a_commit_are_bounded(monkeypatch, logged, is_compiled):
+    monkeypatch.setattr(consumer, "_MAX_CONFIRMATIONS", 3)
+    world = Hanging(native_backend().create(RouterSettings()) if is_compiled else None)
+    for _ in range(2):
+        sent = [world.send(world.delivery.reply, b"+ACK") for _ in range(5)]
+        world.recover()
+        assert [*map(len, sent)] == [1, 1, 1, 0, 0]
+        world.threads.hold()
+        world.send("b")
+    assert logged("acknowledgements") == 1
+
+
+def test_refused_pulls_and_batches_are_logged(logged):
+    world = World(server_limits=ServerLimits(max_batch_inflight_per_stream=1))
+    world.stream("S", "a", "b", allow_atomic=True, allow_batched=True)
+    world.consumer(max_waiting=1, filter_subject="b")
+    for name in "xyz":
+        world.pull()
+        world.send("a", b"", [f"Nats-Batch-Id: {name}", "Nats-Batch-Sequence: 1"])
+        world.client().publish(b"a", b"", f"in.{name}.10.ok.1.0.$FI".encode())
+    assert [*map(logged, ("max_waiting", "atomic batches", "fast batches"))] == [1, 1, 1]
+
+
+def test_refused_reads_of_the_disk_are_logged(monkeypatch, logged):
+    monkeypatch.setattr(cold_reads, "_MOST_WAITING", 1)
+    world = Cold()
+    world.chill()
+    for seq in 1, 2, 3:
+        world.ask(GET, seq=seq)
+    assert logged("reads") == 1
