@@ -15,6 +15,7 @@ from zope.interface.verify import verifyObject
 from pubsub.embed import serve
 from pubsub.interfaces import ConnectionAttempt, Identity, Permissions
 from pubsub.jetstream.interfaces import IStreamService
+from pubsub.jetstream.store.files.backlog import WriteBacklog
 from pubsub.mqtt.channel import TO_STORE
 from pubsub.mqtt.clients.protocol import MqttProtocol
 from pubsub.mqtt.encoding import encode
@@ -269,3 +270,28 @@ def test_a_group_is_stored_from_its_first_persistent_member_on(tmp_path: Path) -
         device.publish("t", b"stored")
     with _running(tmp_path) as inside, inside.device(clean=False) as member:
         assert (member.payloads(1), member.unread()) == ([b"stored"], 0)
+
+
+def test_messages_of_nats_clients_that_wait_for_the_disk_are_bounded(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pubsub.mqtt.store.service.MAX_WAITING_BYTES", 1000)
+    with (
+        _running(tmp_path) as inside,
+        inside.device(clean=False) as device,
+        closing(Nats(inside.server.port)) as nats,
+    ):
+        device.subscribe("t")
+        service, backlog = inside.stream().service, WriteBacklog()
+        # until then, a stand-in takes some of the messages
+        wait_for(lambda: not inside.call(lambda server: server.mqtt.broker._stand_ins))
+        backlog.is_congested, service.stream.backlog = True, backlog
+        nats.publish("$MQTT.pub.t", b"1")
+        wait_for(lambda: service._sink.has_backlog)
+        nats.publish("$MQTT.pub.t", b"2")
+        nats.publish("$MQTT.pub.t", b"3")
+        assert "too many messages" in nats.request("$MQTT.pub.t", 4)["error"]["description"]
+        inside.call(lambda server: backlog.review())
+        assert device.payloads(3) == [b"1", b"2", b"3"]
+        assert nats.request("$MQTT.pub.t", 5)["seq"]
+        assert device.payloads(1) == [b"5"]

@@ -10,7 +10,13 @@ from collections import deque
 from typing import TYPE_CHECKING
 
 from pubsub.mqtt import names
-from pubsub.mqtt.store.bridge import BRIDGES, publish_for_nats
+from pubsub.mqtt.store.bridge import (
+    BRIDGES,
+    IS_FULL,
+    MAX_WAITING_BYTES,
+    memory_of,
+    publish_for_nats,
+)
 from pubsub.router.internal import InternalClient
 
 if TYPE_CHECKING:
@@ -20,16 +26,10 @@ if TYPE_CHECKING:
 
 __all__ = ["FirstMessages"]
 
-#: The bytes that may wait, and what each message takes besides its own.
-_MOST_BYTES, _OVERHEAD = 64 * 1024 * 1024, 400
 #: The messages of a turn, and the seconds between two looks at the channel.
 _AT_ONCE, _PAUSE = 32, 0.005
 #: Seconds after its creation at which the store has subscribed, and all servers know that.
 _OVERLAP = 3
-
-
-def _size(message: InternalMessage) -> int:
-    return len(message.subject) + len(message.headers) + len(message.payload) + _OVERHEAD
 
 
 class FirstMessages(InternalClient):
@@ -54,13 +54,13 @@ class FirstMessages(InternalClient):
         account = self._broker.account(self._account)
         if account.channel.is_open and not self._waiting:
             publish_for_nats(account.publisher, message)
-        elif self._bytes > _MOST_BYTES:
-            publish_for_nats(account.publisher, message, "too many messages wait for the store")
+        elif self._bytes > MAX_WAITING_BYTES:
+            publish_for_nats(account.publisher, message, IS_FULL)
         else:
             if not self._waiting:
                 self._deadlines.add(_PAUSE, FirstMessages._pass_on, self)
             self._waiting.append(message)
-            self._bytes += _size(message)
+            self._bytes += memory_of(message)
 
     def _pass_on(self) -> None:
         if self.link.closed:
@@ -68,7 +68,7 @@ class FirstMessages(InternalClient):
         account = self._broker.account(self._account)
         is_due = account.channel.is_open or not account.channel.patience
         for _ in range(min(len(self._waiting), _AT_ONCE) if is_due else 0):
-            self._bytes -= _size(message := self._waiting.popleft())
+            self._bytes -= memory_of(message := self._waiting.popleft())
             publish_for_nats(account.publisher, message, account.channel.problem)
         if self._waiting:
             self._deadlines.add(0.0 if is_due else _PAUSE, FirstMessages._pass_on, self)

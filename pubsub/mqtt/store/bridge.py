@@ -22,12 +22,30 @@ if TYPE_CHECKING:
     from pubsub.interfaces import InternalMessage
     from pubsub.mqtt.publisher import Publisher
 
-__all__ = ["BRIDGES", "publish_for_nats", "retain_birth"]
+__all__ = [
+    "BRIDGES",
+    "IS_FULL",
+    "MAX_WAITING_BYTES",
+    "memory_of",
+    "publish_for_nats",
+    "retain_birth",
+]
 
 #: a queue group, since the stores of several domains may get a message
 BRIDGES = b"_sys_"
 
+#: The memory of the messages that may wait for the store: the default of ``max_pending``.
+MAX_WAITING_BYTES = 64 * 1024 * 1024
+IS_FULL = "too many messages wait for the store"
+#: What a waiting message takes besides its own bytes.
+_OVERHEAD = 400
+
 _OWN = (b"Nmqtt-Pub", b"Nmqtt-Retain", b"Nmqtt-Session")
+
+
+def memory_of(message: InternalMessage) -> int:
+    """The bytes that a waiting message counts towards :data:`MAX_WAITING_BYTES`."""
+    return len(message.subject) + len(message.headers) + len(message.payload) + _OVERHEAD
 
 
 def _headers(subject: bytes, block: bytes) -> bytes:

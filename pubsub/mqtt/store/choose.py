@@ -44,5 +44,5 @@ def create_service(
     if config.name in OLD_STREAMS:
         return OldStreamService(hosted, publisher)
     if config.name == names.RETAINED_STREAM:
-        return RetainedService(hosted, publisher)
+        return RetainedService(hosted, publisher, options().mqtt.js_api_timeout)
     return SessionService(hosted, account, router, publisher, options)

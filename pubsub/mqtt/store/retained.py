@@ -32,6 +32,7 @@ from pubsub.values.links import TURN
 from pubsub.wire.headers import get_header
 from pubsub.wire.mqtt.headers import expires_at, to_headers
 from pubsub.wire.mqtt.topics import Filter
+from pubsub.work_queue import WorkQueue
 
 if TYPE_CHECKING:
     from pubsub.interfaces import InternalMessage
@@ -49,6 +50,10 @@ _PATIENCE = 1024
 #: The sequences after its first request in which a subscriber gets messages from sources. Without
 #: a limit, one that is slower than a source would never get to its next filter.
 _SOURCED = 1_000_000
+#: The requests that are answered at a time; they share the wait for a commit.
+_MAX_RUNNING = 64
+#: The part of its timeout for which a request may wait, so that the answer arrives in time.
+_MAX_WAIT_SHARE = 0.8
 #: begins the headers that this server has written
 _OURS = b"NATS/1.0\r\nNmqtt-Pub:"
 
@@ -74,14 +79,18 @@ def _expiry(message: StoredMessage) -> float:
 
 @implementer(IStreamService)
 class RetainedService(StreamService):
-    """The service of ``$MQTT_rmsgs``."""
+    """The service of ``$MQTT_rmsgs``.
+
+    :param timeout: the seconds after which servers repeat a request.
+    """
 
     problem = ""
 
-    def __init__(self, hosted: HostedStream, client: Publisher) -> None:
+    def __init__(self, hosted: HostedStream, client: Publisher, timeout: float) -> None:
         super().__init__(hosted, _expiry)
         self._hosted = hosted
         self._client = client
+        self._queue = WorkQueue(self.stream.account.slices, _MAX_RUNNING, timeout * _MAX_WAIT_SHARE)
 
     def start(self) -> None:
         """Answer requests."""
@@ -111,11 +120,17 @@ class RetainedService(StreamService):
     def _requested(self, request: InternalMessage) -> None:
         try:
             if request.reply and (data := self._client.pieces.join(request.payload)) is not None:
-                self.run(self._answer(request.reply, *decode(data, TO_RETAINED)))
+                answer = self._answer(request.reply, *decode(data, TO_RETAINED))
+                self._queue.add(self.guarded(answer, self.epoch), len(data), self._drop)
         except ValueError as error:
             self.report_invalid(error)
 
+    def _drop(self) -> None:
+        self.stream.overload.add("it drops requests for retained messages, which are retried")
+
     def _answer(self, reply: bytes, filters: Sequence[bytes], seq: int, last: int) -> Steps[None]:
+        # the messages of this turn have to reach the stream first
+        yield
         stream = self.stream
         must_confirm = stream.commits.is_in_doubt
         if not last:

@@ -2,6 +2,8 @@
 
 Messages and operations arrive on one link, so they keep the order in which a server has sent them.
 If a commit fails, all state in memory is dropped and read again, as after a crash.
+
+This is one file because all its parts depend on the epoch of that state.
 """
 
 from __future__ import annotations
@@ -39,7 +41,14 @@ from pubsub.mqtt.encoding import decode, encode, pack_rows
 from pubsub.mqtt.publisher import Publisher
 from pubsub.mqtt.sparkplug import BIRTHS
 from pubsub.mqtt.store.base import StreamService
-from pubsub.mqtt.store.bridge import BRIDGES, publish_for_nats, retain_birth
+from pubsub.mqtt.store.bridge import (
+    BRIDGES,
+    IS_FULL,
+    MAX_WAITING_BYTES,
+    memory_of,
+    publish_for_nats,
+    retain_birth,
+)
 from pubsub.mqtt.store.checkpoint import Checkpoint
 from pubsub.mqtt.store.conversion import convert
 from pubsub.mqtt.store.intake import SessionIntake
@@ -63,7 +72,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
 
     from pubsub.config.options import Options
-    from pubsub.interfaces import IRouter
+    from pubsub.interfaces import InternalMessage, IRouter
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.router_interfaces import Batch
@@ -91,6 +100,8 @@ class SessionService(StreamService):
 
     #: the second since which the input waits for the disk
     _congested_since = inf
+    #: the bytes from NATS clients that wait behind the current batch
+    _bridged = 0
 
     def __init__(
         self,
@@ -133,8 +144,13 @@ class SessionService(StreamService):
     def _bridge(self) -> None:
         if not self._is_bridge:
             self._is_bridge = True
-            bridge = partial(publish_for_nats, self._publisher)
-            self._publisher.subscribe(names.PUBLISH + b">", bridge, BRIDGES)
+            self._publisher.subscribe(names.PUBLISH + b">", self._bridge_received, BRIDGES)
+
+    def _bridge_received(self, message: InternalMessage) -> None:
+        """Bound what NATS clients add to a backlog: unlike MQTT clients, they are not paused."""
+        self._bridged = self._bridged + memory_of(message) if self._sink.has_backlog else 0
+        problem = IS_FULL if self._bridged > MAX_WAITING_BYTES else ""
+        publish_for_nats(self._publisher, message, problem)
 
     def _open(self) -> None:
         self._opening = SessionStore(self.stream, self._publisher, self._run_change, self.wake)
@@ -406,6 +422,8 @@ class SessionService(StreamService):
             self.failed(Failure())
             state.records.flush()
             return None
+        if not batch:
+            self._bridged = 0
         return work and self.guarded(self._changing(work), self.epoch)
 
     def _wait_for_disk(self, drained: Steps[None]) -> Steps[None]:
