@@ -24,6 +24,7 @@ from pubsub.monitor.server import MonitorSite, monitor_site
 from pubsub.server_interfaces import IServerState
 from pubsub.transport.accepting import RestingPort
 from pubsub.transport.listen import BoundAddress, adopt_tcp, bind_tcp
+from pubsub.work_queue import OverloadLog
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -283,6 +284,7 @@ class _Connections(WrappingFactory):
         self.peers: HttpsPeers | None = None
         #: the connections that are not being aborted, oldest first
         self._kept: dict[Any, None] = {}
+        self._overload = OverloadLog(clock.seconds, "The monitoring port")
         self._all_closed: Deferred[None] | None = None
 
     def abort(self) -> Deferred[None]:
@@ -303,6 +305,7 @@ class _Connections(WrappingFactory):
             oldest = next(iter(self._kept))
             del self._kept[oldest]
             oldest.abortConnection()
+            self._overload.add("it closes its oldest connections")
         self._kept[protocol] = None
         super().registerProtocol(protocol)  # type: ignore[no-untyped-call]
 

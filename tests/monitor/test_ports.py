@@ -19,6 +19,7 @@ from twisted.internet.address import IPv4Address
 from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransport, StringTransportWithDisconnection
 from twisted.internet.threads import deferToThread
+from twisted.logger import capturedLogs
 
 from pubsub.config.options import HttpUser, Options, TlsOptions
 from pubsub.errors import InvalidOption, ListenError
@@ -324,7 +325,9 @@ def test_each_request_has_its_own_time_limit(server: FakeServer) -> None:
 
 def test_above_the_limit_the_oldest_connection_is_closed(server: FakeServer) -> None:
     slow = Slow(server)
-    connections = [slow.connect() for _ in range(MAX_CONNECTIONS + 2)]
+    with capturedLogs() as events:
+        connections = [slow.connect() for _ in range(MAX_CONNECTIONS + 2)]
+    assert [each["text"] for each in events] == ["it closes its oldest connections"]
     slow.clock.advance(0)
     assert [each.connected for each in connections[:3]] == [False, False, True]
     assert all(each.connected for each in connections[2:])
