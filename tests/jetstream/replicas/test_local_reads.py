@@ -171,7 +171,7 @@ def test_values_that_are_replaced_during_a_long_get_are_still_sent(cluster):
     cluster.advance(1)
     slices, paused = replica_of(follower).account.slices, []
     with cluster.patch.context() as patch:
-        patch.setattr(slices, "begin", paused.append)
+        patch.setattr(slices, "start", paused.append)
         answers = cluster.client(follower).begin(GET, b'{"multi_last":["S.*"]}')
         (steps,) = cluster.until(lambda: paused)
     with follower.process.entered():
