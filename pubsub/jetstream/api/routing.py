@@ -157,6 +157,9 @@ class RequestRouter:
         #: by account and stream, in their order
         self._held: dict[tuple[str, str], deque[Passage]] = {}
         self._held_bytes = 0
+        #: By connection id and account, the logins and descriptions of this second's clients.
+        self._described: dict[tuple[int, str], tuple[object, Mapping[str, Any]]] = {}
+        self._described_at = 0
         self._timer: IDelayedCall | None = None
         self._is_closed = False
         self._has_refused_grants = False
@@ -196,12 +199,24 @@ class RequestRouter:
         self._forwarding.copy_received(account, message)
         requester = self._server.router.requester()
         if _has_entered(requester) and is_addressed(message.subject):
-            server = self._server.server_name
-            client = partial(describe_client, requester, message.headers, account, server)
+            client = partial(self._describe, requester, message.headers, account)
             deadline = self._clock.seconds() + _PATIENCE
             passage = Passage(account, message, client, self._meta.cluster, deadline)
             if not self._passes_for_hub(passage, getattr(requester, "link", None)):
                 self.route(passage, requester)
+
+    def _describe(self, requester: Any, headers: bytes, account: str) -> Mapping[str, Any]:
+        """Describe a client at most once a second, since that costs more than forwarding."""
+        server = self._server.server_name
+        if headers or not hasattr(requester, "identity"):
+            return describe_client(requester, headers, account, server)
+        if self._described_at != (second := int(self._clock.seconds())):
+            self._described_at, self._described = second, {}
+        known = self._described.get(key := (requester.cid, account))
+        if known is None or known[0] is not requester.identity:
+            described = describe_client(requester, headers, account, server)
+            known = self._described[key] = requester.identity, described
+        return known[1]
 
     def _passes_for_hub(self, passage: Passage, link: ILink | None) -> bool:
         """Pass a request from a hub to the server that drops duplicates, unless that is this."""

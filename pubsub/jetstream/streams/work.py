@@ -15,6 +15,8 @@ if TYPE_CHECKING:
 
 __all__ = ["StreamWork"]
 
+#: The requests of one step, and its seconds: well below the 20 ms that other clients notice.
+_MAX_RUN, _MAX_RUN_SECONDS = 64, 0.01
 
 #: Work that has not started yet: the function and its arguments, the functions that get its result
 #: or its failure, and whether a client has to know that the work was stopped.
@@ -102,6 +104,17 @@ class StreamWork:
 
     def _serve(self) -> Steps[None]:
         while self._waiting:
+            yield from self._serve_run()
+            if self._waiting:
+                yield
+        self._busy = False
+
+    def _serve_run(self) -> Steps[None]:
+        """Serve a backlog of short requests in one step. They then share their commit, and keep
+        their part of the CPU while a flood of new arrivals makes the turns long."""
+        count = min(len(self._waiting), _MAX_RUN)
+        end = self._slices.seconds() + _MAX_RUN_SECONDS
+        for _ in range(count):
             work, arguments, succeeded, failed, has_client = self._waiting.popleft()
             try:
                 if self._end is not None:
@@ -118,9 +131,8 @@ class StreamWork:
                     result.addCallbacks(succeeded, failed)
                 else:
                     succeeded(result)
-            if self._waiting:
-                yield
-        self._busy = False
+            if not has_client or self._slices.seconds() >= end:
+                return
 
     def _steps(self, work: Steps[Any]) -> Steps[Any]:
         try:
