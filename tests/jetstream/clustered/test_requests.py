@@ -173,7 +173,7 @@ def test_a_burst_of_creations_is_answered_however_long_it_takes(
     monkeypatch.setattr("pubsub.jetstream.replicas.assignments._CREATIONS", 8)
     cluster: Cluster = request.getfixturevalue("cluster")
     cluster.network.latency = 0.1
-    sent = [ask(cluster.client(), f"STREAM.CREATE.S{n}", config(f"S{n}")) for n in range(40)]
+    sent = [ask(cluster.client(), f"STREAM.CREATE.S{n}", config(f"S{n}")) for n in range(64)]
     began = cluster.scheduler.now
     cluster.until(lambda: all(sent), 60)
     assert cluster.scheduler.now - began > 5

@@ -71,7 +71,7 @@ ELSEWHERE = {
     "enabled", "strict", "domain", "store_dir", "sync_interval", "backend", "backend_options",
     "archive", "backup_format", "encryption_key", "prev_encryption_key", "key_source", "cipher",
     "limits", "limits.max_ha_assets", "unique_tag", "extension_hint", "max_buffered_size",
-    "balance_leaders",
+    "balance_leaders", "request_queue_limit", "info_queue_limit",
 }  # fmt: skip
 
 
@@ -113,6 +113,6 @@ def test_strict_refuses_unknown_fields(site: Site, strict: str, result: int) -> 
 def test_options_that_tune_nats_server_are_logged_once(site: Site) -> None:
     more = "\n".join(f"{name}: 1000" for name in WITHOUT_EFFECT).replace("sync: 1000", "sync: true")
     server = site.start("a", "native", site.jetstream(more=more))
-    assert [server.log.count(f"{name} has no effect") for name in WITHOUT_EFFECT] == [1] * 8
+    assert [server.log.count(f"{name} has no effect") for name in WITHOUT_EFFECT] == [1] * 6
     site.reload("a", "max_buffered_msgs: 1000", "max_buffered_msgs: 2000")
     assert site.client().create() == 0
