@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from twisted.internet.defer import CancelledError
+from twisted.internet.defer import CancelledError, succeed
 from twisted.logger import Logger, LogLevel
 from twisted.python.failure import Failure
 
@@ -190,9 +190,24 @@ class LeafRemote:
             self._log.debug(
                 "Trying to connect as leafnode to remote server on {url}", url=self.url.address
             )
-        connecting = self._connect(self._dial_timeout())
+        connecting = self._fetch_account().addCallback(
+            lambda _: self._connect(self._dial_timeout())
+        )
         self._connecting = connecting
         connecting.addCallbacks(self._connected, self._failed)
+
+    def _fetch_account(self) -> Deferred[Any]:
+        """In operator mode, the server knows an account only after something has asked for it."""
+        accounts, name = self._context.client.accounts, self.options.account
+
+        def not_found(failure: Failure) -> Failure:
+            if failure.check(CancelledError):
+                return failure
+            raise HubNotReached(f"Unable to lookup account {name}: {failure.getErrorMessage()}")
+
+        if accounts.find(name) is None and accounts.missing and (fetch := accounts.missing(name)):
+            return fetch.addErrback(not_found)
+        return succeed(None)
 
     def _connect(self, timeout: float) -> Deferred[Any]:
         if not self.url.websocket:

@@ -86,15 +86,11 @@ class SolicitedLeaf(LeafProtocol):
 
     def start_handshake(self) -> None:
         """Wait for INFO, or begin TLS."""
-        accounts = self.context.client.accounts
-        if accounts.find(self.account) is None:
+        if self.context.client.accounts.find(self.account) is None:
             self.log(
                 LogLevel.error,
                 f"Unable to lookup account {self.account} for solicited leafnode connection",
             )
-            answer = accounts.missing(self.account) if accounts.missing is not None else None
-            if answer is not None:
-                answer.addErrback(lambda failure: None)
             self.close(ClosedState.MISSING_ACCOUNT)
         else:
             self.await_info()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
+from twisted.internet.defer import Deferred
 
 from pubsub.config.options import LeafUrl
 from tests.cluster.leafnodes.test_soliciting import info, second, spoke
@@ -186,3 +187,20 @@ def test_connecting_server_may_be_the_hub(world: World) -> None:
     client.subscribe("x")
     hub.client().publish("x", b"m")
     assert client.received == [(b"x", b"m")]
+
+
+def test_hub_is_dialled_only_when_the_account_is_known(world: World, monkeypatch) -> None:
+    hub, server = Hub(world, 7422), spoke(world)
+    accounts, fetches = server.table.context.client.accounts, [Deferred(), Deferred()]
+    answers = iter(fetches)
+    accounts.missing = lambda _: next(answers)
+    with monkeypatch.context() as patch:
+        patch.setattr(accounts, "find", lambda _: None)
+        server.start()
+        fetches[0].errback(LookupError("the resolver is down"))
+        world.pass_time(2)
+    assert world.attempts == []
+    fetches[1].callback(None)
+    world.pass_time(0.05)
+    hub.send(info() + second())
+    assert (len(world.attempts), server.leaf.linked) == (1, True)
