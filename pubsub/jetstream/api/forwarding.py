@@ -46,6 +46,7 @@ _POLL_INTERVAL = 0.1
 _MAX_BATCH_BYTES = 32 * 1024
 _BATCH = b".BATCH"
 _UNREADABLE = "Another server has passed on a request that is unreadable"
+_UNFINISHED = "another server has not finished it in time, and its outcome is unknown"
 
 
 class _Batch:
@@ -156,7 +157,9 @@ class Forwarding:
 
     def _expire(self) -> None:
         for number in [number for number, each in self._away.items() if self._is_given_up(each)]:
-            self.end(self._forget(number))
+            routed = self._forget(number)
+            self.end(routed)
+            self._router.log_drop(routed.account, routed.message.subject, _UNFINISHED)
         self._timer = self._clock.callLater(_POLL_INTERVAL, self._expire) if self._away else None
 
     def _returned(

@@ -159,3 +159,14 @@ def test_server_without_a_replica_remembers_the_leader():
         cluster.advance(1)
         assert [messages(cluster.client(entry)) for _ in range(5)] == [0] * 5
         assert len(returned) == 1
+
+
+def test_entry_server_logs_a_request_that_a_frozen_leader_keeps(cluster):
+    leader, client, _ = prepare(cluster)
+    leader.pause()
+    ask(client, "STREAM.PURGE.S", None)
+    cluster.advance(6)
+    (line,) = [line for line in cluster.log if "gets no response" in line]
+    assert "STREAM.PURGE.S" in line
+    assert "has not finished it in time" in line
+    leader.pause(False)
