@@ -1,5 +1,6 @@
 """What the recorded stores have from 0.4.0 on: epochs, a position in a source, a protected stream,
-a waiting retry, and a restricted user's own consumer. Clients write and check all of it."""
+a waiting retry, and a restricted user's own consumer. From 0.5.0 on, they also have a quota, scoped
+ids, a requested filter and an exhausted job. Clients write and check all of it."""
 
 from __future__ import annotations
 
@@ -8,12 +9,14 @@ from typing import Any
 
 from tests.simulation.client import Client
 
-#: two users with the same grant, for the list of an account
+_GRANTS = 'streams { SAFE { read: ">" }, QUOTA { read: "QUOTA.a.>" } }, publish: "QUOTA.>"'
+#: two users with the same grants, for the list of an account
 USERS = "".join(
-    f'{{user: {name}, password: secret, permissions {{ streams {{ SAFE {{ read: ">" }} }} }} }}, '
+    f"{{user: {name}, password: secret, permissions {{ {_GRANTS} }} }}, "
     for name in ("owner", "other")
 )
-STREAMS = ("SAFE", "COPY", "JOBS", "DEAD")
+#: Those with backups.
+STREAMS = ("SAFE", "COPY", "JOBS", "DEAD", "QUOTA")
 #: The longest wait of a consumer, in nanoseconds: real servers open these stores years later.
 _LONG = 25 * 365 * 86400 * 10**9
 _Until = Callable[[Callable[[], Any]], object]
@@ -46,10 +49,51 @@ def fill(login: Callable[[str], Client], until: _Until, replicas: int) -> None:
     }
     client.consumer(stream="JOBS", max_ack_pending=1, max_deliver=2, metadata=metadata)
     client.send(client.pull(stream="JOBS")[0].reply, b'-NAK {"delay": %d}' % _LONG)
+    _fill_quota(client, owner, replicas)
+    _exhaust_job(client, replicas)
+
+
+def _fill_quota(client: Client, owner: Client, replicas: int) -> None:
+    quota = {"pubsub.max_msgs_per_prefix": "2", "pubsub.prefix_tokens": "2"}
+    client.stream("QUOTA", num_replicas=replicas, metadata=quota, duplicate_window=_LONG)
+    for seq, prefix in enumerate("baaa", 1):
+        owner.publish(f"QUOTA.{prefix}.{seq}", b"%d" % seq, f"Nats-Msg-Id: {seq}")
+    owner.consumer(stream="QUOTA", filter_subject="QUOTA.>", inactive_threshold=_LONG)
+
+
+def _exhaust_job(client: Client, replicas: int) -> None:
+    client.stream("SPENT", num_replicas=replicas, retention="workqueue")
+    client.stream("FULL", num_replicas=replicas, max_msg_size=1)
+    client.publish("SPENT.a", b"job")
+    client.consumer(stream="SPENT", max_deliver=1)
+    client.send(client.pull(stream="SPENT")[0].reply, b"-NAK")
+    metadata = {"pubsub.dead_letter_subject": "FULL.a", "pubsub.dead_letter_move": "true"}
+    client.consumer(stream="SPENT", max_deliver=1, metadata=metadata)
+
+
+def check_quota(login: Callable[[str], Client]) -> None:
+    """Go on with the stream that restricted users share."""
+    owner = login("owner")
+    assert owner.request("CONSUMER.INFO.QUOTA.c")["config"]["filter_subject"] == "QUOTA.>"
+    assert owner.pull(stream="QUOTA")[0].payload == b"3"
+    assert owner.publish("QUOTA.a.again", b"", "Nats-Msg-Id: 4")["duplicate"]
+    assert login("other").publish("QUOTA.a.new", b"", "Nats-Msg-Id: 4")["seq"] == 5
+    assert _state(login("A"), "QUOTA") == (5, 3)
+
+
+def accept_dead_letter(client: Client) -> None:
+    """Make room for the exhausted job, which the next start sends. Backups lack its record."""
+    config = client.request("STREAM.INFO.FULL")["config"]
+    assert "error" not in client.request("STREAM.UPDATE.FULL", config | {"max_msg_size": -1})
+
+
+def has_moved_job(client: Client) -> bool:
+    """Whether the exhausted job has left its queue, and has one dead letter."""
+    return (_state(client, "SPENT"), _state(client, "FULL")) == ((1, 0), (1, 1))
 
 
 def check(login: Callable[[str], Client], until: _Until) -> None:
-    """Go on with the streams of :func:`fill`."""
+    """Go on with the streams that all recorded stores have."""
     client = login("A")
     for action in ("DELETE", "PURGE"):
         assert "is protected" in client.request(f"STREAM.{action}.SAFE")["error"]["description"]

@@ -27,7 +27,12 @@ pytestmark = needs_engine
 
 STORES = Path(__file__).parents[1] / "testdata/stores"
 RECORDED = sorted(each.name for each in STORES.glob("cluster-*.tar.gz"))
+#: The stores have such a job on purpose.
+_EXHAUSTED = (
+    "consumer c: messages that reached max_deliver earlier, such as 1, wait for their dead letters"
+)
 from_level_4 = pytest.mark.parametrize("cluster", RECORDED[3:], indirect=True)
+from_level_5 = pytest.mark.parametrize("cluster", RECORDED[4:], indirect=True)
 
 
 @pytest.fixture(params=RECORDED)
@@ -53,7 +58,8 @@ def _start(cluster: Cluster) -> None:
         machine.restart()
     cluster.settle()
     cluster.advance(4)
-    assert [(health(each), each.meta.level) for each in cluster] == [("", LEVEL)] * 3
+    found = [(health(each).removeprefix(_EXHAUSTED), each.meta.level) for each in cluster]
+    assert found == [("", LEVEL)] * 3, str(found)
 
 
 def poll(cluster: Cluster, condition: Callable[[], object]) -> None:
@@ -126,7 +132,7 @@ def test_retries_protection_owners_and_epochs_last(cluster: Cluster) -> None:
     assert any(b'"version":2,"epochs":"%b:1' % epoch.encode() in each for each in stored)
 
 
-@from_level_4
+@pytest.mark.parametrize("cluster", ["cluster-4.tar.gz"], indirect=True)
 @pytest.mark.parametrize(
     ("reader", "result", "check"),
     [
@@ -142,6 +148,37 @@ def test_a_release_that_ignored_a_part_would_fail(
     with pytest.raises((AssertionError, KeyError, ValueError)) as failure:
         _check_level_4(cluster)
     assert check in str(failure.traceback[-1].statement)
+
+
+def _check_level_5(cluster: Cluster) -> None:
+    _start(cluster)
+    contents.check_quota(partial(cluster.client, "n1"))
+    # The quota has evicted this message, so only a record has its id.
+    assert cluster.client("n1", "owner").publish("QUOTA.a.b", b"", "Nats-Msg-Id: 2")["seq"] == 2
+    contents.accept_dead_letter(cluster.client())
+    _start(cluster)
+    assert contents.has_moved_job(cluster.client())
+
+
+@from_level_5
+def test_quotas_scoped_ids_filters_and_exhausted_jobs_last(cluster: Cluster) -> None:
+    _check_level_5(cluster)
+
+
+@pytest.mark.parametrize("cluster", ["cluster-5.tar.gz"], indirect=True)
+@pytest.mark.parametrize(
+    ("name", "value", "check"),
+    [
+        ("grants.consumers.REQUESTED", "unknown", "filter_subject"),
+        ("jetstream.streams.quota_rule.MAX_MSGS", "unknown", "(5, 3)"),
+        ("jetstream.consumers.exhausted.ExhaustedBacklog.is_recorded", False, "were not moved"),
+    ],
+)
+def test_a_release_that_ignored_a_part_of_level_5_would_fail(cluster, name, value, check) -> None:
+    cluster.patch.setattr(f"pubsub.{name}", value)
+    with pytest.raises(AssertionError) as failure:
+        _check_level_5(cluster)
+    assert check in f"{failure.traceback[-1].statement} {failure.value}"
 
 
 @from_level_4

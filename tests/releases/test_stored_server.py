@@ -61,6 +61,10 @@ def stores(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
     return tmp_path
 
 
+def _backups(stores: Path) -> list[str]:
+    return [name for name in contents.STREAMS if (stores / f"backups/{name}.json").exists()]
+
+
 @pytest.mark.parametrize("backend", ["file", "sqlite", "postgresql"])
 def test_streams_and_mqtt_sessions_go_on(stores: Path, backend: str) -> None:
     url = ""
@@ -70,22 +74,29 @@ def test_streams_and_mqtt_sessions_go_on(stores: Path, backend: str) -> None:
         url = database().url_of(database().new_database())
         database().sql((stores / "postgresql.sql").read_text(), url)
     with server_for(stores, backend, url) as server, closing(Device(server.mqtt_port)) as device:
+        device.connect("sender", clean=False)
         login = partial(SocketClient, server.port)
         contents.check(login, wait_for)
-        device.connect("sender", clean=False)
         device.offer("MQTT/a", b"once", 0x0C)
         device.expect(PUBREC)
         device.answer(PUBREL, 1)
         device.expect(PUBCOMP)
         assert login("A").publish("MQTT.a")["seq"] == 2
+        if "QUOTA" in _backups(stores):
+            contents.check_quota(login)
+            contents.accept_dead_letter(login("A"))
+            server.restart()
+            wait_for(lambda: contents.has_moved_job(login("A")))
 
 
 def test_backups_are_restored(stores: Path) -> None:
     with server_for(stores / "new", "file") as server:
         client = SocketClient(server.port, "A")
-        for name in contents.STREAMS:
+        for name in _backups(stores):
             described = json.loads((stores / f"backups/{name}.json").read_text())
             subject = client.request(f"STREAM.RESTORE.{name}", described)["deliver_subject"]
             client.send(subject, (stores / f"backups/{name}.s2").read_bytes())
             assert "error" not in client.publish(subject)
         contents.check(partial(SocketClient, server.port), wait_for)
+        if "QUOTA" in _backups(stores):
+            contents.check_quota(partial(SocketClient, server.port))

@@ -14,7 +14,7 @@ from pubsub import interfaces, part_interfaces, store_interfaces
 from tests.releases import surface
 
 #: the oldest first
-RELEASES = ["480bba1f", "09fdc4bc", "7773f4eb", "bde7eefa", "0.3.0", "0.4.0", "0.4.1"]
+RELEASES = ["480bba1f", "09fdc4bc", "7773f4eb", "bde7eefa", "0.3.0", "0.4.0", "0.4.1", "0.5.0"]
 #: The server implements these, and plugins call them: they may get members.
 PROVIDED = {"IAccounts", "IServerAccess", "IServerIdentity", "IUsers", "IInternalClient"}
 #: The second release had put new fields between the old ones. Only one order can hold.
@@ -37,6 +37,7 @@ def split(text: str) -> list[str] | None:
     return [part for part in inner.split(", ") if part] if "(" in text else None
 
 
+@cache
 def find(name: str) -> object:
     """Raises AttributeError or KeyError if the name is gone."""
     module, _, dotted = name.partition(":")

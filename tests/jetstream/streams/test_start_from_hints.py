@@ -208,6 +208,17 @@ def test_the_first_appendix_serves_until_ids_are_needed(tmp_path: Path) -> None:
     store.stop()
 
 
+def test_the_second_appendix_has_the_scoped_ids(tmp_path: Path) -> None:
+    store = unpack("hints-2", tmp_path)
+    path = min(tmp_path.rglob("*.hint"))
+    recorded = path.read_bytes()
+    assert recorded.endswith(b"appendix 2\n")
+    store.start()
+    assert _values(store, MSG_ID) == [b"$USER.%032d.id-%d" % (0, seq) for seq in range(1, 21)]
+    assert (path.read_bytes(), store.problems()) == (recorded, [])
+    store.stop()
+
+
 def test_plain_ids_are_erased_and_stay_unused_in_a_renewed_hint(tmp_path: Path) -> None:
     store, path = _first_appendix(tmp_path)
     store.streams["A"].remove(2, True)

@@ -1,9 +1,11 @@
-"""Writes ``hints-1.tar.gz`` with 0.4; ``write_file_stores.py`` explains how to run that release.
+"""Writes the store that its argument names: ``hints-1`` with 0.4, and ``hints-2`` with 0.5.
+``write_file_stores.py`` explains how to run a release.
 
-Its messages have scoped ids, as they arrive from an upgraded server. Its hints have the plain ones.
+The messages have scoped ids. The hints of 0.4 have the plain ones.
 """
 
 import shutil
+import sys
 import tempfile
 from pathlib import Path
 
@@ -21,11 +23,11 @@ if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as directory:
         clock, root = Clock(), Path(directory)
         (root / "pubsub").mkdir()
-        store = open_store("hints-1", root, clock, key=False)
+        store = open_store(sys.argv[1], root, clock, key=False)
         stream = store.create("$G", "A", b'{"name":"A"}', CREATED, 1)
         for seq in range(1, 21):
             stream.append(CREATED + seq, b"A", HEADERS % (seq, 0, seq), b"")
             finish(clock, stream.commit())
         finish(clock, stream.close())
         finish(clock, store.close())
-        shutil.make_archive("hints-1", "gztar", directory)
+        shutil.make_archive(sys.argv[1], "gztar", directory)
