@@ -76,6 +76,16 @@ def test_an_edit_during_a_stage_voids_its_record(project: Project) -> None:
     assert project.run("--resume types") == ["mypy"]
 
 
+def test_importing_the_tests_meanwhile_leaves_the_result_to_mypy(project: Project) -> None:
+    project.tool("python", 'test "$1" = -VV || touch .venv/imported; exit 1')
+    project.tool("mypy", "test -z $BREAK")
+    for broken in ("", "1"):
+        # The last stage fails, since its programs are missing.
+        project.run("types rest", 1, BREAK=broken)
+        (project.root / ".venv/imported").unlink()
+        assert (project.root / ".venv/passed/types").exists() == (not broken)
+
+
 def test_without_a_hash_each_stage_runs(project: Project) -> None:
     shutil.rmtree(project.root / ".git")
     assert project.run("--resume types types") == ["mypy", "mypy"]

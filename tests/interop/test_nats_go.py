@@ -43,7 +43,7 @@ def go_program(tmp_path_factory: pytest.TempPathFactory) -> str:
     built = subprocess.run(
         [go, "build", "-o", "../program", "."],
         cwd=source, capture_output=True, text=True, timeout=300,
-        env={**os.environ, "GOTOOLCHAIN": "local", "CGO_ENABLED": "0"},
+        env={**os.environ, "GOTOOLCHAIN": "local"},
     )  # fmt: skip
     if built.returncode and ("dial tcp" in built.stderr or "requires go" in built.stderr):
         pytest.skip(
