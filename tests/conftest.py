@@ -200,6 +200,18 @@ def patient_clients() -> None:
     make_nats_py_patient()
 
 
+@pytest.fixture(scope="module", autouse=True)
+def patient_clusters(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Let a ``ChildCluster`` ask its servers for all their streams less often while it waits,
+    except in its own tests."""
+    from tests.patience import LONGEST_PAUSE
+
+    with pytest.MonkeyPatch.context() as patch:
+        if request.path.parent.name != "testing":
+            patch.setattr("pubsub.testing.cluster._INTERVAL", LONGEST_PAUSE)
+        yield
+
+
 @pytest.fixture(scope="session", autouse=True)
 def own_temporary_root(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     """Keep a pytest that a test starts away from the directories of earlier runs.

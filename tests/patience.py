@@ -17,7 +17,7 @@ from twisted.internet.task import deferLater
 
 from tests.failures import MOST_RERUNS
 
-__all__ = ["PATIENCE", "WaitTimedOut", "make_nats_py_patient", "until", "wait_for"]
+__all__ = ["LONGEST_PAUSE", "PATIENCE", "WaitTimedOut", "make_nats_py_patient", "until", "wait_for"]
 
 reactor: Any = installed
 
@@ -31,6 +31,8 @@ _disappointments: list[str] = []
 _TIMEOUTS = frozenset(["timeout", "connect_timeout", "drain_timeout"])
 #: seconds between two checks
 _PAUSE = 0.005
+#: the same at most, for an expensive check in a long wait
+LONGEST_PAUSE = 0.1
 
 
 class WaitTimedOut(AssertionError):
@@ -59,12 +61,26 @@ def until(condition: Callable[[], Any], what: str = "it") -> Deferred[None]:
     return ensureDeferred(poll())
 
 
-def wait_for(condition: Callable[[], Any], what: str = "it") -> None:
-    """Block until the condition is true, for events in other processes and threads."""
+def _pause(waited: float, check: float) -> float:
+    """Return the seconds until the next check, given those of the wait and of the last check.
+
+    A check that asks servers would otherwise keep a processor busy throughout an election.
+    """
+    return max(_PAUSE, min(waited / 8, 50 * check, LONGEST_PAUSE))
+
+
+def wait_for(condition: Callable[[], Any], what: str = "it", *, eager: bool = False) -> None:
+    """Block until the condition is true, for events in other processes and threads.
+
+    :param eager: never slow down, because the checks are a load that the test needs.
+    """
     deadline = _deadline()
+    began = checked = time.monotonic()
     while not condition():
         _check(deadline, what, WaitTimedOut)
-        time.sleep(_PAUSE)
+        now = time.monotonic()
+        time.sleep(_PAUSE if eager else _pause(now - began, now - checked))
+        checked = time.monotonic()
 
 
 def make_nats_py_patient() -> None:

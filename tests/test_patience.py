@@ -33,6 +33,12 @@ async def test_until_ends_when_the_condition_is_true() -> None:
     await until(lambda: next(looks))
 
 
+def test_only_expensive_checks_in_long_waits_become_rarer() -> None:
+    assert patience._pause(waited=0.02, check=0.01) == patience._PAUSE
+    assert patience._pause(waited=30, check=1e-5) == patience._PAUSE
+    assert patience._pause(waited=30, check=0.01) == patience.LONGEST_PAUSE
+
+
 def test_wait_for_names_what_did_not_happen(impatient: None) -> None:
     with pytest.raises(AssertionError, match="the end of the world never happened"):
         wait_for(lambda: False, "the end of the world")

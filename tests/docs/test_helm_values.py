@@ -138,7 +138,7 @@ class Publisher:
         return [(ack["seq"], text) for ack, text in acks if "error" not in ack]
 
     def until(self, condition: Any, what: str) -> None:
-        wait_for(lambda: self.publish() or condition(), what)
+        wait_for(lambda: self.publish() or condition(), what, eager=True)
 
     def until_acknowledged(self) -> None:
         before = len(self.acknowledged())

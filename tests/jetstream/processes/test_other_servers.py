@@ -139,7 +139,11 @@ def test_servers_of_different_domains_answer_only_their_own_clients(site: Site, 
     first, second, early = site.client("a"), site.client("a", "b"), site.client("a", "b")
     early.send("SUB info 1")
     # a new server first waits for the announcements from behind its gateway
-    wait_for(lambda: early.send("PUB $JS.API.INFO info 0\r\n") or not site.health("b"), "health")
+    wait_for(
+        lambda: early.send("PUB $JS.API.INFO info 0\r\n") or not site.health("b"),
+        "health",
+        eager=True,
+    )
     assert second.create("T") == 0
     assert not [answer for _, answer in early.messages if b'"domain":"one"' in answer]
     wait_for(lambda: not site.health(), "health")
