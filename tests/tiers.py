@@ -7,6 +7,7 @@ takes each process half a minute.
 
 from __future__ import annotations
 
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -74,6 +75,7 @@ def _is_within(name: str, *entries: str) -> bool:
     return any(name == each or name.startswith((f"{each}/", f"{each}::")) for each in entries)
 
 
+@cache
 def tier_of(name: str, *, is_slow: bool, is_gate: bool = False) -> str:
     """Return the tier of a test such as ``wire/test_s2.py::test_name``."""
     if _is_within(name, *RELEASE) or (is_slow and _is_within(name, *PACKAGING)):

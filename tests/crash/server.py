@@ -19,6 +19,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable
+from importlib import import_module
 from pathlib import Path
 from typing import Any
 from zlib import crc32
@@ -389,6 +390,9 @@ def serve_forks() -> None:
         return main()
 
     forkserver._load()
+    # Each restart would import these again.
+    for name in ("mqtt.store.choose", "parts.mqtt", "router.python.backend"):
+        import_module(f"pubsub.{name}")
     forkserver._serve(forked)
 
 

@@ -109,7 +109,9 @@ def test_restrictions_hold_on_every_way_in(kind, command, tmp_path, monkeypatch)
     "kind", [each for each in LOGINS if not issubclass(each, (logins.LeafUser, logins.ScopedJwt))]
 )
 def test_connections_per_user_are_limited_on_every_way_in(kind, tmp_path, monkeypatch):
-    monkeypatch.syspath_prepend(tmp_path)
+    # A server with another import path cannot come from the fork server.
+    if kind is logins.Plugin:
+        monkeypatch.syspath_prepend(tmp_path)
     with Site(tmp_path, OWN_COMMAND, kind.mapped) as site:
         site.more_options = "max_connections_per_user: 2"
         login = kind(site, dict.fromkeys(range(len(WAYS)), rows.Row(rows.connections, 2, {}, {})))
