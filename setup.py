@@ -608,7 +608,9 @@ TEST = [
     "jsonschema>=4.18",
     # the programs in which the server is embedded
     "fastapi>=0.115",
-    "faststream[cli,nats]>=0.7",
+    "faststream[nats]>=0.7",
+    # FastStream's extra "cli" also needs a watchfiles that does not build on Python 3.15.
+    "typer>=0.13",
     "ipykernel>=6.29",
     "uvicorn>=0.30",
     # with FastStream, the workers of examples/work_queue
