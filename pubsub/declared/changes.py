@@ -111,10 +111,13 @@ def _origins(fields: ApiFields) -> list[ApiFields]:
     return [fields["mirror"]] if "mirror" in fields else [*fields.get("sources", ())]
 
 
-def stream_loss(info: ApiFields, config: ApiFields, most_per_subject: int | None = None) -> str:
+def stream_loss(
+    info: ApiFields, config: ApiFields, most_per_subject: int = 0, most_per_prefix: int = 0
+) -> str:
     """The field of a new configuration that may remove messages at once; ``""`` if none.
 
     :param most_per_subject: the messages of the fullest subject, if they were counted.
+    :param most_per_prefix: likewise, what the fullest prefix has of the new quota.
     """
     old, state = info["config"], info["state"]
     # its consumer would be deleted, whose interest may keep messages in the origin
@@ -135,7 +138,7 @@ def stream_loss(info: ApiFields, config: ApiFields, most_per_subject: int | None
     for name, least in needed.items():
         if 0 < config.get(name, 0) < least and not 0 < old[name] <= config[name]:
             return name
-    if quota := quota_loss(old, config, state["messages"]):
+    if quota := quota_loss(old, config, most_per_prefix or state["messages"]):
         return quota
     retention = config.get("retention", "limits")
     return "retention" if retention not in ("limits", old["retention"]) else ""

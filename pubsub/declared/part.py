@@ -12,6 +12,7 @@ entries, in any order. The others look again until then, so that their warnings 
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
@@ -32,6 +33,7 @@ from pubsub.jetstream.declarations import (
     ApiFields,
     DeclaredStream,
     has_own_jetstream,
+    quota_usage,
     read_declared,
 )
 from pubsub.jetstream.responses import ApiCallFailed, read_response
@@ -70,6 +72,8 @@ _UNSERVED = {0, _NOT_AVAILABLE, 10194, 10195}
 #: A setting needs a higher cluster level. That error has no code of its own.
 _TOO_EARLY = "all servers are upgraded"
 _HEADERS = build_headers([(DECLARED_HEADER, b"true")])
+#: Counting so many takes some milliseconds.
+_SUBJECTS_PER_TURN = 5000
 
 
 class _Refused(ApiCallFailed):
@@ -310,8 +314,11 @@ class DeclaredStreams(ServerPart):
         account, name = stream.account, stream.config["name"]
         info = await self._info(account, f"STREAM.INFO.{name}")
         verb = f"STREAM.{'UPDATE' if info else 'CREATE'}.{name}"
-        most = await self._most_per_subject(stream, info) if info else None
-        label, loss = f"{account} > {name}", partial(stream_loss, info or {}, most_per_subject=most)
+        per_subject, per_prefix = await self._count_fullest(stream, info) if info else (0, 0)
+        label = f"{account} > {name}"
+        loss = partial(
+            stream_loss, info or {}, most_per_subject=per_subject, most_per_prefix=per_prefix
+        )
         if config := self._changed(label, info, stream.config, stream.defaults, loss):
             info = await self._send(label, account, verb, config, info) or info
         self._settled(label)
@@ -333,23 +340,30 @@ class DeclaredStreams(ServerPart):
             self._applied.add(label)
             self._wanted.discard(label)
 
-    async def _most_per_subject(self, stream: DeclaredStream, info: ApiFields) -> int | None:
-        """Count the messages of the fullest subject, if the totals cannot show that it fits."""
+    async def _count_fullest(self, stream: DeclaredStream, info: ApiFields) -> tuple[int, int]:
+        """Count the fullest subject and prefix, if the totals cannot show that they fit."""
         change, name = (
             EntryChange(info["config"], stream.config, stream.defaults),
             stream.config["name"],
         )
         if change.is_applied or f"{stream.account} > {name}" in self._superseded:
-            return None
-        if stream_loss(info, change.result("")) != "max_msgs_per_subject":
-            return None
+            return 0, 0
+        config = change.result("")
+        if stream_loss(info, config) == stream_loss(info, config, 1, 1):
+            return 0, 0
+        usage: Counter[str] = Counter()
         most, offset, total = 0, 0, 1
         while offset < total:
             body = {"subjects_filter": ">", "offset": offset}
             page = await self._request(stream.account, f"STREAM.INFO.{name}", body)
-            most = max([most, *page["state"].get("subjects", {}).values()])
+            subjects = [*page["state"].get("subjects", {}).items()]
+            for at in range(0, len(subjects), _SUBJECTS_PER_TURN):
+                await deferLater(self._server.clock, 0)
+                part = dict(subjects[at : at + _SUBJECTS_PER_TURN])
+                most = max(most, *part.values())
+                usage.update(quota_usage(config, part))
             offset, total = offset + page["limit"], page["total"]
-        return most
+        return most, max(usage.values(), default=0)
 
     async def _settle_consumer(self, account: str, stream: ApiFields, entry: ApiFields) -> None:
         names = stream["name"], entry["durable_name"]

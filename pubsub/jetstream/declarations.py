@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import difflib
 import re
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime
@@ -51,6 +52,7 @@ __all__ = [
     "has_own_jetstream",
     "is_field",
     "quota_loss",
+    "quota_usage",
     "read_declared",
 ]
 
@@ -262,11 +264,24 @@ def is_field(key: str) -> bool:
 
 
 def quota_loss(old: ApiFields, new: ApiFields, messages: int) -> str:
-    """The setting by which a new quota may remove some of a stream's messages; ``""`` if none."""
+    """The setting by which a new quota may remove some of a stream's messages; ``""`` if none.
+
+    :param messages: the usage of the fullest prefix, or an upper bound of it.
+    """
     # A server of another release may have more fields.
     before, after = (StreamConfig.from_json(each, unknown=lambda _: None) for each in (old, new))
     rule = quota_of(after)
     return harmful_quota(before, after) if rule is not None and rule.most < messages else ""
+
+
+def quota_usage(config: ApiFields, subjects: Mapping[str, int]) -> Counter[str]:
+    """By prefix, what counts towards a stream's quota, given the messages of each subject."""
+    usage: Counter[str] = Counter()
+    if rule := quota_of(StreamConfig.from_json(config, unknown=lambda _: None)):
+        for subject, messages in subjects.items():
+            prefix = ".".join(subject.split(".", rule.tokens)[: rule.tokens])
+            usage[prefix] += 1 if rule.counts_keys else messages
+    return usage
 
 
 def has_own_jetstream(options: Options) -> bool:

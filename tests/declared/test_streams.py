@@ -221,6 +221,25 @@ def test_a_client_library_can_overwrite_and_delete_at_the_quota(tmp_path):
         app(keys.put("ann.more", b"v"))
 
 
+@pytest.mark.parametrize(("quota", "applied"), [(1, []), (2, ["KV_b"]), (3, ["S", "KV_b"])])
+def test_a_reload_applies_a_quota_that_no_prefix_exceeds(tmp_path, monkeypatch, quota, applied):
+    monkeypatch.setattr("pubsub.declared.part._SUBJECTS_PER_TURN", 1)
+    entries = """
+        streams { S { subjects: ["S.>"], protected: true, %s } }
+        buckets { b { history: 5, %s } }
+    """
+    with running(tmp_path, entries % ("", "")) as (reload, app):
+        for key in ("ann.a", "ann.a", "ann.b", "bob.a", "eve"):
+            app(app.js.publish(f"S.{key}"))
+            app(app.js.publish(f"$KV.b.{key}"))
+        metadata = f'"pubsub.max_msgs_per_prefix": "{quota}", "pubsub.prefix_tokens": "2"'
+        reload(entries % (f"metadata {{ {metadata} }}", f"max_keys_per_prefix: {quota}"))
+        for name in ("S", "KV_b"):
+            found = app.api(f"STREAM.INFO.{name}")["config"]["metadata"]
+            assert any(key.endswith("_per_prefix") for key in found) == (name in applied)
+            assert app.messages(name) == 5
+
+
 def test_a_filter_does_not_release_waiting_messages(tmp_path):
     with running(tmp_path, ORDERS % ("retention: interest", "")) as (reload, app):
         app(app.js.publish("S.a"))
