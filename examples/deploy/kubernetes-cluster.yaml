@@ -11,8 +11,8 @@ data:
       store_dir: /data
       # leaves room on the volume for the Raft log and for repairs
       max_file_store: 6GB
-      # the default follows the memory of the node, not the limit of the container
-      max_memory_store: 256MB
+      # Small messages take several times their size of the memory limit.
+      max_memory_store: 128MB
     }
     # Add tls and authorization, unless only these pods can reach the port.
     cluster {

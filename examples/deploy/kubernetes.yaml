@@ -11,8 +11,8 @@ data:
       store_dir: /data
       # less than the volume has
       max_file_store: 9GB
-      # well below the memory limit, which also covers connections and indexes
-      max_memory_store: 256MB
+      # Small messages take several times their size of the memory limit.
+      max_memory_store: 128MB
     }
     # together less than terminationGracePeriodSeconds
     lame_duck_duration: 30s
