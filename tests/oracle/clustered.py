@@ -165,6 +165,11 @@ CLUSTERED = [
     Row(r"ADVISORY CONSUMER LEADER_ELECTED [^.]*", "each consumer moves with its stream",
         lambda d, s: d.theirs is MISSING and s.request in ("step_down", "restore")
         and _is_single(d, s)),
+    Row(r"ADVISORY CONSUMER LEADER_ELECTED [^.]*",
+        "more replicas cause no election for a consumer, which shares its stream's group",
+        lambda d, s: d.ours is MISSING and s.request.endswith("CREATE") and s.consumer
+        and not has_group(s.consumer, s.stream)
+        and s.fields.get("config", {}).get("num_replicas", 0) > 1),
     Row(r"ADVISORY CONSUMER CREATED \S+ JS_(MIRROR|SRC)_\w+",
         "the consumers of mirrors and sources are announced, as on a single server",
         lambda d, s: d.theirs is MISSING),

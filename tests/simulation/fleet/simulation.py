@@ -246,6 +246,9 @@ class FleetSimulation:
             return None
         key = machine.process, user
         if key not in self._connections:
+            # A stopped process accepts no connection, and so starts no timer for its login.
+            if machine.process.is_paused:
+                return None
             self._connections[key] = Connection(*key, f"_INBOX.{place}.{self.count()}")
         require(self._connections[key].is_open, 22, f"{user} at {machine} has got an error")
         return self._connections[key]
