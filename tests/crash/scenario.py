@@ -147,7 +147,7 @@ class Scenario:
             self._stop()
             self._check_erased()
         except ServerFailed as error:
-            raise Broken(f"the server failed: {error}"[-3000:]) from None
+            raise Broken(f"the server failed: {str(error)[-3000:]}") from None
         finally:
             self.server.kill()
 
@@ -180,7 +180,7 @@ class Scenario:
             asyncio.run(self._connected(self._work))
         except (ServerFailed, NatsError, OSError) as error:
             if not expected or control.calls_left:
-                raise Broken(f"the server failed: {error}"[-3000:]) from None
+                raise Broken(f"the server failed: {str(error)[-3000:]}") from None
         if not self._killed and (not expected or control.calls_left):
             raise Broken(f"the server ended by itself: {self.server.log[-3000:]}")
         self._crash("crashes at work")
