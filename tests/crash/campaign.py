@@ -38,7 +38,7 @@ CONTROLS = (
     # only a power failure during a sync separates a batch
     Plan(
         0, fault="separates batches", kinds=("large",), pause=0.0, batches=1.0, faults=0.0,
-        crashes=12, seconds=0.7, regular=True, delay=50_000,
+        crashes=12, seconds=0.7, regular=True, delay=50_000, power=1.0, tears=True,
     ),
 )  # fmt: skip
 #: the maximum number of scenarios until a fault is noticed

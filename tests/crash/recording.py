@@ -167,9 +167,9 @@ class Storage(TestDisk):
         vars(other).update(deepcopy(kept))
         return other
 
-    def fail_power(self, chance: Random) -> None:
+    def fail_power(self, chance: Random, *, tears: bool = False) -> None:
         """Drop a random part of the data that was not synced."""
-        self.crash(chance)
+        self.crash(chance, tears=tears)
 
     def check(self) -> None:
         """Check that the record is complete: the server has ended regularly."""

@@ -59,6 +59,7 @@ class Plan(NamedTuple):
         are so small that the work on them never rests.
     :ivar power: the share of power failures among the crashes.
     :ivar goals: names of totals. While one is zero, further and longer rounds follow.
+    :ivar tears: whether each power failure tears the writes that are not synced.
     """
 
     seed: int
@@ -81,6 +82,7 @@ class Plan(NamedTuple):
     crowd: int = 0
     power: float = 0.7
     goals: Sequence[str] = ()
+    tears: bool = False
 
 
 class Scenario:
@@ -226,7 +228,7 @@ class Scenario:
         loses_cache = before < self._failed_syncs
         if self.chance.random() < self.plan.power:
             loses_cache = True
-            self.storage.fail_power(self.chance)
+            self.storage.fail_power(self.chance, tears=self.plan.tears)
             self.totals.add("power failures")
         self.storage.restore()
         for slot in self.slots:

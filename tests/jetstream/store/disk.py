@@ -159,12 +159,16 @@ class File:
         taken, self.pending = self.pending[:count], self.pending[count:]
         return taken
 
-    def crash(self, chance: Random) -> None:
-        """Change the file to a state that a power failure can leave."""
+    def crash(self, chance: Random, *, tears: bool = False) -> None:
+        """Change the file to a state that a power failure can leave.
+
+        :param tears: whether each pending write keeps about half of its sectors.
+        """
         found = _Contents()
         found.assign(self._durable)
-        share = chance.choice((0.0, 1.0, 0.5))
-        for offset, data in self.pending[: chance.randint(0, len(self.pending))]:
+        share = 0.5 if tears else chance.choice((0.0, 1.0, 0.5))
+        begun = len(self.pending) if tears else chance.randint(0, len(self.pending))
+        for offset, data in self.pending[:begun]:
             if data is None:
                 found.put(offset, None)
                 continue
@@ -231,13 +235,13 @@ class TestDisk(Disk):
 
     # events of the machine
 
-    def crash(self, chance: Random) -> None:
+    def crash(self, chance: Random, *, tears: bool = False) -> None:
         """Simulate a power failure and a restart."""
         kept = chance.choice((0, len(self._changes), chance.randint(0, len(self._changes))))
         self._make_durable(kept)
         self.tree = dict(self._durable)
         for file in {id(file): file for file in self.tree.values() if file}.values():
-            file.crash(chance)
+            file.crash(chance, tears=tears)
         self.kill()
 
     def drop_cache(self) -> None:
