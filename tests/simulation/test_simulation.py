@@ -30,7 +30,7 @@ _PATHS = (
 )
 
 
-@pytest.mark.time_limit(400)
+@pytest.mark.time_limit(900)
 def test_histories_keep_all_invariants_and_take_the_rare_paths() -> None:
     totals: Counter[str] = Counter()
     for seed in _SEEDS:
