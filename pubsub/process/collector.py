@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
-__all__ = ["YoungObjects", "settle"]
+__all__ = ["OldObjects", "YoungObjects", "settle"]
 
 #: Collect the youngest objects after this number of allocations (Python: 700 or 2,000). Reference
 #: counting frees the objects of a connection, so collections rarely find anything. A collection of
@@ -26,6 +26,10 @@ MIDDLE, OLD = 2, 6_500
 _BUSY, _IDLE = 0.1, 0.5
 #: A process is busy if it uses more than this share of a processor.
 _BUSY_SHARE = 0.05
+#: Seconds between two checks of the oldest objects.
+_OLD_INTERVAL = 300.0
+#: The growth of the heap that is worth a full collection: two megabytes in a small server.
+_OLD_GROWTH = 1.03
 
 
 def settle(clock: IReactorTime) -> None:
@@ -38,6 +42,7 @@ def settle(clock: IReactorTime) -> None:
         gc.freeze()
         gc.set_threshold(YOUNG, MIDDLE, OLD)
         YoungObjects(clock).check()
+        OldObjects(clock, sys.getallocatedblocks).check()
     gc.enable()
 
 
@@ -67,3 +72,25 @@ class YoungObjects:
         if gc.isenabled() and len(gc.get_objects(0)) > YOUNG:
             # the generation that Python would select, except for the oldest one
             gc.collect(1 if gc.get_count()[1] > MIDDLE else 0)
+
+
+class OldObjects:
+    """Collects all objects when the heap is larger than any full collection has left it.
+
+    Deleted streams, closed links and reloads leave reference cycles of old objects, some of them in
+    libraries, and a server with little traffic needs weeks to reach :data:`OLD`. Below its earlier
+    peak, garbage needs no further memory, and is not worth the pause.
+
+    :param blocks: returns the number of allocated memory blocks.
+    """
+
+    def __init__(self, clock: IReactorTime, blocks: Callable[[], int]) -> None:
+        self._clock, self._blocks = clock, blocks
+        self._peak = blocks()
+
+    def check(self) -> None:
+        """Collect if necessary, and check again later."""
+        self._clock.callLater(_OLD_INTERVAL, self.check)
+        if gc.isenabled() and self._blocks() > _OLD_GROWTH * self._peak:
+            gc.collect()
+            self._peak = max(self._peak, self._blocks())

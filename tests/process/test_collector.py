@@ -13,7 +13,7 @@ from twisted.internet.task import Clock
 
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.progress import KeptProgress
-from pubsub.process.collector import YOUNG, YoungObjects
+from pubsub.process.collector import YOUNG, OldObjects, YoungObjects
 
 pytestmark = pytest.mark.skipif(
     platform.python_implementation() != "CPython", reason="there is nothing to set elsewhere"
@@ -28,7 +28,7 @@ def test_settle_freezes_objects_and_raises_the_threshold() -> None:
         "print(gc.get_threshold()[0], gc.get_freeze_count() > 1000, len(clock.getDelayedCalls()))"
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
-    assert done.stdout.split() == [str(YOUNG), "True", "1"]
+    assert done.stdout.split() == [str(YOUNG), "True", "2"]
 
 
 @pytest.fixture
@@ -70,3 +70,14 @@ def test_an_idle_process_is_checked_less_often(share: float, interval: float) ->
     clock.advance(1)
     (call,) = clock.getDelayedCalls()
     assert call.getTime() == pytest.approx(1 + interval)
+
+
+def test_old_cycles_are_collected_when_the_heap_reaches_a_new_peak(monkeypatch):
+    clock, heap, freed = Clock(), {"live": 100}, []
+    with monkeypatch.context() as patch:
+        patch.setattr(gc, "collect", lambda: freed.append(heap.pop("garbage")))
+        OldObjects(clock, lambda: sum(heap.values())).check()
+        for live, garbage in (100, 2), (100, 4), (100, 5), (900, 0), (100, 6), (900, 7), (100, 850):
+            heap.update(live=live, garbage=garbage)
+            clock.advance(300)
+    assert freed == [4, 5, 0, 850]
