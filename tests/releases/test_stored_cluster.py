@@ -157,6 +157,8 @@ def _check_level_5(cluster: Cluster) -> None:
     assert cluster.client("n1", "owner").publish("QUOTA.a.b", b"", "Nats-Msg-Id: 2")["seq"] == 2
     contents.accept_dead_letter(cluster.client())
     _start(cluster)
+    # If the queue gets its leader before the other stream, the dead letter waits for one retry.
+    cluster.advance(30)
     assert contents.has_moved_job(cluster.client())
 
 
