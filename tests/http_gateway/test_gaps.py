@@ -8,7 +8,7 @@ from shutil import copytree
 import pytest
 from twisted.internet.defer import Deferred
 
-from pubsub.http_gateway.channel import GatewayChannel
+from pubsub.http_gateway.channel import GatewayRequest
 from tests.http_gateway.caller import GATEWAY
 
 
@@ -93,24 +93,25 @@ def test_a_stream_from_a_disk_image_is_read_from_where_it_differs(lab, tmp_path)
 def test_removals_before_a_slow_reader_are_gaps(
     lab, client, monkeypatch, has_extent, query, verb, seq, more, expected
 ):
-    async def drained(channel):
-        """Block from the first message on."""
-        writes.append(channel)
-        if len(writes) == 2:
+    async def send_and_block(call, data):
+        """Block after the first batch, which a busy server writes in two parts."""
+        await send_events(call, data)
+        written.extend(data)
+        if written.count(b'"seq"') == 2:
             await resumed
 
-    writes, resumed = [], Deferred()
-    monkeypatch.setattr(GatewayChannel, "drained", drained)
+    send_events, written, resumed = GatewayRequest.send_events, bytearray(), Deferred()
+    monkeypatch.setattr(GatewayRequest, "send_events", send_and_block)
     if not has_extent:
         monkeypatch.setattr("pubsub.jetstream.api.consumers.EXTENT", b"Unknown")
     create(client, "ababababa")
     events = lab.caller().follow(f"S/events?{query}")
-    assert take(events, 1) == [1]
+    assert take(events, 2) == [1, 3 if "subject" in query else 2]
     assert client.request(f"$JS.API.STREAM.{verb}.S", {"seq": seq})["success"]
     for subject in more:
         client.request(subject)
     lab.gateway(lambda _: resumed.callback(None))
-    assert take(events, len(expected) + 1)[1:] == expected
+    assert take(events, len(expected)) == expected
 
 
 def test_what_was_removed_before_the_first_call_is_no_gap(lab, client):
