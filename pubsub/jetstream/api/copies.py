@@ -32,9 +32,9 @@ _COPY_TIMEOUT = 0.25
 _INTEREST_TIMEOUT = 1.75
 #: Seconds between two looks at the requests that wait.
 _POLL_INTERVAL = 0.002
-#: A copy is remembered until so many others have come, or twice as many. Its request may wait in
-#: a full queue meanwhile.
-_MAX_COPIES = 32768
+#: A generation of copies ends with so many, or after so many seconds, and is remembered until the
+#: next one ends. Their requests may wait in a full queue meanwhile.
+_MAX_COPIES, _MAX_GENERATION_AGE = 32768, 30.0
 #: Seconds for which duplicates of a hub's request are expected. Later ones are past their deadline.
 _DUPLICATE_WINDOW = 5.0
 
@@ -59,6 +59,7 @@ class CopyBarrier:
         self._subscribers = Subscribers(server.router, server.clock)
         self._copies: set[int] = set()
         self._older: set[int] = set()
+        self._generation_ends = 0.0
         #: By account, the requests from one whose copy is missing, and until when they wait.
         self._early: dict[str, deque[tuple[RoutedRequest, float]]] = {}
         self._timer: IDelayedCall | None = None
@@ -71,8 +72,10 @@ class CopyBarrier:
 
     def copy_received(self, account: str, message: InternalMessage) -> None:
         """Note that everything has arrived that the client has sent before a request."""
-        if len(self._copies) >= _MAX_COPIES:
+        now = self._clock.seconds()
+        if len(self._copies) >= _MAX_COPIES or now >= self._generation_ends:
             self._older, self._copies = self._copies, set()
+            self._generation_ends = now + _MAX_GENERATION_AGE
         self._copies.add(hash((account, message.reply or message.subject)))
         if account in self._early:
             # The streams have to take their messages of this delivery first.

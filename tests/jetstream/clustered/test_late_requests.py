@@ -170,3 +170,16 @@ def test_entry_server_logs_a_request_that_a_frozen_leader_keeps(cluster):
     assert "STREAM.PURGE.S" in line
     assert "has not finished it in time" in line
     leader.pause(False)
+
+
+@pytest.mark.parametrize("expires", [True, False])
+def test_copies_of_requests_are_forgotten_with_age(cluster, expires):
+    if not expires:
+        cluster.patch.setattr("pubsub.jetstream.api.copies._MAX_GENERATION_AGE", 1000)
+    leader, client, _ = prepare(cluster)
+    for _ in range(20):
+        cluster.advance(6)
+        assert messages(client) == 0
+    barrier = clustered(leader).router.forwarding.copies
+    assert len(barrier._older) >= 5 * expires
+    assert (len(barrier._copies | barrier._older) <= 10) == expires
