@@ -28,8 +28,8 @@ _BUSY, _IDLE = 0.1, 0.5
 _BUSY_SHARE = 0.05
 #: Seconds between two checks of the oldest objects.
 _OLD_INTERVAL = 300.0
-#: The growth of the heap that is worth a full collection: two megabytes in a small server.
-_OLD_GROWTH = 1.03
+#: The memory blocks that are worth a full collection in a small server: about ten megabytes.
+_MIN_OLD_GROWTH = 100_000
 
 
 def settle(clock: IReactorTime) -> None:
@@ -75,22 +75,22 @@ class YoungObjects:
 
 
 class OldObjects:
-    """Collects all objects when the heap is larger than any full collection has left it.
+    """Collects all objects when the heap is twice as large as any full collection has left it.
 
     Deleted streams, closed links and reloads leave reference cycles of old objects, some of them in
-    libraries, and a server with little traffic needs weeks to reach :data:`OLD`. Below its earlier
-    peak, garbage needs no further memory, and is not worth the pause.
+    libraries, and a server with little traffic needs weeks to reach :data:`OLD`. Clients notice the
+    pause, so a growing server has only one for each doubling. Frozen objects do not count.
 
     :param blocks: returns the number of allocated memory blocks.
     """
 
     def __init__(self, clock: IReactorTime, blocks: Callable[[], int]) -> None:
         self._clock, self._blocks = clock, blocks
-        self._peak = blocks()
+        self._frozen, self._limit = blocks(), _MIN_OLD_GROWTH
 
     def check(self) -> None:
         """Collect if necessary, and check again later."""
         self._clock.callLater(_OLD_INTERVAL, self.check)
-        if gc.isenabled() and self._blocks() > _OLD_GROWTH * self._peak:
+        if gc.isenabled() and self._blocks() - self._frozen > self._limit:
             gc.collect()
-            self._peak = max(self._peak, self._blocks())
+            self._limit = max(self._limit, 2 * (self._blocks() - self._frozen))

@@ -72,12 +72,22 @@ def test_an_idle_process_is_checked_less_often(share: float, interval: float) ->
     assert call.getTime() == pytest.approx(1 + interval)
 
 
-def test_old_cycles_are_collected_when_the_heap_reaches_a_new_peak(monkeypatch):
-    clock, heap, freed = Clock(), {"live": 100}, []
+@pytest.mark.parametrize(
+    ("steps", "expected"),
+    [
+        ([(0, 90), (0, 110), (0, 120)], [(0, 110), (0, 120)]),
+        ([(live, 0) for live in range(0, 1000, 10)], [(110, 0), (230, 0), (470, 0), (950, 0)]),
+        ([(900, 0), (900, 890), (10, 1700), (900, 910)], [(900, 0), (900, 910)]),
+    ],
+    ids=["small", "growing", "large"],
+)
+def test_old_cycles_are_collected_when_the_heap_has_doubled(monkeypatch, steps, expected):
+    """A step has the live blocks and the garbage, in thousands."""
+    clock, heap, collected = Clock(), {"frozen": 300}, []
     with monkeypatch.context() as patch:
-        patch.setattr(gc, "collect", lambda: freed.append(heap.pop("garbage")))
-        OldObjects(clock, lambda: sum(heap.values())).check()
-        for live, garbage in (100, 2), (100, 4), (100, 5), (900, 0), (100, 6), (900, 7), (100, 850):
+        patch.setattr(gc, "collect", lambda: collected.append((heap["live"], heap.pop("garbage"))))
+        OldObjects(clock, lambda: 1000 * sum(heap.values())).check()
+        for live, garbage in steps:
             heap.update(live=live, garbage=garbage)
             clock.advance(300)
-    assert freed == [4, 5, 0, 850]
+    assert collected == expected
