@@ -13,13 +13,12 @@ grows by design until it recycles its files, so it is held to its documented siz
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
-
-from bench import procfs
 
 _MIB = 2**20
 #: A shorter run is still filling streams and caches after its first quarter.
@@ -57,7 +56,7 @@ class Sample(NamedTuple):
 
 
 def measure(seconds: float, pid: int, store: Path) -> Sample:
-    """Return the resident memory and descriptors of a process, and the blocks of its store."""
+    """Return the anonymous memory and descriptors of a process, and the blocks of its store."""
     raft, others = [], []
     for directory, _, names in os.walk(store):
         for name in ".", *names:
@@ -67,7 +66,9 @@ def measure(seconds: float, pid: int, store: Path) -> Sample:
                 (raft if name.endswith(".raft") else others).append(size)
     assert raft, f"{store} has no Raft log"
     descriptors = len(os.listdir(f"/proc/{pid}/fd")) - len(raft)
-    return Sample(seconds, procfs.sample(pid).rss / _MIB, descriptors, sum(others), sum(raft))
+    # The kernel drops the pages of programs and libraries at any time, and reads them again.
+    (kib,) = re.findall(r"(?m)^RssAnon:\s+(\d+) kB$", Path(f"/proc/{pid}/status").read_text())
+    return Sample(seconds, int(kib) / 1024, descriptors, sum(others), sum(raft))
 
 
 def judge(samples: Sequence[Sample], seconds: float) -> tuple[bool, list[str]]:
