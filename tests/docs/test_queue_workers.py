@@ -35,7 +35,10 @@ authorization { users: [
 ] }
 """
 JOB = """
-import os, time
+import logging, os, time
+
+# From Python 3.14 on, taskiq leaves the logging of its worker processes unconfigured.
+logging.basicConfig(level=logging.INFO)
 
 def resize(picture):
     with open("begun", "a") as notes:
