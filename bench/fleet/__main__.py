@@ -21,6 +21,7 @@ from bench.rounds import Benchmark, Plan, Rounds, add_round_options, plan_for
 from bench.servers import (
     RunningServer,
     Server,
+    ServerFailed,
     add_server_options,
     chosen_servers,
     free_ports,
@@ -134,6 +135,9 @@ def _measure(program: Path, row: Row, server: Server, clients: int) -> dict[str,
     def connect(step: str, *flags: str) -> None:
         _wait_for_rest(members)
         found = json.loads(go_programs.output(program, *common, f"-n={clients}", *flags))
+        # The storm's rate and result are relative to the earlier steps.
+        if step != "storm" and not found["in"]:
+            raise ServerFailed(f"no client has connected within {found['seconds']:.0f} s")
         figures.update({f"{step} {name}": value for name, value in found.items()})
 
     with _running(row, server) as (members, common):

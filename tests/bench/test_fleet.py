@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from contextlib import nullcontext
 
 import pytest
 
@@ -20,3 +21,12 @@ def test_a_row_is_measured(row, capsys):
     assert command.main([*options, "--rounds", "1", "--scale", "50"]) == 0
     lines = [cells(line) for line in capsys.readouterr().out.splitlines() if line.startswith("| ")]
     assert float(lines[1][1].replace(",", "")) > 0
+
+
+def test_a_row_fails_if_no_client_connects(monkeypatch, capsys):
+    monkeypatch.setattr(command, "_running", lambda *_: nullcontext(([], [])))
+    monkeypatch.setattr(command.go_programs, "build", lambda *_: None)
+    monkeypatch.setattr(command.go_programs, "output", lambda *_: '{"in": 0, "seconds": 100}')
+    options = ["--server", shlex.join(OWN_COMMAND), "--peer", "", "--rows", "one"]
+    assert command.main([*options, "--rounds", "1"]) == 1
+    assert "no client has connected within 100 s" in capsys.readouterr().err
