@@ -27,6 +27,7 @@ _ACCOUNTS = """accounts {
 _COLUMNS = {
     "capacity": ("capacity per second", "{:,.0f}"),
     "offered": ("offered per second", "{:,.0f}"),
+    "served": ("served per second", "{:,.0f}"),
     "goodput": ("goodput", "{:.2f}"),
     "recovery": ("recovery, s", "{:.0f}"),
     "harmed": ("bystander: failed calls", "{:.0f}"),

@@ -16,11 +16,12 @@ from tests.router.recording import native_backend
 
 
 def test_table_has_both_servers_in_each_cell():
-    ours = {"capacity": 2000, "offered": 6000, "goodput": 0.7, "recovery": 0}
-    runs = {"one info": {"native": [ours], "peer": [ours | {"goodput": 0, "recovery": 21}]}}
+    ours = {"capacity": 2000, "offered": 6000, "served": 1400, "goodput": 0.7, "recovery": 0}
+    theirs = ours | {"served": 0, "goodput": 0, "recovery": 21}
+    runs = {"one info": {"native": [ours], "peer": [theirs]}}
     found = Rounds(Conditions("", "", [], 1, 15.0), {"native": "pubsub", "peer": "nats"}, runs)
     cells = lines_of(surge.BENCHMARK.tables(found)["Surge"])["one server: info"]
-    assert cells[:4] == ["2,000 / 2,000", "6,000 / 6,000", "0.70 / 0.00", "0 / 21"]
+    assert cells[:5] == ["2,000 / 2,000", "6,000 / 6,000", "1,400 / 0", "0.70 / 0.00", "0 / 21"]
 
 
 @needs_engine

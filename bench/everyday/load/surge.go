@@ -195,7 +195,7 @@ func surge(prepare surgeRow, servers []string, options []nats.Option) {
 	}()
 	times := bystander.observe(done)
 	json.NewEncoder(os.Stdout).Encode(map[string]any{
-		"capacity": capacity, "offered": offered, "goodput": good / max(1, min(capacity, offered)), "recovery": recovery.Seconds(),
+		"capacity": capacity, "offered": offered, "served": good, "goodput": good / max(1, min(capacity, offered)), "recovery": recovery.Seconds(),
 		"harmed": bystander.begun.Load() - bystander.succeeded.Load(), "p99": times[len(times)*99/100], "disconnects": disconnects.Load(),
 	})
 }
