@@ -7,11 +7,12 @@ port, so only a server error or a timeout fails the check then.
 from __future__ import annotations
 
 import os
+import ssl
 import sys
 from collections.abc import Mapping
 from http.client import HTTPException
 from urllib.error import HTTPError
-from urllib.request import ProxyHandler, Request, build_opener
+from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 
 DEFAULT_URL = "http://127.0.0.1:8222/healthz?js-server-only=true"
 TIMEOUT = 5.0
@@ -21,8 +22,14 @@ def check(environment: Mapping[str, str]) -> tuple[bool, str]:
     """Return whether the check passes, and the text for ``docker inspect``."""
     url, token = environment.get("PUBSUB_HEALTH_URL"), environment.get("PUBSUB_HEALTH_TOKEN")
     headers = {"Authorization": f"Bearer {token}"} if token else {}
+    # The server shares the environment, and would also trust a CA in SSL_CERT_FILE.
+    ca_file = environment.get("PUBSUB_HEALTH_CA_FILE")
+    try:
+        context = ssl.create_default_context(cafile=ca_file) if ca_file else None
+    except OSError as error:
+        return False, f"PUBSUB_HEALTH_CA_FILE: {ca_file}: {error}"
     # Docker may set http_proxy in every container.
-    opener = build_opener(ProxyHandler({}))
+    opener = build_opener(ProxyHandler({}), HTTPSHandler(context=context))
     try:
         with opener.open(Request(url or DEFAULT_URL, headers=headers), timeout=TIMEOUT) as answer:
             return True, answer.read().decode(errors="replace")
