@@ -25,7 +25,7 @@ import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ServerFailed
 from pubsub.testing.cluster import ChildCluster, ClusterServer
-from pubsub.values.levels import LEVEL, LEVEL_1, LEVEL_2, LEVEL_3, LEVEL_4
+from pubsub.values.levels import LEVEL, LEVEL_1, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5
 from tests.consensus.kit import needs_engine
 from tests.mqtt.device import Device
 from tests.mqtt.fleet import Fleet
@@ -42,6 +42,7 @@ RELEASES = [
     ("0.3.0", "41a81a87", LEVEL_3),
     ("0.4.0", "e140adc9", LEVEL_4),
     ("0.4.1", "4a5ac086", LEVEL_4),
+    ("0.5.0", "e1977a9b", LEVEL_5),
 ]
 #: CI upgrades from this release, and the release gate from all others.
 _LAST_MINOR = [version for version, _, _ in RELEASES if version.endswith(".0")][-1]
