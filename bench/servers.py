@@ -249,6 +249,8 @@ class RunningServer:
         self._log = directory / f"{server.key}.log"
         self._config = directory / f"{server.key}.conf"
         self._config.write_text(configuration(self.port, tls, more))
+        # An installed server has bytecode. Without it, each start would also compile Twisted.
+        env = {**os.environ, "PYTHONDONTWRITEBYTECODE": "", **dict(server.env)}
         with self._log.open("wb") as log:
             #: start time, by the monotonic clock
             self.started = time.monotonic()
@@ -258,7 +260,7 @@ class RunningServer:
                     stdin=subprocess.DEVNULL,
                     stdout=log,
                     stderr=subprocess.STDOUT,
-                    env={**os.environ, **dict(server.env)},
+                    env=env,
                     start_new_session=True,
                 )
             except OSError as error:

@@ -51,6 +51,19 @@ def test_python_backend_runs_without_any_compiled_module(
     assert server.shown.startswith("PUBSUB_NO_EXTENSIONS=1 ")
 
 
+def test_server_keeps_its_bytecode_for_the_next_start(
+    fake: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PYTHONDONTWRITEBYTECODE", "1")
+    monkeypatch.delenv("PYTHONPYCACHEPREFIX", raising=False)
+    program = Path(fake.split()[-1])
+    server = peer_server(fake)
+    program.with_name("library.py").touch()
+    program.write_text("import library" + program.read_text())
+    with running(server, tmp_path):
+        assert list(program.parent.glob("__pycache__/library.*.pyc"))
+
+
 def test_without_backends_the_command_is_unchanged(fake: str) -> None:
     (server,) = our_servers(fake, [])
     assert server.argv == tuple(fake.split())
