@@ -31,6 +31,7 @@ _PIPELINED = Line("Publish to a stream, 4,096 messages in flight", "latest", "st
 _SINGLE = Line("Publish to a stream, one message at a time", "latest", "store-1")
 _JOBS = Line("Work queue, 32 clients, 3 replicas, TLS", "everyday", "three-tls jobs")
 _CROWD = Line("Work queue, 256 clients, 3 replicas, TLS", "everyday", "three-256 jobs")
+_SURGE = Line("Overload: consumer infos served, 3 replicas", "surge", "three info", "served")
 _CLOUD = Line("Publish to a stream, 32 clients, emulated cloud disk", "cloud", "one publish")
 _OBJECTS = Line(
     "Object store, 1 MiB, 3 replicas, TLS, emulated cloud disk", "cloud", "three-tls objects"
@@ -48,7 +49,10 @@ _RESTART = _FAILOVER._replace(
 )
 _MEMORY = Line("Memory of an empty server (lower is better)", "latest", "startup", "rss", _BYTES)
 
-README = (_CORE, _PIPELINED, _SINGLE, _JOBS, _CROWD, _CLOUD, _OBJECTS, _FAILOVER, _RESTART, _MEMORY)
+README = (
+    *(_CORE, _PIPELINED, _SINGLE, _JOBS, _CROWD, _SURGE),
+    *(_CLOUD, _OBJECTS, _FAILOVER, _RESTART, _MEMORY),
+)
 
 #: The tables of the performance page, by the name in their marks.
 SECTIONS = {
@@ -58,6 +62,13 @@ SECTIONS = {
         _JOBS,
         _CROWD,
         Line("Object store, 1 MiB, 3 replicas, TLS", "everyday", "three-tls objects"),
+    ),
+    "surge": (
+        Line("Overload: jobs enqueued, 3 replicas", "surge", "three jobs", "served"),
+        Line("Overload: consumer infos served, one server", "surge", "one info", "served"),
+        _SURGE,
+        Line("Overload: declarations served, one server", "surge", "one declare", "served"),
+        Line("Overload: declarations served, 3 replicas", "surge", "three declare", "served"),
     ),
     "cloud": (
         _CLOUD,
