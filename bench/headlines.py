@@ -31,7 +31,7 @@ _PIPELINED = Line("Publish to a stream, 4,096 messages in flight", "latest", "st
 _SINGLE = Line("Publish to a stream, one message at a time", "latest", "store-1")
 _JOBS = Line("Work queue, 32 clients, 3 replicas, TLS", "everyday", "three-tls jobs")
 _CROWD = Line("Work queue, 256 clients, 3 replicas, TLS", "everyday", "three-256 jobs")
-_SURGE = Line("Overload: consumer infos served, 3 replicas", "surge", "three info", "served")
+_SURGE = Line("Overload: consumer info requests, 3 replicas", "surge", "three info", "served")
 _CLOUD = Line("Publish to a stream, 32 clients, emulated cloud disk", "cloud", "one publish")
 _OBJECTS = Line(
     "Object store, 1 MiB, 3 replicas, TLS, emulated cloud disk", "cloud", "three-tls objects"
@@ -64,11 +64,12 @@ SECTIONS = {
         Line("Object store, 1 MiB, 3 replicas, TLS", "everyday", "three-tls objects"),
     ),
     "surge": (
+        Line("Overload: jobs enqueued, one server", "surge", "one jobs", "served"),
         Line("Overload: jobs enqueued, 3 replicas", "surge", "three jobs", "served"),
-        Line("Overload: consumer infos served, one server", "surge", "one info", "served"),
+        Line("Overload: consumer info requests, one server", "surge", "one info", "served"),
         _SURGE,
-        Line("Overload: declarations served, one server", "surge", "one declare", "served"),
-        Line("Overload: declarations served, 3 replicas", "surge", "three declare", "served"),
+        Line("Overload: declarations, one server", "surge", "one declare", "served"),
+        Line("Overload: declarations, 3 replicas", "surge", "three declare", "served"),
     ),
     "cloud": (
         _CLOUD,
