@@ -17,7 +17,14 @@ import nats
 
 from bench.generator import Failure
 from bench.rounds import Benchmark, Plan, Rounds, add_round_options
-from bench.servers import Server, add_server_options, chosen_servers, free_ports, named_version
+from bench.servers import (
+    Server,
+    add_server_options,
+    chosen_servers,
+    environment,
+    free_ports,
+    named_version,
+)
 
 __all__ = ["BENCHMARK", "main"]
 
@@ -60,7 +67,9 @@ def _measure(source: Server, target: Server, messages: int, size: int) -> dict[s
         for name, count in (("first", messages), ("last", messages // 100 or 1)):
             asyncio.run(_change(urls, count, size, messages))
             began = time.monotonic()
-            done = subprocess.run([*move, "--yes"], capture_output=True, text=True, check=False)
+            done = subprocess.run(
+                [*move, "--yes"], capture_output=True, text=True, check=False, env=environment()
+            )
             if done.returncode:
                 raise Failure(done.stdout + done.stderr)
             seconds[name] = time.monotonic() - began

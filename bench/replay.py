@@ -18,7 +18,14 @@ import nats
 from bench import procfs
 from bench.generator import Failure
 from bench.rounds import Benchmark, Plan, Rounds, add_round_options
-from bench.servers import Server, add_server_options, chosen_servers, free_ports, named_version
+from bench.servers import (
+    Server,
+    add_server_options,
+    chosen_servers,
+    environment,
+    free_ports,
+    named_version,
+)
 
 __all__ = ["BENCHMARK", "main"]
 
@@ -61,7 +68,7 @@ def _replay(url: str) -> int:
     """Run the command, and return its peak memory. ``ru_maxrss`` would include its parent's."""
     words = [str(Path(sys.executable).with_name("pubsub-admin")), "replay", "-s", url, "FAILED"]
     peak = 0
-    with subprocess.Popen(words, stdout=subprocess.DEVNULL) as command:
+    with subprocess.Popen(words, stdout=subprocess.DEVNULL, env=environment()) as command:
         while command.poll() is None:
             with suppress(OSError):
                 status = Path(f"/proc/{command.pid}/status").read_text()

@@ -29,6 +29,7 @@ __all__ = [
     "add_server_options",
     "chosen_servers",
     "configuration",
+    "environment",
     "free_ports",
     "mixed_servers",
     "named_version",
@@ -224,6 +225,14 @@ def free_ports(count: int) -> list[int]:
     raise ServerFailed(f"there are no {count} free ports")
 
 
+def environment() -> dict[str, str]:
+    """Return the environment of a program whose start is measured.
+
+    An installed program has bytecode. Without it, each start would also compile the libraries.
+    """
+    return {**os.environ, "PYTHONDONTWRITEBYTECODE": ""}
+
+
 def raise_file_limit() -> None:
     """Raise the limit of open files, so that servers can have as many connections as possible."""
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
@@ -249,8 +258,6 @@ class RunningServer:
         self._log = directory / f"{server.key}.log"
         self._config = directory / f"{server.key}.conf"
         self._config.write_text(configuration(self.port, tls, more))
-        # An installed server has bytecode. Without it, each start would also compile Twisted.
-        env = {**os.environ, "PYTHONDONTWRITEBYTECODE": "", **dict(server.env)}
         with self._log.open("wb") as log:
             #: start time, by the monotonic clock
             self.started = time.monotonic()
@@ -260,7 +267,7 @@ class RunningServer:
                     stdin=subprocess.DEVNULL,
                     stdout=log,
                     stderr=subprocess.STDOUT,
-                    env=env,
+                    env={**environment(), **dict(server.env)},
                     start_new_session=True,
                 )
             except OSError as error:
