@@ -231,12 +231,18 @@ class ClientProtocol(RegisteredClient):
         keepalive.plan_first_ping(self)
 
     def ping_postponed(self) -> float:
-        """Delay the first PING to a client that has not sent CONNECT until ``ping_interval`` has
-        passed.
+        """Send no PING during a login: nats-py would take it for the answer, even after a wrong
+        password. Delay the first PING to a client that need not send CONNECT until
+        ``ping_interval`` has passed.
 
         Almost all clients send CONNECT at once. So each connection begins with the deadline that
         CONNECT would set, and an early CONNECT does not change it.
         """
+        # A login ends with the PONG for the client's first PING, which may wait in paused input.
+        if self.paused & self.AUTHENTICATING or (self.paused and not self.first_pong):
+            return self.kind.first_ping
+        if self.auth_deadline is not None and not self.connect_seen:
+            return self.kind.first_ping
         if self.connect_seen:
             return 0.0
         interval = self.context.options.ping_interval
@@ -344,6 +350,9 @@ class ClientProtocol(RegisteredClient):
         self._announce()
         if self.closed_state is not None:
             return
+        if self.paused & self.AUTHENTICATING:
+            # A verbose client sends its PING only after +OK, and expects PONG as the next line.
+            keepalive.plan_first_ping(self)
         if connect.protocol not in (0, _ASYNC_INFO):
             self.fault(InvalidClientProtocol())
         elif connect.no_responders and not link.options.headers:

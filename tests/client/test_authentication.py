@@ -6,6 +6,7 @@ import pytest
 from twisted.internet.defer import Deferred
 
 from pubsub.client.authentication import has_credentials
+from pubsub.client.control import announce_info, announce_lame_duck
 from pubsub.config.options import AuthorizationOptions, CalloutOptions, Options
 from pubsub.connection.handshake_settings import PeerCertificate, TlsDetails
 from pubsub.errors import (
@@ -167,6 +168,42 @@ class TestLater:
         deferred.callback(Identity())
         assert peer.received() == b"+OK\r\nPONG\r\n"
         assert not peer.paused
+
+    @pytest.mark.parametrize("interval", [0.5, 120])
+    @pytest.mark.parametrize("accepts", [True, False])
+    def test_nothing_precedes_the_answer_to_a_slow_login(self, server, interval, accepts):
+        deferred = Deferred()
+        server.start(Options(ping_interval=interval), Knowing(deferred))
+        peer = server.accept()
+        peer.received()
+        server.clock.pump([0.5] * 3)
+        assert peer.send(b'CONNECT {"verbose":false,"protocol":1}\r\nPING\r\n') == b""
+        server.clock.pump([1] * 10)
+        announce_info(server.context)
+        announce_lame_duck(server.context)
+        assert peer.received() == b""
+        deferred.callback(Identity() if accepts else None)
+        assert peer.received().startswith(b"PONG\r\n" if accepts else VIOLATION)
+        server.clock.advance(2.5)
+        assert peer.received() == (b"PING\r\n" if accepts else b"")
+
+    def test_verbose_client_has_time_for_its_ping_after_a_slow_login(self, server):
+        deferred = Deferred()
+        _, peer = start(server, deferred)
+        peer.send(b"CONNECT {}\r\n")
+        server.clock.advance(1.9)
+        deferred.callback(Identity())
+        server.clock.advance(1)
+        assert peer.send(b"PING\r\n") == b"+OK\r\nPONG\r\n"
+
+    def test_nothing_precedes_a_first_pong_that_waits_for_other_workers(self, server):
+        waiting = []
+        _, peer = start(server, Identity())
+        server.context.synchronize = waiting.append
+        peer.send(b'CONNECT {"verbose":false}\r\nPING\r\n')
+        server.clock.pump([1] * 10)
+        waiting.pop()()
+        assert peer.received() == b"PONG\r\n"
 
     def test_result_may_be_available_at_once(self, server):
         deferred = Deferred()
