@@ -89,6 +89,7 @@ class Replication:
         except (OSError, StoreFailed) as error:
             raise ConfigError(f"jetstream: {service.directory} cannot be used: {error}") from None
         self.meta = self.founding.meta
+        self.founding.presence.tolerate(state.options.jetstream.election_timeout)
         self._upkeep = CatalogUpkeep(self.meta, access.clock, time.time_ns)
         self._operations: MetaOperations | None = None
         self._migration: LeaderMigration | None = None
@@ -184,7 +185,7 @@ class Replication:
 
     async def _open_host(self, server: int, network: INetwork) -> tuple[IHost, int]:
         from pubsub.consensus.host import RaftHost
-        from pubsub.consensus.limits import HostLimits
+        from pubsub.consensus.limits import TICK, HostLimits
         from pubsub.jetstream.replicas.raft_log import open_raft_log, open_raft_log_in_thread
         from pubsub.jetstream.store.threads import disk_pool
 
@@ -212,6 +213,8 @@ class Replication:
                 "add a tls block to cluster and gateway"
             )
         limits = HostLimits(election=_DISTANT_ELECTION) if options.gateway.port else None
+        if timeout := options.jetstream.election_timeout:
+            limits = HostLimits(election=round(timeout / TICK))
         random = Random(secrets.randbits(128))
         return RaftHost(server, log, network, access.clock, random, limits), log.identity
 

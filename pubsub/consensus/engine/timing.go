@@ -36,6 +36,9 @@ const (
 	mostDoublings = 2
 	// A replica with a slow disk waits for votes at most this many times as long as for a leader.
 	slowVotes = 8
+	// A longer election timeout is only patience with a leader. Without one, as after a crash or a
+	// start, campaigns follow each other as they do with a timeout of this many ticks.
+	slowestPace = 30
 )
 
 type timers struct {
@@ -327,7 +330,7 @@ func (g *group) turn(empty int) int {
 	if i := slices.Index(voters, g.self); i >= 0 {
 		rank = (i + int(g.id%uint64(len(voters)))) % len(voters)
 	}
-	return (empty + rank) * max(2, g.host.election/7)
+	return (empty + rank) * max(2, min(g.host.election, slowestPace)/7)
 }
 
 // notePlanned recognizes the election of a successor. Only its requests for votes have a context.
@@ -348,7 +351,7 @@ func (g *group) postpone() {
 	} else if g.campaigns < quickCampaigns && failed < quickCampaigns {
 		g.countdown = g.turn(2)
 	} else {
-		election := g.host.election
+		election := min(g.host.election, slowestPace)
 		g.countdown = (election/2 + g.host.random.IntN(election)) << max(failed-quickCampaigns, 0)
 	}
 }

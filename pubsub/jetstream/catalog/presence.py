@@ -156,6 +156,7 @@ class Presence:
         self._sources: dict[int, bytes] = {}
         self._accepted: set[bytes] = set()
         self._level = LEVEL_1
+        self._offline = OFFLINE
         client.subscribe(b"$NRG.HELLO.*", self._hello_received)
         client.subscribe_passively(f"$NRG.FRAMES.{server_id}.*".encode(), self._frame_received)
 
@@ -174,6 +175,11 @@ class Presence:
             self._level = level
             for hello in [*self.peers.values()]:
                 self._accept(hello)
+
+    def tolerate(self, outage: float) -> None:
+        """Take no server for offline because of an outage of so many seconds."""
+        # The last announcement may have come a second before the outage.
+        self._offline = max(OFFLINE, outage + 1.0)
 
     def announce(self, hello: Hello) -> None:
         """Send an announcement to all servers."""
@@ -251,7 +257,7 @@ class Presence:
 
     def expire(self) -> None:
         """Forget the servers that have been silent."""
-        oldest = self._clock.seconds() - OFFLINE
+        oldest = self._clock.seconds() - self._offline
         for server_id in [each for each, time in self._times.items() if time < oldest]:
             if self._times[server_id] < oldest - _BEHIND or not self._has_input(server_id):
                 self.forget(server_id)

@@ -71,7 +71,7 @@ ELSEWHERE = {
     "enabled", "strict", "domain", "store_dir", "sync_interval", "backend", "backend_options",
     "archive", "backup_format", "encryption_key", "prev_encryption_key", "key_source", "cipher",
     "limits", "limits.max_ha_assets", "unique_tag", "extension_hint", "max_buffered_size",
-    "balance_leaders", "request_queue_limit", "info_queue_limit",
+    "balance_leaders", "request_queue_limit", "info_queue_limit", "election_timeout",
 }  # fmt: skip
 
 

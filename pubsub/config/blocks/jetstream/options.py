@@ -87,3 +87,5 @@ class JetStreamOptions:
     #: API requests of an account that may wait, and reading ones; 0 or less for the defaults
     request_queue_limit: int = 0
     info_queue_limit: int = 0
+    #: seconds after which a silent leader is replaced; 0.0 for 1.5, or for 3 with gateways
+    election_timeout: float = 0.0

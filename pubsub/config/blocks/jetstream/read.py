@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any
+from typing import Any, cast
 
 from pubsub.config.blocks.jetstream.options import (
     ArchiveOptions,
@@ -55,6 +55,8 @@ _BATCH_LIMITS = {
 }
 #: words that ``$JS.<word>`` subjects already use, so that no domain can have them as its name
 _TAKEN = ("API", "ACK", "FC", "SNAPSHOT", "EVENT")
+#: Seconds. Servers send a heartbeat every 0.3 s, and one or two late ones are no failure.
+_SHORTEST_ELECTION = 1.0
 
 
 def is_domain(name: str) -> bool:
@@ -119,6 +121,8 @@ def _value(row: Option, token: Token, warn: Warn) -> object:
     value = convert(row, token, warn)
     if row.name == "backend_options" and not isinstance(token.value, dict):
         raise invalid("backend_options must be a block", token)
+    if row.name == "election_timeout" and cast("float", value) < _SHORTEST_ELECTION:
+        raise invalid(f"election_timeout must be at least {_SHORTEST_ELECTION:g}s", token)
     if row.name == "domain":
         name = str(value)
         if name and not is_domain(name):

@@ -109,6 +109,9 @@ ROWS = (
             "Prefix of a tag in which the servers of a stream's replicas have to differ"),
     _own("balance_leaders", K.BOOL,
          "Even out the numbers of replicated streams that the servers lead", default=True),
+    _own("election_timeout", K.STRICT_DURATION,
+         "Time after which a silent leader is replaced; at least 1s, and by default 1.5s, or 3s "
+         "with gateways"),
     _stream("max_outstanding_catchup", K.SIZE, _TUNING),
     _stream("max_buffered_size", K.SIZE,
             "Bytes that a stream queues for a slow disk or slow replicas before it rejects "

@@ -29,6 +29,11 @@ def options(text: str) -> Options:
             "jetstream.encryption_key: old=[REDACTED], new=[REDACTED]",
         ),
         ("jetstream {}", "jetstream { sync: 5s }", "jetstream.sync_interval: old=0.0, new=5.0"),
+        (
+            "jetstream { election_timeout: 1s }",
+            "jetstream { election_timeout: 5s }",
+            "jetstream.election_timeout: old=1.0, new=5.0",
+        ),
     ],
 )
 def test_change_that_needs_a_restart_is_refused(old: str, new: str, text: str) -> None:
