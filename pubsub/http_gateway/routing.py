@@ -106,6 +106,9 @@ def route(request: GatewayRequest) -> Callable[[], Awaitable[HttpAnswer | None]]
             known = ", ".join(sorted(map(bytes.decode, parameters))) or "none"
             raise HttpError(400, f"the parameters are: {known}")
         return partial(calls[request.method], request, unquote_to_bytes(found[1]))
+    if request.method == b"OPTIONS" and path in (b"/", b"*"):
+        # This is the default health check of HAProxy.
+        return partial(_preflight, request, ())
     raise HttpError(404, "there is no such call: see /v1/openapi.json")
 
 

@@ -142,6 +142,11 @@ class Pages:
         self._pages = {posixpath.join(self._base, name[1:]): page for name, page in pages.items()}
         self._pages[self._base] = self._index
 
+    @property
+    def dashboard_base(self) -> str:
+        """The start of the paths of the dashboard's files, logins and actions."""
+        return self._dashboard_base
+
     def stop(self) -> None:
         """End the measurements for ``/metrics`` and the dashboard, since the monitoring port is
         closed."""

@@ -70,10 +70,13 @@ class MonitorRequest(Request):
         # A page of another site cannot send this header, although the browser of an operator would
         # add the password to its requests.
         operation = self.method == b"POST" and self.getHeader("X-Requested-With") == "dashboard"
-        if self.method not in (b"GET", b"HEAD") and not operation:
+        path = unquote(self.path.decode("ascii", "replace"), errors="replace")
+        # Other pages only read, and ignore the method as in nats-server: HAProxy sends OPTIONS.
+        pages = self.channel.site.pages  # type: ignore[attr-defined]
+        is_strict = not isinstance(pages, Pages) or path.startswith(pages.dashboard_base)
+        if is_strict and self.method not in (b"GET", b"HEAD") and not operation:
             self._send(METHOD_NOT_ALLOWED)
             return
-        path = unquote(self.path.decode("ascii", "replace"), errors="replace")
         made = ensureDeferred(self._answer(path, operation))
         self.notifyFinish().addErrback(lambda _: made.cancel())
         made.addErrback(self._failed, path)

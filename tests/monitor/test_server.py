@@ -111,9 +111,19 @@ def test_post_needs_a_header_that_other_sites_cannot_send(
     assert busy.control.lame_duck
 
 
-@pytest.mark.parametrize("method", [b"POST", b"PUT", b"DELETE", b"BREW"])
-def test_other_methods_are_not_allowed(browser: Browser, method: bytes) -> None:
-    request = method + b" /varz HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\n\r\nabc"
+@pytest.mark.parametrize(
+    "line", [b"OPTIONS /", b"OPTIONS /healthz", b"get /healthz", b"POST /healthz"]
+)
+def test_health_checks_of_load_balancers_may_use_any_method(browser: Browser, line: bytes) -> None:
+    code, headers, _ = browser.send(line + b" HTTP/1.0\r\n\r\n")
+    assert code == 200
+    # With this header, a preflight would let other sites send the dashboard's actions.
+    assert "access-control-allow-headers" not in headers
+
+
+@pytest.mark.parametrize("method", [b"POST", b"PUT", b"DELETE", b"OPTIONS", b"BREW"])
+def test_the_dashboard_allows_no_other_methods(browser: Browser, method: bytes) -> None:
+    request = method + b" /dashboard/login HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\n\r\nabc"
     code, headers, _ = browser.send(request)
     assert (code, headers["allow"]) == (405, "get, head")
     assert "server" not in headers
