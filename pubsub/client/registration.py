@@ -7,6 +7,7 @@ the account apply to a user without permissions.
 
 from __future__ import annotations
 
+from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
@@ -168,17 +169,34 @@ class RegisteredClient(Connection):
         return None
 
     def _admit_user(self, identity: Identity) -> bool:
-        # A closed client would never release its place.
-        if self.closed_state is not None:
-            return True
-        limit = self.context.options.max_connections_per_user
+        limit, users = self.context.options.max_connections_per_user, self.table.user_connections
         client_id = self.client_id if self.connection_type in _MQTT else ""
-        if self.table.user_connections.admit(self.cid, identity, client_id, limit):
-            return True
+        while True:
+            # A closed client would never release its place.
+            if self.closed_state is not None or users.admit(self.cid, identity, client_id, limit):
+                return True
+            if not users.close_idle(identity):
+                break
         user = f"User {quoted(identity.user[:256])} of account {quoted(identity.account)}"
         text = f"{user} has reached max_connections_per_user ({limit})"
         self.table.rejections.report("max_connections_per_user", text, identity.account)
         return False
+
+    def set_idle(self, on_close: Callable[[], object] | None) -> None:
+        """Give way if the user reaches ``max_connections_per_user``, for a peer that can log in
+        again unnoticed.
+
+        :param on_close: called before the client is closed for that; ``None`` if it is busy again.
+        """
+        users = self.table.user_connections
+        if on_close is None:
+            users.mark_busy(self.cid)
+        elif self.closed_state is None:
+            users.mark_idle(self.cid, self.identity, partial(self._give_way, on_close))
+
+    def _give_way(self, on_close: Callable[[], object]) -> None:
+        on_close()
+        self.close(ClosedState.CLIENT_CLOSED)
 
     def check_user_limit(self) -> None:
         """Apply ``max_connections_per_user`` after a change of the limit or of the user."""

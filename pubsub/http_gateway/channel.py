@@ -449,11 +449,20 @@ class GatewayChannel(HTTPChannel):
         self._reserve(0)
         self._allow(_IDLE)
         self._head, self._is_admitted, self.probe_at = 0, False, inf
-        if not self._is_refused and (self._session is None or not self._session.is_open):
-            self._login = None
-            self.gateway.unauthenticated.add(self)
+        if self._session is not None and self._session.is_open:
+            self._session.set_idle(self._log_out)
+        else:
+            self._log_out()
 
     # the login
+
+    def _log_out(self) -> None:
+        """End the login. The connection stays open, as a proxy may be sending a request on it."""
+        if self._session is not None:
+            self._session.close()
+        if not self._is_refused:
+            self._login = None
+            self.gateway.unauthenticated.add(self)
 
     async def _log_in_early(self, request: GatewayRequest) -> None:
         """Leave the rest of a large body in the kernel until its sender is known."""
@@ -485,11 +494,14 @@ class GatewayChannel(HTTPChannel):
         server has closed it."""
         session = self._session
         if session is not None and session.is_open and self._login == (authorization, prefix):
+            session.set_idle(None)
             return session
         credentials = credentials_of(authorization)
         if self._is_refused:
             raise HttpError(503, "the connection is closing")
         if session is not None:
+            # Its client lasts a little longer, and must not end the next login if it gives way.
+            session.set_idle(None)
             session.close()
         self._login = None
         self._session = session = GatewaySession(

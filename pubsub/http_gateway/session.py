@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, NamedTuple
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from twisted.internet.defer import Deferred
 from twisted.internet.protocol import Protocol, connectionDone
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
     from twisted.python.failure import Failure
 
+    from pubsub.client.registration import RegisteredClient
     from pubsub.errors import ClientFault
     from pubsub.interfaces import IClient
 
@@ -121,6 +122,10 @@ class GatewaySession(Protocol):
     def is_open(self) -> bool:
         """Whether it can make further calls."""
         return not self._is_lost and not self.transport.disconnecting
+
+    def set_idle(self, on_close: Callable[[], object] | None) -> None:
+        """See :meth:`pubsub.client.registration.RegisteredClient.set_idle`."""
+        cast("RegisteredClient", self._served_as).set_idle(on_close)
 
     # operations; each raises HttpError
 

@@ -67,6 +67,33 @@ def test_a_mistake_has_its_position(text, error):
         try_out(configure(path="f", text=text).options)
 
 
+def test_the_default_health_check_of_haproxy_needs_no_login(lab):
+    lab.start(GATEWAY + "authorization { token: secret }")
+    assert connect(lab, b"OPTIONS / HTTP/1.0\r\n\r\n").recv(12) == b"HTTP/1.1 204"
+
+
+def test_idle_connections_do_not_lock_their_user_out(lab):
+    users = "authorization { users: [{user: a, password: secret}, {user: b, password: secret}] }\n"
+    lab.start(GATEWAY + users + "max_connections_per_user: 2")
+
+    def logins():
+        return lab.server.submit(lambda server: [*server.registry.open]).result()
+
+    assert lab.caller("b")("POST publish/x").status == 204
+    pool = [lab.caller("a") for _ in range(3)]
+    assert [each("POST publish/x").status for each in (*pool[:2], pool[0])] == [204] * 3
+    other, recent, _oldest = logins()
+    assert pool[2]("POST publish/x").status == 204
+    assert logins()[:-1] == [other, recent]
+    assert [each("POST publish/x").status for each in pool * 2] == [204] * 6
+    # A NATS client takes a place, too. A call in progress keeps its own.
+    service = lab.nats("a", "slow")
+    pool[2].begin("POST request/slow?timeout=60")
+    wait_for(lambda: lab.gateway(lambda it: any(each.requests for each in it._channels)))
+    assert pool[0]("POST publish/x").status == 429
+    service.close()
+
+
 def test_a_large_body_is_refused_before_it_is_read(lab):
     lab.start(GATEWAY, max_payload=20_000, max_pending=30_000)
     verifyObject(IServerPartPlugin, HttpGatewayPlugin())
