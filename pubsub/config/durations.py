@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-__all__ = ["format_duration", "parse_duration"]
+__all__ = ["format_duration", "parse_duration", "parse_with_days"]
 
 _NANOSECONDS = {
     "ns": 1,
@@ -52,6 +52,17 @@ def parse_duration(text: str) -> float:
         if total > _LONGEST:
             raise ValueError(f'time: invalid duration "{text}"')
     return (-total if text.startswith("-") else total) / _SECOND
+
+
+def parse_with_days(text: str) -> float:
+    """Return the seconds of a duration that may begin with days, such as ``7d`` or ``1d12h``.
+
+    Go has no such unit, so this is only for values that nats-server does not read.
+
+    :raises ValueError: as :func:`parse_duration`.
+    """
+    days = re.fullmatch(r"([0-9]{1,5})d(.*)", text)
+    return parse_duration(f"{24 * int(days[1])}h{days[2]}" if days else text)
 
 
 def format_duration(seconds: float) -> str:

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable
 from datetime import datetime
 
-from pubsub.config.durations import parse_duration
+from pubsub.config.durations import parse_duration, parse_with_days
 from pubsub.config.row import Option
 from pubsub.config.row import ValueKind as K
 from pubsub.config.tokens import Token, plain
@@ -120,7 +120,7 @@ def _port(row: Option, token: Token, warn: Warn) -> int:
 
 def _parsed_duration(row: Option, token: Token, text: str) -> float:
     try:
-        return parse_duration(text)
+        return parse_with_days(text) if row.own else parse_duration(text)
     except ValueError as error:
         raise invalid(f"error parsing {row.name}: {error}", token) from error
 

@@ -11,7 +11,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from pubsub.config.blocks.streams.read import named_entries
-from pubsub.config.durations import parse_duration
+from pubsub.config.durations import parse_with_days
 from pubsub.config.reading import Problems, map_of
 from pubsub.config.tokens import Token, plain
 from pubsub.config.values import invalid
@@ -159,9 +159,8 @@ def _nanoseconds(token: Token, name: str) -> int:
     if not isinstance(token.value, str):
         # without quotes, 5m is five million
         raise invalid(f'{name} must be a duration such as 30s, "5m" or 7d', token)
-    days = re.fullmatch(r"([0-9]{1,5})d(.*)", token.value)
     try:
-        seconds = parse_duration(f"{24 * int(days[1])}h{days[2]}" if days else token.value)
+        seconds = parse_with_days(token.value)
     except ValueError as error:
         raise invalid(f"{name}: {error}", token) from None
     return round(seconds * 1_000_000) * 1000

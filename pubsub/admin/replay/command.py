@@ -22,7 +22,7 @@ from pubsub.admin.move.side import connected
 from pubsub.admin.replay.backups import BackupLetters, find_archive
 from pubsub.admin.replay.driver import ReplayDriver
 from pubsub.admin.terminal import QUESTION, is_confirmed, print_line
-from pubsub.config.durations import parse_duration
+from pubsub.config.durations import parse_with_days
 from pubsub.errors import UsageError
 from pubsub.jetstream.fields import InvalidField, parse_moment
 from pubsub.replay.cache import CachedLetters
@@ -49,9 +49,11 @@ def _time(flag: str, text: str) -> int:
     with suppress(ValueError, OverflowError):
         return round(datetime.fromisoformat(text).timestamp() * 1e6) * 1000
     with suppress(ValueError):
-        if (ago := parse_duration(text)) >= 0:
+        if (ago := parse_with_days(text)) >= 0:
             return time.time_ns() - round(ago * 1e9)
-    raise UsageError(f"{flag} needs a time such as 2026-01-31T14:00:00Z, or an age such as 2h")
+    raise UsageError(
+        f"{flag} needs a time such as 2026-01-31T14:00:00Z, or an age such as 2h or 7d"
+    )
 
 
 def _selection(options: Namespace) -> LetterSelection:

@@ -19,12 +19,18 @@ def test_the_aliases_and_zeros_of_nats_server_are_understood() -> None:
     assert options.mqtt == MqttOptions(port=1883, ack_wait=60, user="u", password="p")
 
 
+def test_session_expiry_may_have_days() -> None:
+    assert _read("session_expiry: 7d").mqtt.session_expiry == 7 * 86_400
+    assert _read('session_expiry: "1d12h"').mqtt.session_expiry == 36 * 3600
+
+
 @pytest.mark.parametrize(
     ("block", "rest", "error"),
     [
         ("", "", "requires JetStream"),
         ("max_ack_pending: 65536", "", "between 0 and 65535"),
         ('session_expiry: "-1s"', "", "must not be negative"),
+        ('ack_wait: "1d"', "", "unknown unit"),
         ('js_domain: "a b"', "", "one token"),
         ("no_auth_user: a", "", "users/nkeys are not defined"),
         ("authorization { token: t }", "authorization { users: [{user: a}] }", "not compatible"),

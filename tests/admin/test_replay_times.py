@@ -1,0 +1,10 @@
+"""The times that ``pubsub-admin replay`` accepts."""
+
+from __future__ import annotations
+
+from pubsub.admin.replay import command
+
+
+def test_an_age_may_have_days(monkeypatch):
+    monkeypatch.setattr(command.time, "time_ns", lambda: 10**18)
+    assert command._time("--since", "7d") == 10**18 - 7 * 86_400 * 10**9
