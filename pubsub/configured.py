@@ -98,6 +98,35 @@ def try_out(options: Options) -> None:
                 raise PubSubError(text) from error
             options = replace(options, resolver=replace(resolver, dir=directory))
         make_server(replace(options, workers=1), reactor).close()
+    # A server starts in spite of these mistakes, since its other users can log in.
+    _check_key_files(options)
+    _check_grants(options)
+
+
+def _check_key_files(options: Options) -> None:
+    for index, issuer in enumerate(options.authorization.oidc):
+        if not issuer.jwks_file:
+            continue
+        from pubsub.auth.oidc.keys import signing_keys
+        from pubsub.config.blocks.oidc.key_file import read_key_file
+
+        try:
+            signing_keys(read_key_file(issuer.jwks_file))
+        except PubSubError as error:
+            text = f"oidc: nobody can log in with jwks_file {issuer.jwks_file}: {error}"
+            path = ("authorization", "oidc")
+            raise options.places.error(text, (*path, index), path) from error
+
+
+def _check_grants(options: Options) -> None:
+    from pubsub.auth.users import UserList
+    from pubsub.grants.logins import permissions_fault
+
+    listed, accounts = UserList(options), {each.name: each for each in options.accounts}
+    for user in options.users:
+        if fault := permissions_fault(listed.identity(user), accounts.get(user.account)):
+            text = f"the login would be refused: {fault}"
+            raise options.places.error(text, ("accounts", user.account), "authorization")
 
 
 def _tcp_listeners(options: Options) -> Iterator[tuple[str, str, int]]:

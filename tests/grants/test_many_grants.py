@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import json
 from itertools import product
 from random import Random
 from unittest.mock import Mock
 
 import pytest
 
+from pubsub.config.build import configure
+from pubsub.configured import try_out
+from pubsub.errors import ConfigError
 from pubsub.grants import labels, rights
 from pubsub.grants.logins import permissions_fault
 from pubsub.grants.patterns import PatternSet
@@ -72,6 +76,17 @@ def test_the_cache_of_labels_forgets_the_least_recent_ones(monkeypatch):
         assert cache.read(Grants(name, _devices(120), ()).text).owner == name
         counts.append(parse.call_count)
     assert counts == [1, 2, 2, 3, 3, 4]
+
+
+def test_the_check_of_a_configuration_finds_a_user_with_too_many_grants():
+    def check(count):
+        permissions = f"permissions {{ publish: {json.dumps(_devices(count))} }}"
+        text = f"authorization {{ users: [{{user: ann, password: x, {permissions}}}] }}"
+        try_out(configure(path="f", text=text).options)
+
+    check(MAX_GRANTS)
+    with pytest.raises(ConfigError, match=r"f:1:.*ann.*4097 grants"):
+        check(MAX_GRANTS + 1)
 
 
 def test_a_login_beyond_the_limits_fails_with_the_reason():

@@ -20,7 +20,7 @@ from twisted.python.failure import Failure
 from pubsub.errors import CredentialsError
 from pubsub.transport.http_agent import failure_cause
 
-__all__ = ["PAUSE", "REFRESH", "TIMEOUT", "IssuerKey", "IssuerKeys"]
+__all__ = ["PAUSE", "REFRESH", "TIMEOUT", "IssuerKey", "IssuerKeys", "signing_keys"]
 
 #: Seconds between fetches, and so the time for which a withdrawn key is still accepted.
 REFRESH = 60.0
@@ -64,6 +64,18 @@ def _load(entry: Any) -> IssuerKey | None:
     if kind == "RSA" and key.key_size < _SHORTEST_RSA:
         return None
     return IssuerKey(entry.get("kid"), key, algorithms)
+
+
+def signing_keys(entries: list[Any]) -> list[IssuerKey]:
+    """Return the usable keys of a key set.
+
+    :raises pubsub.errors.CredentialsError: it has none, or too many.
+    """
+    if len(entries) > _MOST_KEYS:
+        raise CredentialsError(f"it has more than {_MOST_KEYS} keys")
+    if not (keys := [*filter(None, map(_load, entries))]):
+        raise CredentialsError("it has no public signing key of a supported type and size")
+    return keys
 
 
 class IssuerKeys:
@@ -125,11 +137,7 @@ class IssuerKeys:
         fetch.addCallback(self._replace).addErrback(self._failed).addCallback(self._ended)
 
     def _replace(self, entries: list[Any]) -> None:
-        if len(entries) > _MOST_KEYS:
-            raise CredentialsError(f"it has more than {_MOST_KEYS} keys")
-        if not (keys := [*filter(None, map(_load, entries))]):
-            raise CredentialsError("it has no public signing key of a supported type and size")
-        self._keys, self.is_loaded = keys, True
+        self._keys, self.is_loaded = signing_keys(entries), True
         if self.problem:
             self._log.info("OIDC issuer {issuer} is available again", issuer=self._issuer)
         self.problem = ""

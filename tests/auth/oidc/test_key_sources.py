@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from pubsub.configured import try_out
 from pubsub.errors import ConfigError, LoginNotChecked
 from pubsub.testing.child import ChildServer
 from tests.auth.oidc.provider import rsa_key
@@ -45,6 +46,16 @@ def test_invalid_key_file_is_an_error_of_the_configuration(tmp_path, text, times
     (tmp_path / "keys").write_text(text * times)
     with pytest.raises(ConfigError, match=complaint):
         options_of(config(f'{BASE}, jwks_file: "{tmp_path}/keys"'))
+
+
+@pytest.mark.parametrize("keys", [[], [{"kty": "oct", "k": "c2VjcmV0"}]])
+def test_key_file_without_a_signing_key_fails_the_check_but_not_the_start(tmp_path, keys):
+    (tmp_path / "keys").write_text(json.dumps({"keys": keys}))
+    options = options_of(config(f'{BASE}, jwks_file: "{tmp_path}/keys"'))
+    with pytest.raises(ConfigError, match="no public signing key"):
+        try_out(options)
+    (tmp_path / "keys").write_text(json.dumps({"keys": [*keys, public()]}))
+    try_out(options)
 
 
 @pytest.mark.slow
