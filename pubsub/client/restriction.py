@@ -12,13 +12,12 @@ from pubsub.auth.permissions import subjects_of
 from pubsub.client.grant_probes import GrantProbe
 from pubsub.client.login_notices import LoginNotices
 from pubsub.errors import GrantViolation
-from pubsub.grants.batches import with_own_batch_id
 from pubsub.grants.labels import label
 from pubsub.grants.publishing import (
     HEADERS,
     Need,
-    check_headers,
     needs_label,
+    own_headers,
     refusal,
     service_error,
 )
@@ -26,7 +25,6 @@ from pubsub.grants.requests import classify
 from pubsub.grants.rights import CONSUME, READ, RESERVED, WRITE, NotGranted, grants_of, missing
 from pubsub.interfaces import IRestriction
 from pubsub.router.restrictions import INBOX, is_forbidden_rename, without_domain
-from pubsub.wire.message_ids import with_scoped_id
 
 if TYPE_CHECKING:
     from pubsub.client.registration import RegisteredClient
@@ -107,8 +105,7 @@ class Restriction:
             if self._is_mqtt and subject.startswith(RESERVED):
                 raise NotGranted("no grant allows this topic")
             if is_response or not needs_label(self.grants, subject):
-                check_headers(self.grants, subject, reply, headers, is_mqtt=self._is_mqtt)
-                own = with_scoped_id(self.id_scope, with_own_batch_id(self.inbox, headers))
+                own = own_headers(self.grants, subject, reply, headers, is_mqtt=self._is_mqtt)
                 return True if own == headers else (subject, own)
             # The label would replace Nats-Trace-Only, and another server would carry it out.
             if b"Nats-Trace-Dest" in headers:

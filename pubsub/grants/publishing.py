@@ -7,18 +7,20 @@ import json
 import re
 from collections.abc import Mapping
 
+from pubsub.grants.batches import with_own_batch_id
 from pubsub.grants.requests import RELAYED, Rule, admit, classify
 from pubsub.grants.rights import CONSUME, READ, WRITE, Grants, NotGranted, bucket_subjects, missing
 from pubsub.router.subjects import is_valid
 from pubsub.wire.headers import build_headers, get_header
+from pubsub.wire.message_ids import with_scoped_id
 
 __all__ = [
     "CODE",
     "ERR_CODE",
     "HEADERS",
     "Need",
-    "check_headers",
     "needs_label",
+    "own_headers",
     "refusal",
     "service_error",
     "unsupported",
@@ -45,9 +47,9 @@ class Need(enum.Enum):
     #: A write grant covers the subject, and the value is ``sub``. ``all`` would also empty the
     #: streams that source the bucket.
     ROLLUP = enum.auto()
-    #: The caller applies :mod:`pubsub.grants.batches`.
+    #: :mod:`pubsub.grants.batches` applies.
     OWN_ID = enum.auto()
-    #: The caller applies :mod:`pubsub.wire.message_ids`.
+    #: :mod:`pubsub.wire.message_ids` applies.
     SCOPED_ID = enum.auto()
     #: The message gets no acknowledgement, which would show the total of a counter.
     NO_ANSWER = enum.auto()
@@ -115,13 +117,24 @@ def needs_label(grants: Grants, subject: bytes) -> bool:
     return True
 
 
-def check_headers(
+def own_headers(
     grants: Grants, subject: bytes, reply: bytes, headers: bytes, *, is_mqtt: bool = False
-) -> None:
-    """Check the side effects of a message that gets no label.
+) -> bytes:
+    """Return the headers of a message that gets no label, with its ids in the user's scope.
 
-    :raises NotGranted: the user lacks the rights for one.
+    Whatever a restricted user has published, now or later, gets its headers here, or from the
+    compiled twin in ``router/native/restrictions.pyx``. Wills, retained messages and the copies of
+    streams only repeat them, since the server publishes those in its own name.
+
+    :raises NotGranted: the user lacks the rights for a side effect.
     """
+    _check_headers(grants, subject, reply, headers, is_mqtt)
+    return with_scoped_id(grants.id_scope, with_own_batch_id(grants.inbox, headers))
+
+
+def _check_headers(
+    grants: Grants, subject: bytes, reply: bytes, headers: bytes, is_mqtt: bool
+) -> None:
     is_well_formed = False
     for number, found in enumerate(_HEADER.finditer(headers)):
         if number >= _MOST_HEADERS or len(headers) > _LONGEST:

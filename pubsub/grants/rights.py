@@ -163,7 +163,7 @@ class Grants:
         """``_INBOX.<id>.``, the prefix of the user's inboxes. It changes with the grants."""
         return b"%b%b." % (INBOX, _digest([self.owner, *self.entries]).encode())
 
-    @property
+    @cached_property
     def id_scope(self) -> bytes:
         """The prefix of the user's message ids. It does not change with the grants."""
         return b"$USER.%b." % _digest([self.owner]).encode()

@@ -336,7 +336,7 @@ def test_subscriptions_after_a_change(subject, site, monkeypatch, was_logged):
     [
         ("needs_label", pub(b"$JS.API.INFO", b"_INBOX.r")),
         ("label", pub(b"$JS.API.INFO", b"_INBOX.r")),
-        ("check_headers", pub(b"$KV.b.a.1", b"_INBOX.r", b"Nats-Rollup: sub")),
+        ("own_headers", pub(b"$KV.b.a.1", b"_INBOX.r", b"Nats-Rollup: sub")),
     ],
 )
 def test_grants_at_the_server_of_the_client(check, message, site, monkeypatch):

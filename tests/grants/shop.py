@@ -8,10 +8,9 @@ from typing import Any
 
 from pubsub.grants.consumers import OWNER
 from pubsub.grants.labels import label
-from pubsub.grants.publishing import check_headers, needs_label, refusal
+from pubsub.grants.publishing import needs_label, own_headers, refusal
 from pubsub.grants.rights import Grants, NotGranted
 from pubsub.jetstream.limits import ServerLimits
-from pubsub.wire.message_ids import with_scoped_id
 from tests.jetstream.world import Received, World
 
 ALLOW = (
@@ -38,8 +37,7 @@ class User:
             if needs_label(self.grants, target):
                 target, block = label(self.grants, target, reply, block)
             else:
-                check_headers(self.grants, target, reply, block)
-                block = with_scoped_id(self.grants.id_scope, block)
+                block = own_headers(self.grants, target, reply, block)
         except NotGranted as denied:
             (block, payload), target, reply = refusal(target, denied), reply, b""
         self.world.client().publish(target, payload, reply, block)

@@ -4,12 +4,14 @@ both, and changes nothing of others."""
 from __future__ import annotations
 
 import json
+import struct
+from contextlib import ExitStack
 from random import Random
 from typing import Any
 
 import pytest
 
-import tests.grants.shop
+from pubsub.admin.main import main
 from pubsub.grants import publishing
 from pubsub.grants.requests import REQUESTS, Rule
 from pubsub.grants.rights import Grants
@@ -18,7 +20,11 @@ from pubsub.jetstream.consumers.pull import PullRequests
 from pubsub.jetstream.consumers.removed import RemovedMessages
 from pubsub.jetstream.streams.direct import GetRequest
 from tests.grants.shop import User, shop
+from tests.grants.test_logins import CONFIG, Shop
+from tests.http_gateway.conftest import Lab
 from tests.jetstream.world import World, file_store
+from tests.mqtt.device import LastWill, expiry, text
+from tests.patience import wait_for
 from tests.router.recording import native_backend
 from tests.thorough import rounds
 
@@ -62,8 +68,8 @@ def _message(chance: Random) -> tuple[Any, ...]:
     }
     body = pick(bodies.get(REQUESTS[row], [b"", b"", {"seq": seq}]))
     if chance.random() < 0.1:
-        text = body if isinstance(body, bytes) else json.dumps(body).encode()
-        body = pick((text[:-1], text.upper(), b"x" + text, b"null", text + b" " * 70_000))
+        data = body if isinstance(body, bytes) else json.dumps(body).encode()
+        body = pick((data[:-1], data.upper(), b"x" + data, b"null", data + b" " * 70_000))
     forged = ['Pubsub-Grants: ["z",["$GRANT.READ.S.>"],[]]'] * (chance.random() < 0.1)
     return "$JS." + ".".join(tokens.get(each, each) for each in row.split(".")), body, *forged
 
@@ -182,7 +188,7 @@ _CHECKS = [
     *((Grants, name, _unchanged) for name in ("covers", "may_publish", "require_target")),
     (RequestRestriction, "narrow", lambda self, *filters: filters),
     (_NarrowedGet, "selection", GetRequest.selection),
-    (tests.grants.shop, "with_scoped_id", _unchanged),
+    (publishing, "with_scoped_id", _unchanged),
     (RemovedMessages, "_drop_unselected", _unchanged),
     (PullRequests, "end_all", lambda *_, **__: None),
 ]
@@ -217,3 +223,133 @@ def test_property_fails_without_the_quota(seed, monkeypatch):
     monkeypatch.setitem(_QUOTA, "pubsub.max_msgs_per_prefix", "1000")
     with pytest.raises(AssertionError, match="interference"):
         _play(seed, "b")
+
+
+# each way in which a user can have a message published, on a whole server
+
+_SENDERS = """users: [
+    { user: eve, password: secret, permissions: $SENDER }
+    { user: bob, password: secret, permissions: $SENDER }
+"""
+_SENDER = """SENDER: {
+  publish: ["T.>", "via.>"]
+  streams { T { read: ">" }, via { read: ">" } }
+}
+"""
+
+
+@pytest.fixture(scope="module", params=["auto", "python"])
+def site(request, tmp_path_factory):
+    """All ways lead to the stream ``T``, some of them through the stream ``via``."""
+    directory = tmp_path_factory.mktemp("ways")
+    config = f"router: {request.param}\n{_SENDER}{CONFIG.replace('users: [', _SENDERS)}"
+    with ExitStack() as stack:
+        site = Shop(Lab(stack, directory))
+        site.start(config)
+        site.admin.stream("via", republish={"src": "via.republish", "dest": "T.republish"})
+        source = {"name": "via", "filter_subject": "via.source"}
+        site.admin.stream(
+            "T",
+            sources=[source],
+            duplicate_window=10**12,
+            allow_atomic=True,
+        )
+        yield site
+
+
+def _properties(headers):
+    return b"".join(b"\x26" + text(name) + text(value) for name, value in headers.items())
+
+
+def _lines(headers):
+    return "\r\n".join(map(": ".join, headers.items()))
+
+
+def _nats(subject, more=()):
+    def send(site, headers):
+        site.lab.nats("eve").publish(subject, b"x", headers=_lines(headers | dict(more)))
+
+    return send
+
+
+def _http(verb):
+    def send(site, headers):
+        named = {f"Nats_Header_{name}".replace("-", "_"): value for name, value in headers.items()}
+        assert site.lab.caller("eve")(f"POST {verb}/T.x", **named).status < 300
+
+    return send
+
+
+def _mqtt(qos, retain=False, clean=True):
+    def send(site, headers):
+        device = site.device("eve", "device", clean=clean)
+        assert not device.publish("T/x", qos=qos, retain=retain, properties=_properties(headers))
+
+    return send
+
+
+def _will(qos, retain=False, delay=0, is_taken_over=False):
+    def send(site, headers):
+        properties = _properties(headers) + struct.pack(">BI", 0x18, delay)
+        will = LastWill("T/x", qos=qos, retain=retain, properties=properties)
+        device = site.device("eve", "dying", will=will, properties=expiry(3600 * bool(delay)))
+        if delay or not is_taken_over:
+            device.leave(b"\x04")
+        if is_taken_over:
+            # A clean start ends the session, and so the delay of the will that it has stored.
+            site.device("eve", "dying")
+
+    return send
+
+
+def _dead_letter_of(site, headers):
+    eve = site.app(user="eve", password="secret")
+    eve(eve.js.publish("via.dead", b"x", headers=headers))
+    metadata = {"pubsub.dead_letter_subject": "T.x"}
+    eve(eve.js.add_consumer("via", durable_name="c", filter_subject="via.dead", metadata=metadata))
+    job = eve(eve.client.request("$JS.API.CONSUMER.MSG.NEXT.via.c", b"", 60, old_style=True))
+    eve(job.term())
+    eve(eve.client.flush())
+
+
+def _replay(site, headers):
+    letter = {"Dead-Letter-Stream": "T", "Dead-Letter-Subject": "T.x", **headers}
+    eve = site.app(user="eve", password="secret")
+    seq = eve(eve.js.publish("via.letter", b"x", headers=letter)).seq
+    url = site.lab.server.url.replace("//", "//eve:secret@")
+    assert not main(["replay", "--server", url, "via", "--seq", str(seq), "--keep", "--yes"])
+
+
+_BATCH = {"Nats-Batch-Id": "b", "Nats-Batch-Sequence": "1", "Nats-Batch-Commit": "1"}
+#: Schedules are missing, since no grant allows them: see ``_publication``.
+_WAYS = {
+    "publish": _nats("T.x"),
+    "batch": _nats("T.x", _BATCH),
+    "republish": _nats("via.republish"),
+    "source": _nats("via.source"),
+    **{f"HTTP {verb}": _http(verb) for verb in ("publish", "store")},
+    **{f"QoS {qos}": _mqtt(qos) for qos in range(3)},
+    "QoS 2 of a session": _mqtt(2, clean=False),
+    "retained": _mqtt(1, retain=True),
+    **{f"will with QoS {qos}": _will(qos) for qos in range(3)},
+    "retained will": _will(1, retain=True),
+    "will at a takeover": _will(1, is_taken_over=True),
+    "stored will": _will(1, delay=3600, is_taken_over=True),
+    "dead letter": _dead_letter_of,
+    "replay": _replay,
+}
+
+
+@pytest.mark.parametrize("way", _WAYS)
+def test_no_way_of_publishing_suppresses_the_messages_of_others(site, way):
+    admin, bob = site.admin, site.lab.nats("bob")
+    probe = bob.request("T.probe", headers=f"Nats-Msg-Id: {way} probe")["seq"]
+    scoped = admin(admin.js.get_msg("T", probe)).headers["Pubsub-Scoped-Id"].removesuffix(" probe")
+    admin.api("STREAM.PURGE.T")
+    # One message has only the id, and the other one also claims the scope of its victim.
+    for number, claim in enumerate(({}, {"Pubsub-Scoped-Id": f"{scoped} 1"})):
+        own, count = f"{way} {number}", admin.messages("T")
+        _WAYS[way](site, {"Nats-Msg-Id": own, **claim})
+        wait_for(lambda count=count: admin.messages("T") > count, "the message")
+        for other in bob, site.lab.nats("admin"):
+            assert "duplicate" not in other.request("T.other", headers=f"Nats-Msg-Id: {own}")

@@ -9,7 +9,7 @@ import pytest
 
 from pubsub.grants.consumers import OWNER, shown
 from pubsub.grants.labels import LABELLED
-from pubsub.grants.publishing import check_headers, needs_label
+from pubsub.grants.publishing import needs_label, own_headers
 from pubsub.grants.requests import FIELDS, REQUESTS, Rule
 from pubsub.grants.rights import Grants, NotGranted, grants_of
 from pubsub.router.subjects import is_valid, matches
@@ -117,9 +117,7 @@ def test_denied_request_gets_the_reason(user, api, body, reason):
 )
 def test_denied_header_gets_the_reason(header, reason):
     with pytest.raises(NotGranted, match=reason):
-        check_headers(
-            Grants("a", ALLOW, ()), b"S.a.1", b"", f"NATS/1.0\r\n{header}\r\n\r\n".encode()
-        )
+        own_headers(Grants("a", ALLOW, ()), b"S.a.1", b"", f"NATS/1.0\r\n{header}\r\n\r\n".encode())
 
 
 def test_side_effects_within_the_grants_work(user):

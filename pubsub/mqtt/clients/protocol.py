@@ -31,7 +31,7 @@ from pubsub.errors import (
     go_quote,
     quoted,
 )
-from pubsub.grants.publishing import check_headers
+from pubsub.grants.publishing import own_headers
 from pubsub.grants.rights import NotGranted
 from pubsub.mqtt.clients import connect, subscriptions
 from pubsub.mqtt.clients.auth import EnhancedAuth
@@ -321,12 +321,8 @@ class MqttProtocol(ClientProtocol):
         if not self._register(identity):
             return
         will = self._edited(connect.will_of(request))
-        if will is not None and (reason := self._refusal_of(will)):
-            self.log(LogLevel.error, f"Publish Violation - Will {go_quote(will.subject[:256])}")
-            if self.version == 5:
-                self.close(ClosedState.PROTOCOL_VIOLATION, reason)
-            # MQTT 3 drops a forbidden PUBLISH, too
-            will = None
+        if will is not None:
+            will = self._admitted(will)
         if self.broker.is_closed:
             self.close(ClosedState.SERVER_SHUTDOWN)
         if self.closed_state is not None:
@@ -372,33 +368,42 @@ class MqttProtocol(ClientProtocol):
         headers = editors.edit(link, self, subject, will.headers, len(will.payload))
         return None if headers is None else will._replace(headers=headers)
 
-    def _refusal_of(self, will: WillMessage) -> Reason:
+    def _admitted(self, will: WillMessage) -> WillMessage | None:
         """Check a will now, since the client is gone when it is published."""
+        subject = self.context.accounts.mapped(self.identity.account, will.subject)
+        headers = self._own_headers(subject, will.headers)
+        reason = self._refusal_of(will, subject, headers)
+        if headers is not None and not reason:
+            return will._replace(headers=headers)
+        self.log(LogLevel.error, f"Publish Violation - Will {go_quote(will.subject[:256])}")
+        # MQTT 3 drops a forbidden PUBLISH, too
+        if self.version == 5:
+            self.close(ClosedState.PROTOCOL_VIOLATION, reason)
+        return None
+
+    def _own_headers(self, subject: bytes, headers: bytes) -> bytes | None:
+        """The headers with which the server may publish a will in its own name, to which no grants
+        apply; ``None`` if it may not."""
+        if self.restriction is None:
+            return headers
+        try:
+            self.restriction.grants.require_target(subject)
+            return own_headers(self.restriction.grants, subject, b"", headers, is_mqtt=True)
+        except NotGranted:
+            return None
+
+    def _refusal_of(self, will: WillMessage, subject: bytes, headers: bytes | None) -> Reason:
         link, hook = self.link, self.broker.hook()
         assert link is not None
         if will.subject.count(b".") >= MAX_LEVELS:
             return Reason.TOPIC_NAME_INVALID
-        if 0 <= link.options.max_payload < len(will.headers) + len(will.payload):
+        if 0 <= link.options.max_payload < len(headers or will.headers) + len(will.payload):
             return Reason.PACKET_TOO_LARGE
-        if not self.may_publish(will.subject):
-            return Reason.NOT_AUTHORIZED
-        subject = self.context.accounts.mapped(link.account, will.subject)
-        if not self._is_granted(subject, will.headers):
+        if headers is None or not self.may_publish(will.subject):
             return Reason.NOT_AUTHORIZED
         if hook is not None and not hook.publishing(link, subject, b"", will.headers, will.payload):
             return Reason.NOT_AUTHORIZED
         return Reason.SUCCESS
-
-    def _is_granted(self, subject: bytes, headers: bytes) -> bool:
-        """Whether the server may publish a will in its own name, to which no grants apply."""
-        if self.restriction is None:
-            return True
-        try:
-            self.restriction.grants.require_target(subject)
-            check_headers(self.restriction.grants, subject, b"", headers, is_mqtt=True)
-        except NotGranted:
-            return False
-        return True
 
     def accept(self, session: ClientSession, *, is_present: bool) -> None:
         """Send CONNACK, and let the router process messages."""
