@@ -13,6 +13,7 @@ from collections.abc import Callable, Generator, Sequence
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 from pubsub.errors import PubSubError
+from pubsub.grants.publishing import CODE
 from pubsub.jetstream import errors
 
 __all__ = [
@@ -84,8 +85,10 @@ Work: TypeAlias = Generator[RequestBatch | None, list[Fields], _Result]
 
 def error_code(answer: Fields) -> object:
     """The driver's kind of error, or else JetStream's number; ``None`` without either."""
-    error = answer.get("error")
-    return (error.get("kind") or error.get("err_code")) if error else None
+    if not (error := answer.get("error")):
+        return None
+    # A denial by grants has the number of "bad request", so only its status shows it.
+    return error.get("kind") or (DENIED if error.get("code") == CODE else error.get("err_code"))
 
 
 def is_transient(answer: Fields) -> bool:

@@ -30,6 +30,9 @@ authorization { timeout: 60, users: [
       "$JS.API.INFO", "$JS.API.STREAM.INFO.*", "$JS.API.STREAM.MSG.*.D"
       "$JS.API.CONSUMER.LIST.S", "S.a"
   ] } }
+  { user: granted, password: p, permissions {
+      publish: "S.a", streams { D { read: ">" }, S { read: ">", consume: c } }
+  } }
 ] }
 """
 COMMAND = sys.executable, "-c", "import sys, pubsub.admin.main as m; sys.exit(m.main())", "replay"
@@ -132,7 +135,13 @@ def test_it_asks_before_another_consumer_gets_the_jobs(app, replay, monkeypatch)
 
 
 @pytest.mark.parametrize(
-    ("user", "denied"), [("least", ""), ("keeper", "$JS.API.STREAM.MSG.DELETE.D"), ("mute", "S.a")]
+    ("user", "denied"),
+    [
+        ("least", ""),
+        ("keeper", "no permission to publish to $JS.API.STREAM.MSG.DELETE.D"),
+        ("mute", "no permission to publish to S.a"),
+        ("granted", "cannot remove letters from D: permission denied"),
+    ],
 )
 def test_a_missing_permission_is_named_and_changes_nothing(app, replay, monkeypatch, user, denied):
     add_letters(app, "x")
@@ -140,7 +149,7 @@ def test_a_missing_permission_is_named_and_changes_nothing(app, replay, monkeypa
     monkeypatch.setenv("PUBSUB_PASSWORD", "p")
     code, text = replay("D")
     assert (code, counts(app)) == ((1, (0, 1)) if denied else (0, (1, 0)))
-    assert (f"no permission to publish to {denied}" in text) == bool(denied)
+    assert denied in text if denied else "permission" not in text
 
 
 @pytest.mark.parametrize("is_terminal", [False, True])
