@@ -157,7 +157,7 @@ DISK_SLOW = _row(
 WRITE_FAILED = _row(
     "write_failed",
     (ALERT,),
-    "A replica, the catalog or the Raft log cannot be written.",
+    "A stream, a replica, the catalog or the Raft log cannot be written or synced.",
     "Free space, or repair the disk. Restart the server if the error stays.",
 )
 STORAGE_LIMIT = _row(
@@ -226,6 +226,13 @@ QUEUE_OVERLOADED = _row(
     "Make clients wait for their answers and retry with a backoff. If a stream is named, check its"
     " disk and its replicas.",
 )
+PUBLISHERS_SLOWED = _row(
+    "publishers_slowed",
+    (),
+    "A client, a link or a stream has slowed down publishers within the last 30 seconds.",
+    "After a burst, this is harmless. If it lasts, speed up or disconnect the named client, or"
+    " check the bandwidth of the link or the disk of the stream.",
+)
 LATE_MESSAGES_DROPPED = _row(
     "late_messages_dropped",
     (),
@@ -241,6 +248,12 @@ HANDOVER_FAILED = _row(
     " No acknowledged message is lost.",
     "Retry unacknowledged messages with the same Nats-Msg-Id. Check the load, the disks and the"
     " connections before the next step-down or restart.",
+)
+SYNC_FAILED = _row(
+    "sync_failed",
+    (),
+    "In the last minute, the disk has failed to write or sync a file, and the store has gone on.",
+    "Check the disk: the next failure may stop a stream.",
 )
 LIMIT_REACHED = _row(
     "limit_reached",

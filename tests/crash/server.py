@@ -5,8 +5,9 @@ to show that its test detects this: see ``FAULTS``. ``-`` means no fault.
 
 With the environment variable ``PUBSUB_DISK``, the disk loses unsynced data at ``kill -9``, as in a
 power failure. The variable names a directory with files that control the disk: while a file named
-``full`` exists, all writes fail. Without the variable, :mod:`tests.crash.recording` simulates the
-disk, and the files are small, so that the server often replaces them.
+``full`` exists, all writes fail, and with ``broken`` all syncs and uncached reads. Without the
+variable, :mod:`tests.crash.recording` simulates the disk, and the files are small, so that the
+server often replaces them.
 """
 
 from __future__ import annotations
@@ -69,6 +70,10 @@ class ForgetfulDisk(Disk):
         self._lock = threading.Lock()
         self._full = Path(os.environ["PUBSUB_DISK"], "full")
 
+    def _check(self) -> None:
+        if self._full.with_name("broken").exists():
+            raise OSError(errno.EIO, "Input/output error")
+
     def write(self, descriptor: int, data: bytes | bytearray, offset: int) -> None:
         full = self._full.exists()
         with self._lock:
@@ -83,9 +88,13 @@ class ForgetfulDisk(Disk):
             raise OSError(errno.ENOSPC, "No space left on device")
 
     def read_cached(self, descriptor: int, size: int, offset: int) -> bytes:
-        return self.read(descriptor, size, offset)
+        return self._read(descriptor, size, offset)
 
     def read(self, descriptor: int, size: int, offset: int) -> bytes:
+        self._check()
+        return self._read(descriptor, size, offset)
+
+    def _read(self, descriptor: int, size: int, offset: int) -> bytes:
         with self._lock:
             data = super().read(descriptor, size, offset)
             file = self._files.get(os.fstat(descriptor).st_ino)
@@ -114,6 +123,7 @@ class ForgetfulDisk(Disk):
         super().truncate(descriptor, size)
 
     def sync(self, descriptor: int) -> None:
+        self._check()
         time.sleep(self.delay)
         with self._lock:
             file = self._files.pop(os.fstat(descriptor).st_ino, None)

@@ -15,6 +15,7 @@ import pytest
 from twisted.internet.defer import fail, succeed
 from twisted.internet.task import Clock
 
+from pubsub.health import SYNC_FAILED, WRITE_FAILED, classified
 from pubsub.jetstream.lifecycle.local import LocalHomes
 from pubsub.jetstream.store.files import disk as disks
 from pubsub.jetstream.store.files import stream as streams
@@ -172,7 +173,10 @@ def check_each_operation(request: str, kind: str, error: str, *, lasts: bool, th
             shown = seen(server.world)
         elif then == "stop":
             server.world.advance(1)
-            assert (len(server.directories()), server.store.problems()) == (len(shown), []), case
+            # A failed sync or truncation is reported for longer.
+            kinds = {classified(each).condition for each in server.store.problems()}
+            assert kinds <= {SYNC_FAILED, WRITE_FAILED}, case
+            assert len(server.directories()) == len(shown), case
         server.restart(then)
         assert seen(server.world) == shown, f"changed by the restart: {case}"
         assert (len(server.directories()), server.store.problems()) == (len(shown), []), case

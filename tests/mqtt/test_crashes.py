@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from random import Random
 
@@ -11,6 +11,7 @@ import pytest
 
 from tests.crash.child import CrashServer
 from tests.mqtt.conftest import Site, Start
+from tests.mqtt.device import PUBREC
 from tests.mqtt.fleet import Fleet
 from tests.patience import wait_for
 
@@ -75,6 +76,29 @@ def test_a_failed_commit_is_not_acknowledged(start: Start, tmp_path: Path) -> No
     wait_for(lambda: sender.publish("t", b"after") == 0, "space")
     kept = site.session("a")
     assert (kept.payloads(2), kept.unread()) == ([b"before", b"after"], 0)
+
+
+def test_sessions_are_offline_while_a_failed_sync_cannot_be_reverted(
+    start: Start, tmp_path: Path
+) -> None:
+    site = _forgetful(start, tmp_path)
+    site.offline("a", "t", options=2)
+    sender = site.session("sender", 5)
+    assert sender.publish("t", b"before") == 0
+    (tmp_path / "broken").touch()
+    sender.offer("t", b"once", 4, 7)
+    wait_for(lambda: "offline until its files can be read" in site.server.log, "the failure")
+    assert not site.is_healthy()
+    (tmp_path / "broken").unlink()
+    wait_for(lambda: "can be read again" in site.server.log, "the return of the stream")
+    with suppress(OSError):
+        first, body = sender.read()
+        assert first >> 4 != PUBREC or body[2:3] >= b"\x80"
+    site.crash()
+    sender = site.session("sender", 5)
+    sender.offer("t", b"once", 12, 7)
+    assert sender.expect(PUBREC)[2:3] < b"\x80"
+    assert site.session("a").payloads(2) == [b"before", b"once"]
 
 
 @pytest.mark.parametrize("deaths", [1, pytest.param(5, marks=pytest.mark.slow)])

@@ -335,6 +335,8 @@ class JetStreamAccount:
         origins = StreamOrigins(stream, self.client, make_sink, self.interest, self.blocked_origins)
         hosted = HostedStream(stream, self.client, sink, self._inbox, self.advisories, origins)
         assert config.name not in self.streams
+        # The commits that have failed with this one end first.
+        stream.on_stale = partial(self.clock.callLater, 0, self._stop_stale, hosted)
         hosted.counts = self.consumer_counts
         hosted.service = self.create_service(self, hosted)
         if hosted.service is not None:
@@ -453,6 +455,14 @@ class JetStreamAccount:
         """Stop a stream that could not be resumed. It keeps its name and its subjects."""
         stream = self._detach(name, ApiError(errors.STREAM_OFFLINE_REASON, reason))
         self.unserved.stop(stream, reason)
+
+    def _stop_stale(self, hosted: HostedStream, reason: str) -> None:
+        """Take a stream offline until its store shows only what is on disk."""
+        stream = hosted.stream
+        if self.streams.get(stream.name) is hosted and not stream.context.closed:
+            text = "Stream {account} > {stream}: {reason}"
+            self._log.error(text, account=self.name, stream=stream.name, reason=reason)
+            self.take_offline(stream.name, reason)
 
     def suspend(self, problem: errors.Problem = errors.NOT_ENABLED_FOR_ACCOUNT) -> Deferred[Any]:
         """Stop all streams, since the account has lost JetStream, and leave them in ``unserved``.

@@ -8,6 +8,7 @@ JetStream away and gives it back. So each recovered stream first waits in
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
@@ -17,6 +18,7 @@ from pubsub.gojson import InvalidJson
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField
 from pubsub.jetstream.lifecycle.unserved import UnservedStream, UnservedStreams
+from pubsub.jetstream.store.capabilities import staleness
 from pubsub.jetstream.streams.config import INCOMPLETE
 from pubsub.plugin_objects import check_stored
 from pubsub.store_interfaces import IReportingStore, IStreamStore, StoreFailed, StoreProblem
@@ -71,7 +73,7 @@ class SingleStreams:
     def of(self, account: str) -> UnservedStreams:
         """The streams of an account that do not run."""
         if account not in self.unserved:
-            self.unserved[account] = UnservedStreams(self._usage)
+            self.unserved[account] = UnservedStreams(self._usage, partial(self._reloaded, account))
         return self.unserved[account]
 
     def find(self, account: str, name: str) -> UnservedStream | None:
@@ -131,8 +133,8 @@ class SingleStreams:
         if stream.store is None or stream.reason or stream.stopping or stream.is_deleting:
             return
         account.unserved.pop(name)
-        if group_of(stream.store):
-            self._take_offline(account, stream, _REPLICA)
+        if reason := _REPLICA if group_of(stream.store) else staleness(stream.store):
+            self._take_offline(account, stream, reason)
             return
         try:
             started = account.start(stream.store)
@@ -140,6 +142,10 @@ class SingleStreams:
             self._not_started(Failure(), account, stream)
         else:
             started.addErrback(self._not_started, account, stream)
+
+    def _reloaded(self, owner: str, name: str) -> None:
+        self._log.info("Stream {account} > {stream} can be read again", account=owner, stream=name)
+        self.serve(owner, name)
 
     def _not_started(
         self, failure: Failure, account: JetStreamAccount, stream: UnservedStream

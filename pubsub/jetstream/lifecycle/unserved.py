@@ -6,21 +6,24 @@ of the same name. So each stream of a store either runs in its account, or is he
     waiting    its account is unknown, or has no JetStream; it runs as soon as that changes
     stopping   its last commits are under way; then it is waiting or offline
     offline    it cannot be opened; requests about it are answered with the reason
+    stale      it is offline until its store has reread its files after a failed sync; then it waits
 
-An offline stream has an open store if its configuration was the obstacle. Only then can it be
-deleted through the API.
+An offline stream has an open store if it is stale, or its configuration was the obstacle. Only then
+can it be deleted through the API.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING
 
 from twisted.internet.defer import Deferred, ensureDeferred, succeed
 
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.store.capabilities import files_of
 from pubsub.jetstream.store.interfaces import IMarkableStream
 from pubsub.jetstream.streams import protection
 from pubsub.store_interfaces import StoreFailed
@@ -57,6 +60,8 @@ class UnservedStream:
     waiting: list[Deferred[None]] = field(default_factory=list)
     #: whether its deletion is under way, so that it must not start
     is_deleting: bool = False
+    #: whether it is offline only until its store has been read again
+    is_stale: bool = False
 
     def check_deletion(self) -> None:
         """Raise ``ApiError`` if it is protected."""
@@ -68,10 +73,11 @@ class UnservedStreams:
     """The streams of one account that do not run. Their bytes count for the limits of the server.
 
     :param server: the storage that all accounts use together.
+    :param serve: gets the name of a stream that is not stale any more.
     """
 
-    def __init__(self, server: Usage) -> None:
-        self._server = server
+    def __init__(self, server: Usage, serve: Callable[[str], object] = len) -> None:
+        self._server, self._serve = server, serve
         self._streams: dict[str, UnservedStream] = {}
 
     def __len__(self) -> int:
@@ -91,6 +97,22 @@ class UnservedStreams:
         """Add a stream whose store is not in use."""
         self._streams[stream.name] = stream
         self._count(stream)
+        self._watch(stream)
+
+    def _watch(self, stream: UnservedStream) -> None:
+        if stream.reason and (files := files_of(stream.store)) is not None and files.is_stale:
+            stream.is_stale, files.on_reloaded = True, partial(self._resume, stream)
+
+    def _resume(self, stream: UnservedStream) -> None:
+        """Let a stream run that was stale, unless something else keeps it from that."""
+        files = files_of(stream.store)
+        if not stream.is_stale or files is None or files.is_stale:
+            return
+        if self._streams.get(stream.name) is stream and not (stream.stopping or stream.is_deleting):
+            stream.is_stale, stream.reason = False, ""
+            self._server.stored[stream.storage] -= stream.size
+            self._count(stream)
+            self._serve(stream.name)
 
     def _count(self, stream: UnservedStream) -> None:
         stream.size = stream.store.size if stream.store is not None else 0
@@ -105,6 +127,7 @@ class UnservedStreams:
         subjects = config.subjects if reason else ()
         added = UnservedStream(config.name, config.storage, stream.store, reason, subjects, stream)
         self._streams[added.name] = added
+        self._watch(added)
 
         def stopped(_: None) -> None:
             added.stopping = None
@@ -112,6 +135,7 @@ class UnservedStreams:
                 self._count(added)
             while added.waiting:
                 added.waiting.pop(0).callback(None)
+            self._resume(added)
 
         return stream.suspend().addCallback(stopped)
 
@@ -157,6 +181,8 @@ class UnservedStreams:
         except StoreFailed as error:
             if markable is None:
                 stream.reason = UNDELETED.format(error)
+            stream.is_deleting = False
+            self._resume(stream)
             raise
         finally:
             stream.is_deleting = False

@@ -7,14 +7,17 @@ its overrides, so it gets only those that it defines itself.
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from zope.interface import providedBy
 
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.store_interfaces import IBinaryRecordStore, IFetchingStreamStore
 
-__all__ = ["Capabilities", "capabilities"]
+if TYPE_CHECKING:
+    from pubsub.jetstream.store.files.stream import FileStream
+
+__all__ = ["Capabilities", "capabilities", "files_of", "staleness"]
 
 
 class Capabilities(NamedTuple):
@@ -44,6 +47,20 @@ def capabilities(store: object) -> Capabilities:
     """Return the capabilities of a store. An open stream has them as ``capabilities``."""
     kind: type = type(store)
     return _of(kind, providedBy(store))
+
+
+def files_of(store: object) -> FileStream | None:
+    """Return a store if it is the file store, or a subclass of it."""
+    return cast("FileStream", store) if capabilities(store).prefetches else None
+
+
+def staleness(store: object) -> str:
+    """Why a store still shows changes that it has refused; ``""`` if it does not. Only the file
+    store has to read the disk to revert them."""
+    if (files := files_of(store)) is None or not files.is_stale:
+        return ""
+    cause = "; ".join(filter(None, (str(files.failure), files.read_error)))
+    return f"{cause}; it is offline until its files can be read"
 
 
 @lru_cache

@@ -24,6 +24,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import render_moment
 from pubsub.jetstream.filters import make_filter
 from pubsub.jetstream.limits import MAX_SEQ
+from pubsub.jetstream.store.capabilities import files_of, staleness
 from pubsub.jetstream.store.server_records import newer_record
 from pubsub.jetstream.streams.config import MEMORY
 from pubsub.jetstream.streams.context import BY_REQUEST, StreamContext
@@ -82,6 +83,10 @@ class Stream:
         self.context = StreamContext(config, store, account, outlet, clock, now, self._lost)
         #: called when the store has lost changes
         self.on_lost: Callable[[], object] = lambda: None
+        #: called instead, with the reason, when it cannot revert them; the stream has to stop
+        self.on_stale: Callable[[str], object] = lambda reason: None
+        if (files := files_of(store)) is not None:
+            files.on_stale = self._sync_failed
         self.retention = Retention(self.context)
         self.expiry = Expiry(self.context, self._mark_all)
         self._intake = Intake(self.context, self.retention, self.expiry)
@@ -364,6 +369,12 @@ class Stream:
         self.expiry.close()
         return notes
 
+    def _sync_failed(self) -> None:
+        """Let a commit fail, and the answers from now on wait for that. With a sync interval, the
+        commits of the lost changes have succeeded, so nothing else would call :meth:`_lost`."""
+        if not self.context.closed:
+            self.context.commits.changed()
+
     def _lost(self, failure: StoreFailed) -> None:
         """Restore the state of the stream after the store has lost changes and reverted them."""
         if self.context.may_log():
@@ -375,6 +386,11 @@ class Stream:
             )
         self.context.account.failed.add(self.name)
         self.context.hide_lost()
+        if reason := staleness(self.store):
+            # Ids, keys, counters and sessions would be read from changes that were refused.
+            self.context.commits.broken = failure
+            self.on_stale(reason)
+            return
         if self.context.quota is not None:
             self.context.quota.index.reset()
         self.context.timeline.load()

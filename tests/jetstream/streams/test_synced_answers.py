@@ -73,7 +73,7 @@ def test_each_answer_comes_once_and_right_after_its_sync(site):
 def test_a_sync_that_fails_or_cannot_be_trusted_confirms_nothing(site, error):
     site.publish()
     if not error:
-        site.store._group.distrust(site.stream.store.log.directory)
+        site.store._group.distrust(site.stream.store.log.directory, OSError(errno.EIO, "EIO"))
     site.syncs.end(error)
     site.finish()
     assert [each.json["error"]["err_code"] for each in site.got] == [10077]

@@ -27,7 +27,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from pubsub.end_of_turn import EndOfTurnCall
-from pubsub.health import DISK_FULL
+from pubsub.health import DISK_FULL, SYNC_FAILED, WRITE_FAILED, RecentProblems
 from pubsub.histogram import Histogram
 from pubsub.jetstream.store.files.backlog import WriteBacklog
 from pubsub.jetstream.store.files.disk import SyncFailed, is_shortage, store_failed, sync_paths
@@ -68,6 +68,8 @@ _REVIEW = 0.1
 #: The seconds between the attempts of :meth:`GroupCommit.insist`, and their number. Clients wait
 #: five seconds for an answer.
 _PAUSE, _ATTEMPTS = 0.25, 16
+#: Seconds until a stale stream is read again, at first and at most. An attempt may read all of it.
+_FIRST_REREAD, _SLOWEST_REREAD = 0.5, 8.0
 
 _PLACE = itemgetter(0)
 
@@ -118,6 +120,8 @@ class GroupCommit:
         #: the streams that return to the state on disk, and the results of :meth:`idle`
         self._reloading: set[Committed] = set()
         self._idle: dict[Committed, list[Deferred[None]]] = {}
+        #: the next attempts of those that could not
+        self._rereads: dict[Committed, IDelayedCall] = {}
         self.syncs = Histogram()
         # streams that commit in the same turn share the sync
         self._soon = EndOfTurnCall(clock, self._begin)
@@ -137,11 +141,32 @@ class GroupCommit:
         self.note_ends: Callable[[Iterable[Committed]], object] = lambda streams: None
         #: what goes wrong outside commits, by whatever reports and withdraws it
         self.troubles: dict[object, StoreProblem] = {}
+        self._harmless = RecentProblems(clock.seconds)
 
     def problems(self) -> list[StoreProblem]:
         """What keeps the store from writing or tidying its files at present."""
         full = [DISK_FULL.problem(self.reserve.problem)] if self.reserve.is_short else []
-        return [*full, *self.troubles.values()]
+        return [*full, *self.troubles.values(), *self._harmless.problems()]
+
+    def report(self, directory: str, problem: StoreProblem) -> None:
+        """Log why a log cannot be written any more, and show that until it is closed."""
+        if self.troubles.get(directory) != problem:
+            _log.error("{text}", text=problem.text)
+        self.troubles[directory] = problem
+
+    def report_harmless(self, path: str, error: OSError) -> None:
+        """Report a failed sync that no commit depends on: the first sign of a bad disk."""
+        problem = SYNC_FAILED.problem(f"{store_failed(f'sync {path}', error)}; check the disk")
+        if problem not in self._harmless.problems():
+            _log.warn("{text}", text=problem.text)
+        self._harmless.add(problem)
+
+    def forget(self, stream: Committed) -> None:
+        """End the reports and the retries of a stream that is closed."""
+        self.troubles.pop(stream.log, None)
+        self.troubles.pop(stream.log.directory, None)
+        if stream in self._rereads:
+            self._rereads.pop(stream).cancel()
 
     def progress(self) -> object:
         """A value that changes whenever the disk has done some work; ``None`` while it has none."""
@@ -263,9 +288,10 @@ class GroupCommit:
         """Stop the timers and the threads; all streams are closed."""
         self.slices.stop()
         self._soon.cancel()
-        for call in (self._later, self._settling, self._review):
+        for call in (self._later, self._settling, self._review, *self._rereads.values()):
             if call is not None and call.active():
                 call.cancel()
+        self._rereads.clear()
         self.threads.stop()
 
     # the journal
@@ -311,7 +337,7 @@ class GroupCommit:
             except (OSError, StoreFailed) as error:
                 self._kept = path
                 if isinstance(error, SyncFailed):
-                    self.distrust(error.filename.rpartition("/")[0])
+                    self.distrust(error.filename.rpartition("/")[0], error)
                 raise
         if erase and self._kept:
             raise StoreFailed(f"{self._kept} is still needed")
@@ -325,10 +351,12 @@ class GroupCommit:
         if lost:
             raise StoreFailed(f"a sync of {min(lost)} has failed")
 
-    def distrust(self, directory: str) -> None:
+    def distrust(self, directory: str, error: OSError) -> None:
         """Let the next commit of a log fail, since another sync of its files has failed."""
         if directory not in self.failed:
             self._distrusted.add(directory)
+            text = f"{store_failed(f'sync {directory}', error)}; check the disk, and restart"
+            self.report(directory, WRITE_FAILED.problem(text))
 
     # beginning jobs
 
@@ -487,20 +515,32 @@ class GroupCommit:
         syncs, held.syncs, held.is_syncing = held.syncs, [], False
         last, held.commits = held.commits[-1][1] if held.commits else 0, []
         failure = store_failed(f"sync {directory}", error)
-        self._reloading.add(stream)
         stream.sync_failed(failure)
         self._stop_stream(stream, failure, last, [done for _, done in syncs])
 
     @inlineCallbacks
     def _stop_stream(
-        self, stream: Committed, failure: StoreFailed, last: int, syncs: list[Deferred[None]]
+        self,
+        stream: Committed,
+        failure: StoreFailed,
+        last: int,
+        syncs: list[Deferred[None]],
+        pause: float = _FIRST_REREAD,
     ) -> Generator[Any, Any, None]:
+        """:param pause: the seconds until this is repeated, if the files cannot be read."""
+        self._rereads.pop(stream, None)
+        self._reloading.add(stream)
         yield from self._jobs_in_flight(stream)
         yield stream.committer.restore()
         self._reloading.remove(stream)
+        if stream.is_stale:
+            again = stream, failure, 0, list[Deferred[None]](), min(2 * pause, _SLOWEST_REREAD)
+            self._rereads[stream] = self.clock.callLater(pause, self._stop_stream, *again)
         stream.commit_queue.fail(failure, max(last, self._refused.pop(stream, 0)))
         for done in syncs:
             done.errback(failure)
+        if not stream.is_stale:
+            stream.on_reloaded()
         self._check_idle(stream)
 
     def _jobs_in_flight(self, stream: Committed | None = None) -> Generator[Any, Any, None]:

@@ -83,7 +83,9 @@ class LocalCommitter:
         self._group.refuse(stream, stream.commit_queue.begun)
 
     def sync_failed(self, failure: StoreFailed) -> None:
-        """Do nothing before :meth:`restore`."""
+        """Let nobody rely on the stream's state until :meth:`restore` has succeeded."""
+        self._stream.is_stale = True
+        self._stream.on_stale()
 
     def restore(self) -> Deferred[None]:
         """Return to the state that is on disk, after a failed sync."""

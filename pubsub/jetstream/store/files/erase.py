@@ -222,9 +222,9 @@ class Eraser:
             try:
                 if key in self._log.segments:
                     yield self._overwrite(self._log.segments[key], messages)
-            except SyncFailed:
+            except SyncFailed as error:
                 self.torn.add(key)
-                self._group.distrust(self._log.directory)
+                self._group.distrust(self._log.directory, error)
                 raise
             except OSError as error:
                 (self.torn if error.errno else self.stuck).add(key)

@@ -6,6 +6,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from twisted.internet.defer import Deferred
 
     from pubsub.jetstream.store.commit_queue import CommitQueue
@@ -27,6 +29,8 @@ class Committed(Protocol):
     changes_end: int
     failure: StoreFailed | None
     is_broken: bool
+    is_stale: bool
+    on_reloaded: Callable[[], object]
 
     def revert(self) -> StoreFailed:
         """Revert the changes that could not be written; return the reason."""

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from twisted.internet.defer import Deferred, DeferredList, inlineCallbacks
 
 from pubsub.jetstream.store.files import io
-from pubsub.jetstream.store.files.disk import SyncFailed, is_full
+from pubsub.jetstream.store.files.disk import SyncFailed, is_full, is_shortage
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -93,6 +93,7 @@ class CommitJob:
                 for path in dict.fromkeys(work.sync[1]):
                     steps.append((io.SYNC_DIRECTORY, path, 0, None))
                 work.sync_steps = range(first, len(steps))
+        self._journal_step = len(steps)
         if journal is not None:
             steps += journal.begin_write(copies, paths)
         group.threads.run(steps, self._performed)
@@ -132,6 +133,9 @@ class CommitJob:
                 self._files.adopt(path, opened[0])
         if self.journal is not None:
             self.journal.failed = error is not None
+            if error is not None and done >= self._journal_step and not is_shortage(error):
+                # Each log now gets a sync of its own, which may well succeed.
+                self._group.report_harmless(self.journal.path.rpartition("/")[0], error)
         if error is None:
             for work in self.logs:
                 work.is_written, work.error = True, None

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
+from pubsub.jetstream.store.files.disk import is_shortage
 from pubsub.jetstream.store.files.manifest import Description, KnownStream
 from pubsub.jetstream.store.files.placed import offset_of, place_at, segment_of
 from pubsub.store_interfaces import StoreProblem
@@ -72,6 +73,8 @@ class OpenStreams:
         #: whether a thread writes the manifest; whether another write is due, and a sync with it
         self._writing = self._due = self._sync = False
         self._failing = False
+        #: gets the path of the manifest, and each fault of the disk in writing it
+        self.report: Callable[[str, OSError], object] = lambda path, error: None
 
     def add(self, stream: FileStream) -> None:
         """Begin to follow a stream. The caller writes the manifest."""
@@ -169,7 +172,9 @@ class OpenStreams:
 
     def _failed(self, failure: Failure) -> None:
         failure.trap(OSError)
-        if self._streams and not self._failing:
+        if isinstance(failure.value, OSError) and not is_shortage(failure.value):
+            self.report(self._manifest.path, failure.value)
+        elif self._streams and not self._failing:
             self._log.warn(
                 "cannot write {path}, will try again: {error}",
                 path=self._manifest.path,

@@ -37,7 +37,14 @@ from pubsub.jetstream.store.files.cold_reads import ColdReads
 from pubsub.jetstream.store.files.commit import GroupCommit
 from pubsub.jetstream.store.files.damage import Fault, FileFindings
 from pubsub.jetstream.store.files.directories import JOURNALS, StreamDirectories, id_of
-from pubsub.jetstream.store.files.disk import Disk, OpenFiles, is_full, store_failed, sync_paths
+from pubsub.jetstream.store.files.disk import (
+    Disk,
+    OpenFiles,
+    is_full,
+    is_shortage,
+    store_failed,
+    sync_paths,
+)
 from pubsub.jetstream.store.files.erase import finish_erasing
 from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.journal import Journal, check_journals
@@ -168,6 +175,7 @@ class FileStore:
         self._group.reserve.open(directory)
         self._open = OpenStreams(self._manifest, in_thread, self._group.slices)
         self._group.note_ends = self._open.note_ends
+        self._open.report = self._group.report_harmless
         self._cold = self._files.cold = ColdReads(self._files, clock, in_thread)
         self.overload = self._cold.overload
         self._reports = StoreReports(self._findings, self._manifest)
@@ -411,8 +419,11 @@ class FileStore:
                 raise store_failed(f"remove {log.directory}", error) from error
             # The mark may be on disk even after an error, so the stream must not go on. Its
             # removal repeats the sync, and reports the error.
-            with contextlib.suppress(OSError):
+            try:
                 yield self._group.insist(self._directories.sync_mark, log.directory)
+            except OSError as error:
+                if not is_shortage(error):
+                    self._group.report_harmless(f"the deletion of {log.directory}", error)
 
         return self._move(mark)
 

@@ -16,6 +16,7 @@ from twisted.internet.defer import fail, inlineCallbacks, succeed
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from pubsub.health import WRITE_FAILED
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.commit_queue import Commit, CommitQueue
@@ -107,6 +108,14 @@ class FileStream(ReadableStream):
     changes_end = 0
     #: whether the log cannot be written any more
     is_broken = False
+    #: Whether a single stream shows changes whose sync has failed, as it has not read its files
+    #: since. Nothing may be answered from it.
+    is_stale = False
+    #: These are called when that begins and ends, and must not change the stream at once.
+    on_stale: Callable[[], object] = staticmethod(lambda: None)
+    on_reloaded: Callable[[], object] = staticmethod(lambda: None)
+    #: the last error of :meth:`reload`
+    read_error = ""
     _closed = False
     _no_messages_until: int
 
@@ -610,6 +619,11 @@ class FileStream(ReadableStream):
         """Write nothing any more."""
         self.failure = failure
         self.is_broken = True
+        if self.log.held.uncommitted is None:
+            # A replica reports its failures itself.
+            text = f"{failure}; it rejects changes until you check the disk and restart the server"
+            problem = WRITE_FAILED.problem(text, self.account, self.name)
+            self._group.report(self.log.directory, problem)
         self._checkpoints.stop()
         self._upkeep.halt()
 
@@ -623,7 +637,7 @@ class FileStream(ReadableStream):
 
     @inlineCallbacks
     def reload(self) -> Generator[Any, Any, None]:
-        """Return to the state that is on disk."""
+        """Return to the state that is on disk. If that cannot be read, the stream stays stale."""
         log = self.log
         segments, contents = log.synced_segments(), self._before_first_sync()
         try:
@@ -631,7 +645,9 @@ class FileStream(ReadableStream):
                 contents = yield self._group.insist(_read_synced, log, segments)
         except (OSError, StoreFailed) as error:
             # the commits must end all the same
-            self._log.error("cannot read {path}: {error}", path=log.directory, error=error)
+            before, self.read_error = self.read_error, f"cannot read {log.directory}: {error}"
+            if self.read_error != before:
+                self._log.error("{text}", text=self.read_error)
             return
         finally:
             for consumer in self._consumers.values():
@@ -644,6 +660,7 @@ class FileStream(ReadableStream):
             self.losses.lost.add(first, last)
             self.losses.add(contents.losses.text, last)
         self._adopt(contents)
+        self.is_stale = False
         # With a sync interval, the rest was acknowledged, and the next start may still find it.
         if not log.held.interval:
             try:
@@ -827,7 +844,7 @@ class FileStream(ReadableStream):
     def _close_files(self, result: Failure | None) -> Failure | None:
         self.committer.close()
         self.log.close()
-        self._group.troubles.pop(self.log, None)
+        self._group.forget(self)
         return result
 
     def mark_deleted(self) -> Deferred[None]:

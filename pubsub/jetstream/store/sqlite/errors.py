@@ -7,7 +7,7 @@ import sqlite3
 
 from pubsub.store_interfaces import StoreFailed
 
-__all__ = ["is_damage", "is_full", "store_failed"]
+__all__ = ["is_damage", "is_full", "is_io_error", "store_failed"]
 
 
 def is_full(error: BaseException | None) -> bool:
@@ -15,6 +15,12 @@ def is_full(error: BaseException | None) -> bool:
     if isinstance(error, OSError):
         return error.errno in (errno.ENOSPC, errno.EDQUOT)
     return isinstance(error, sqlite3.OperationalError) and "disk is full" in str(error)
+
+
+def is_io_error(error: BaseException | None) -> bool:
+    """Whether the system has failed to read, write or sync a file. SQLite does not say which."""
+    is_reported = isinstance(error, sqlite3.OperationalError) and "I/O" in str(error)
+    return is_reported or (isinstance(error, OSError) and error.errno == errno.EIO)
 
 
 def is_damage(error: BaseException | None) -> bool:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 from contextlib import suppress
 
 from twisted.logger import Logger
 
-from pubsub.store_interfaces import StoreProblem
+from pubsub.health import SYNC_FAILED, WRITE_FAILED, RecentProblems
+from pubsub.store_interfaces import StoreFailed, StoreProblem
 
 __all__ = ["SUSPECT", "DatabaseFindings"]
 
@@ -20,11 +22,16 @@ class DatabaseFindings:
 
     :param path: the file of the database.
     :param changes: whether files may be created, and problems logged.
+    :param seconds: returns the time in seconds.
+    :ivar recent: the failures to write that have ended.
     """
 
     _log = Logger()
 
-    def __init__(self, path: str, *, changes: bool = True) -> None:
+    def __init__(
+        self, path: str, *, changes: bool = True, seconds: Callable[[], float] = float
+    ) -> None:
+        self.recent = RecentProblems(seconds)
         self._path = path
         self._changes = changes
         #: by the id of a stream, or by a word
@@ -41,6 +48,19 @@ class DatabaseFindings:
     def end(self, topic: int | str) -> None:
         """Remove a problem, if there is one."""
         self.problems.pop(topic, None)
+
+    def write_failed(self, topic: str, failure: StoreFailed) -> None:
+        """Report a fault of the disk, until :meth:`written` is called with the same topic."""
+        problem = WRITE_FAILED.problem(f"{self._path}: {failure}")
+        # Failures and successes may alternate with each commit.
+        if self.problems.get(topic) != problem and problem not in self.recent.problems():
+            self._log.error("{text}", text=problem.text)
+        self.problems[topic] = problem
+
+    def written(self, topic: str) -> None:
+        """Turn a fault of the disk into a warning, which outlasts the interval of a probe."""
+        if (problem := self.problems.pop(topic, None)) is not None:
+            self.recent.add(SYNC_FAILED.problem(problem.text))
 
     def suspect(self, reason: object) -> None:
         """Report that the structures of SQLite may be damaged, and let the next start mend them."""

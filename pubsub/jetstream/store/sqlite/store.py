@@ -56,7 +56,7 @@ class SqliteStore:
     ) -> None:
         self._directory = directory
         path = f"{directory}/{DATABASE}"
-        self._findings = DatabaseFindings(path)
+        self._findings = DatabaseFindings(path, seconds=clock.seconds)
         self._lock = lock_database(path)
         try:
             self._open = OpenDatabase(path, self._lock, not sync_interval, self._findings)
@@ -90,7 +90,7 @@ class SqliteStore:
 
     def problems(self) -> Sequence[StoreProblem]:
         """What is lost or unavailable."""
-        return [*self._findings.problems.values()]
+        return [*self._findings.problems.values(), *self._findings.recent.problems()]
 
     def create(
         self, account: str, name: str, config: bytes, created: int, first_seq: int

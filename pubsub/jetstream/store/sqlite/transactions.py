@@ -17,7 +17,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from pubsub.jetstream.store.sqlite.errors import is_damage, store_failed
+from pubsub.jetstream.store.sqlite.errors import is_damage, is_io_error, store_failed
 from pubsub.jetstream.store.sqlite.reserve import RESERVE
 from pubsub.jetstream.store.sqlite.rows import (
     INSERT_MANY,
@@ -43,6 +43,8 @@ _TIDY = 1.0
 #: The free bytes that a disk which was full needs to get messages again. Unless so many were freed
 #: since, that also takes some seconds; with much more, it cannot have been the disk that was full.
 _ROOM, _AGAIN, _MUCH_ROOM = 256 * 1024, 1.0, 64 * 1024 * 1024
+#: The kinds of writes, whose failures end separately.
+_COMMIT, _UPKEEP = "commit", "upkeep"
 
 
 class Changes(NamedTuple):
@@ -253,6 +255,7 @@ class Transactions:
                 changes.stream.kept()
         if None in failures:
             del self._repeated[:repeated]
+            self._findings.written(_COMMIT)
             self._report(writer.later)
             if self._interval:
                 self._plan("sync", self._interval, self._sync)
@@ -277,6 +280,8 @@ class Transactions:
             self._refused = self._clock.seconds(), self._upkeep.room()
         if is_damage(error):
             self._findings.suspect(failure)
+        elif is_io_error(error) and not failure.full:
+            self._findings.write_failed(_COMMIT, failure)
         stream.revert(failure)
         group += [changes for changes in self._waiting if changes.stream is stream]
         self._waiting = [changes for changes in self._waiting if changes.stream is not stream]
@@ -286,7 +291,12 @@ class Transactions:
         """Log what the upkeep could not do."""
         if is_damage(error):
             self._findings.suspect(error)
-        elif error is not None and not self._reported:
+        elif error is None:
+            self._findings.written(_UPKEEP)
+        elif is_io_error(error) and not self._upkeep.is_full(error):
+            failure = store_failed("sync the database or tidy it, will try again", error)
+            self._findings.write_failed(_UPKEEP, failure)
+        elif not self._reported:
             self._log.error(
                 "cannot copy the log of the database into it, or free space in it, will try again:"
                 " {error}",

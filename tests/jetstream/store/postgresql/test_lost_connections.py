@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+from unittest.mock import Mock
 
 import pytest
 import pytest_twisted
@@ -50,8 +51,14 @@ async def test_message_is_stored_once_if_the_connection_ends_in_its_transaction(
     assert await (await site.start(url)).messages() == {1: b"interrupted", 2: b"next"}
 
 
+@pytest.mark.parametrize("can_reread", [True, False])
 @pytest_twisted.ensureDeferred
-async def test_next_server_ends_the_open_transaction_of_one_that_is_cut_off(site: Site) -> None:
+async def test_next_server_ends_the_open_transaction_of_one_that_is_cut_off(
+    site: Site, can_reread: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if not can_reread:
+        failing = Mock(side_effect=OSError("the local copy is unreadable"))
+        monkeypatch.setattr("pubsub.jetstream.store.files.stream._read_synced", failing)
     url, relay = database().url_of(database().new_database()), site.relay(database())
     one = await site.start(f"{relay.through(url)}?application_name=one", takeover=SHORT)
     await one.create()
@@ -62,6 +69,7 @@ async def test_next_server_ends_the_open_transaction_of_one_that_is_cut_off(site
     await until(lambda: not relay.cut_after, "the transaction")
     relay.silence()
     assert "error" in await answered
+    assert "message" not in await one.api("STREAM.MSG.GET.S", seq=first + 1)
     last = await two.store(b"after")
     assert await two.messages() == {first: b"before", last: b"after"}
     assert "database" in await one.problem()
