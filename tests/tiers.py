@@ -47,6 +47,7 @@ QUICK = (
     "mqtt/test_servers.py::test_workers_are_one_broker",
     "mqtt/test_sessions.py::test_a_resumed_session_gets_unacknowledged_messages_first",
     "ocsp/test_responses.py",
+    "ordinary/test_table.py",
     "process/test_signals.py",
     "replay/test_run.py",
     "stamps/test_sender.py",

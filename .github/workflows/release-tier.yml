@@ -29,6 +29,7 @@ jobs:
           - { python: "3.11", stage: tox-lowest }
           - { python: "3.15", stage: newest }
           - { python: "3.11", stage: tox-hostile }
+          - { python: "3.11", stage: ordinary }
           - { python: "3.11", stage: tox-sanitize }
           - { python: "3.11", stage: arm64 }
           - { python: "3.12", stage: tox-commands }

@@ -1,0 +1,1 @@
+"""Ordinary but demanding work, on this server and on nats-server: ``python -m tests.ordinary``."""

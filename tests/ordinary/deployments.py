@@ -1,0 +1,195 @@
+"""The servers of the rows. They have the default options, besides addresses and credentials."""
+
+import json
+import socket
+import subprocess
+from contextlib import ExitStack
+from functools import partial
+from typing import NamedTuple
+from urllib.request import urlopen
+
+import bcrypt
+
+from pubsub.testing.child import ChildServer
+from tests.certs import Authority
+from tests.cluster.proxies import Proxies
+from tests.patience import wait_for
+from tests.ports import free_port
+
+#: Seconds of a sync on a slow disk, such as a throttled network volume.
+SLOW_SYNC = 0.06
+#: Bytes per second of a slow link.
+SLOW_LINK = 20_000_000
+#: Seconds of a round trip to another region, and to another continent.
+DISTANT, OVERSEAS = 0.08, 0.15
+_DOMAIN = "hub"
+_MEMBERS = ("n1", "n2", "n3")
+
+
+class Place(NamedTuple):
+    """Where clients connect."""
+
+    url: str
+    mqtt: int = 0
+    #: the JetStream domain that its clients have to name
+    domain: str = ""
+    #: the URL of the HTTP gateway, which nats-server lacks
+    http: str = ""
+
+
+def _address(port):
+    return f"127.0.0.1:{port}"
+
+
+class Deployment(ExitStack):
+    """Running servers of one program.
+
+    :ivar places: by name; the streams and the publishers of feeds are at ``n1``.
+    :ivar authority: the file of the certificate authority, if clients use TLS.
+    """
+
+    def __init__(self, directory, command, *, is_ours):
+        super().__init__()
+        self.directory, self._command, self.is_ours = directory, command, is_ours
+        self._proxies = self.enter_context(Proxies())
+        self.servers, self.places, self.authority = {}, {}, ""
+
+    def start(self, name, config, *, slow_disk=False):
+        """Start a server. Unless it is a leaf node, it has JetStream."""
+        directory = self.directory / name
+        directory.mkdir(parents=True)
+        config = {"server_name": name, "http": _address(-1), **config}
+        is_leaf = "remotes" in config.get("leafnodes", {})
+        mqtt = 0 if is_leaf or "gateway" in config else free_port()
+        if not is_leaf:
+            config["jetstream"] = {"store_dir": str(directory / "store"), "domain": _DOMAIN}
+        if mqtt:
+            config["mqtt"] = {"listen": _address(mqtt)}
+        command = (*_with_slow_syncs(), *self._command) if slow_disk else self._command
+        server = ChildServer(directory, json.dumps(config, indent=1), command=command)
+        self.callback(server.kill)
+        self.servers[name] = server.start()
+        http = server.http_gateway_url if "http_gateway" in config else ""
+        self.places[name] = Place(server.url, mqtt, _DOMAIN if is_leaf else "", http)
+
+    def link(self, port, round_trip=0.0, rate=0):
+        """Return the address of a link to a port."""
+        proxy = self._proxies.to(port)
+        for direction in proxy.forth, proxy.back:
+            direction.delay, direction.rate = round_trip / 2, rate
+        return _address(proxy.port)
+
+    def balance(self, names):
+        """Start HAProxy in front of these servers, as the place ``haproxy``."""
+        front, mqtt = free_port(), free_port()
+        lines = ["global", "maxconn 4000", "defaults", "mode tcp", "balance roundrobin"]
+        lines += ["timeout connect 5s", "timeout client 1h", "timeout server 1h"]
+        for port in front, mqtt:
+            lines += [f"listen port{port}", f"bind {_address(port)}", "option httpchk GET /healthz"]
+            for name in names:
+                server = self.servers[name]
+                target = _address(server.port if port == front else self.places[name].mqtt)
+                check = server.http_url.rpartition(":")[2]
+                lines.append(f"server {name} {target} check port {check}")
+        path = self.directory / "haproxy.cfg"
+        path.write_text("\n".join(lines) + "\n")
+        log = self.enter_context((self.directory / "haproxy.log").open("w"))
+        process = subprocess.Popen(["haproxy", "-db", "-f", path], stdout=log, stderr=log)
+        self.enter_context(process)
+        self.callback(process.kill)
+        wait_for(lambda: _is_open(front), "the start of HAProxy")
+        self.places["haproxy"] = Place(f"nats://{_address(front)}", mqtt)
+
+    def await_health(self):
+        for name, server in self.servers.items():
+            wait_for(lambda server=server: _is_healthy(server), f"the health of {name}")
+
+
+def _with_slow_syncs():
+    """Return the prefix of a command. A preloaded library would not reach the syncs of Go."""
+    calls = "fsync,fdatasync,syncfs"
+    delay = f"--inject={calls}:delay_exit={SLOW_SYNC * 1e6:.0f}"
+    return "strace", "-D", "-f", "--seccomp-bpf", "-o", "/dev/null", f"--trace={calls}", delay
+
+
+def _is_open(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+def _is_healthy(server):
+    try:
+        with urlopen(f"{server.http_url}/healthz", timeout=5):
+            return True
+    except OSError:
+        return False
+
+
+def _single(deployment, **options):
+    gateway = {"http_gateway": {"listen": _address(free_port()), "no_tls": True}}
+    deployment.start("n1", gateway if deployment.is_ours else {}, **options)
+
+
+def _workers(deployment):
+    deployment.start("n1", {"workers": 2} if deployment.is_ours else {})
+
+
+def _secured(deployment):
+    """TLS, and a hashed password for the clients behind HAProxy, which all have its address."""
+    authority = Authority(deployment.directory)
+    issued = authority.issue("server")
+    # At the usual cost of 11, nats-server admits too few of a crowd on two cores for a comparison.
+    hashed = bcrypt.hashpw(b"secret", bcrypt.gensalt(6, b"2a")).decode()
+    users = [{"user": "app", "password": hashed}, {"user": "guest", "password": "guest"}]
+    config = {"authorization": {"users": users}, "no_auth_user": "guest"}
+    deployment.start(
+        "n1", {**config, "tls": {"cert_file": issued.cert_file, "key_file": issued.key_file}}
+    )
+    deployment.authority = authority.cert_file
+    deployment.await_health()
+    deployment.balance(["n1"])
+    url = deployment.places["haproxy"].url.replace("nats://", "tls://app:secret@")
+    deployment.places["haproxy"] = Place(url)
+
+
+def _cluster(deployment, **options):
+    """Three members, and HAProxy. Two leaf nodes of ``n2`` have a distant and a slow link."""
+    routes, hubs = ({name: free_port() for name in _MEMBERS} for _ in range(2))
+    urls = [f"nats://{_address(port)}" for port in routes.values()]
+    for name in _MEMBERS:
+        config = {
+            "cluster": {"name": "main", "listen": _address(routes[name]), "routes": urls},
+            "leafnodes": {"listen": _address(hubs[name]), "no_advertise": True},
+        }
+        deployment.start(name, config, **options)
+    for name, link in ("leaf", {"round_trip": DISTANT}), ("slow-leaf", {"rate": SLOW_LINK}):
+        remote = {"url": f"nats://{deployment.link(hubs['n2'], **link)}"}
+        deployment.start(name, {"leafnodes": {"remotes": [remote]}})
+    deployment.await_health()
+    deployment.balance(_MEMBERS)
+
+
+def _regions(deployment, round_trip):
+    """Two clusters of one server, with a gateway."""
+    ports = {"n1": free_port(), "remote": free_port()}
+    links = {name: deployment.link(port, round_trip) for name, port in ports.items()}
+    gateways = [{"name": name, "url": f"nats://{link}"} for name, link in links.items()]
+    for name, port in ports.items():
+        route = _address(free_port())
+        gateway = {"name": name, "listen": _address(port), "advertise": links[name]}
+        config = {"cluster": {"name": name, "listen": route, "routes": [f"nats://{route}"]}}
+        deployment.start(name, {**config, "gateway": {**gateway, "gateways": gateways}})
+    deployment.await_health()
+
+
+#: Each function starts the servers of an empty deployment.
+LAYOUTS = {
+    "single": _single,
+    "single-slow-disk": partial(_single, slow_disk=True),
+    "secured": _secured,
+    "workers": _workers,
+    "cluster": _cluster,
+    "cluster-slow-disk": partial(_cluster, slow_disk=True),
+    "regions": partial(_regions, round_trip=DISTANT),
+    "continents": partial(_regions, round_trip=OVERSEAS),
+}
