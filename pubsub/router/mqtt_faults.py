@@ -3,8 +3,16 @@
 from __future__ import annotations
 
 from pubsub.errors import ClientFault, go_quote
+from pubsub.router.mqtt_keepers import is_over_quota
 from pubsub.wire.mqtt.packets import name_of
-from pubsub.wire.mqtt.reasons import MqttFault, NotCommitted, NotKept, Reason, protocol_error
+from pubsub.wire.mqtt.reasons import (
+    MqttFault,
+    NotCommitted,
+    NotKept,
+    OverQuota,
+    Reason,
+    protocol_error,
+)
 from pubsub.wire.mqtt.topics import MAX_LEVELS
 
 __all__ = ["bad_alias", "check_levels", "not_committed", "not_kept", "too_large", "wrong_packet"]
@@ -39,6 +47,8 @@ def too_large(subject: bytes) -> ClientFault:
 def not_committed(cause: bytes, closes: bool) -> ClientFault:
     """A message was not stored. ``cause`` can be the answer of a stream."""
     detail = f"a message was not stored: {go_quote(cause[:256])}"
+    if is_over_quota(cause):
+        return OverQuota(detail, closes)
     return MqttFault(Reason.UNSPECIFIED_ERROR, detail) if closes else NotCommitted(detail)
 
 

@@ -4,7 +4,15 @@ from __future__ import annotations
 
 import re
 
-__all__ = ["COPY_OVERHEAD", "KEPT_BYTES", "RETAINED", "SESSIONS", "STREAM", "is_final"]
+__all__ = [
+    "COPY_OVERHEAD",
+    "KEPT_BYTES",
+    "RETAINED",
+    "SESSIONS",
+    "STREAM",
+    "is_final",
+    "is_over_quota",
+]
 
 #: The keepers, as bits. A ticket ends with the number of its answer, and one of these digits.
 STREAM, RETAINED, SESSIONS = 1, 2, 4
@@ -14,6 +22,8 @@ KEPT_BYTES, COPY_OVERHEAD = 64 * 1024 * 1024, 1024
 _TOO_LONG = re.compile(rb'"description":"(?:subject too long|message too large)"')
 #: These have the code of an invalid message, too: a full account, and a hook with an exception.
 _PASSING = re.compile(rb'"err_code":10002,|"description":"hook .* failed"')
+#: The number of this error stands for any failure of a store, so only its text shows a quota.
+_QUOTA = re.compile(rb'"description":"maximum (?:messages|keys) per prefix exceeded')
 
 
 def is_final(keeper: int, refusal: bytes) -> bool:
@@ -23,3 +33,8 @@ def is_final(keeper: int, refusal: bytes) -> bool:
     # for the session store, the code means that a message is out of order
     is_invalid = keeper != SESSIONS and refusal.startswith(b'{"error":{"code":400')
     return is_invalid and not _PASSING.search(refusal, 0, 256)
+
+
+def is_over_quota(refusal: bytes) -> bool:
+    """Whether a stream has not stored a message because its prefix has reached its quota."""
+    return _QUOTA.search(refusal, 0, 256) is not None

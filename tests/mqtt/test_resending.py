@@ -30,9 +30,7 @@ def test_each_message_is_stored_once_in_any_order(start: Start, topic: str, conf
                 published += each not in awaited
                 awaited[each] = PUBREC
         for _ in range(chance.randrange(4) if left else len(packet_ids)):
-            first, (_, packet_id, *reason) = device.read()
-            # an earlier connection may have released the id
-            assert not reason or (first >> 4, reason) == (PUBCOMP, [0x92])
+            first, (_, packet_id) = device.read()
             assert awaited.pop(packet_id) == first >> 4
             if first >> 4 == PUBREC:
                 awaited[packet_id] = PUBCOMP

@@ -18,6 +18,7 @@ from pubsub.router.mqtt_filters import MAX_DEEP_LEVELS, MAX_SHAPES
 from pubsub.router.mqtt_interfaces import (
     IMqttRouter,
     IPatientTickets,
+    IQuotaTickets,
     IReservingLink,
     IReservingTickets,
 )
@@ -45,6 +46,7 @@ def test_interfaces_are_provided(fleet: Fleet) -> None:
     # A declaration on the router would import MQTT into every server.
     assert verifyObject(IMqttRouter, fleet.router, tentative=True)
     assert verifyObject(IPatientTickets, fleet.tickets)
+    assert verifyObject(IQuotaTickets, fleet.tickets)
     assert verifyObject(IReservingTickets, fleet.tickets)
     assert verifyObject(IReservingLink, fleet.device().mqtt)
 
@@ -517,12 +519,59 @@ def test_a_refusal_waits_until_its_packet_id_is_released(fleet: Fleet) -> None:
 
 @pytest.mark.parametrize(("version", "reason"), [(4, b""), (5, b"\x92")])
 def test_pubcomp_reports_an_unknown_packet_id(fleet: Fleet, version: int, reason: bytes) -> None:
-    device = fleet.device(version, session=b"K")
-    device.mqtt.restore([5], 1)
-    assert device.say(ack(PUBREL, 5) + ack(PUBREL, 6)) == ack(PUBCOMP, 6, reason)
-    device.mqtt.complete(5)
-    assert device.say() == ack(PUBCOMP, 5)
-    assert device.say(ack(PUBREL, 5)) == ack(PUBCOMP, 5, reason)
+    assert fleet.device(version, session=b"K").say(ack(PUBREL, 6)) == ack(PUBCOMP, 6, reason)
+
+
+def test_a_repeated_pubrel_succeeds_in_a_resumed_session_until_a_refusal(fleet: Fleet) -> None:
+    device = fleet.device(5, session=b"K")
+    device.mqtt.restore([], 1)
+    assert device.say(ack(PUBREL, 6)) == ack(PUBCOMP, 6)
+    device.say(publish(b"$MQTT/a", flags=QOS2, pid=7, v5=b""))
+    device.mqtt.complete(7)
+    # Paho releases a refused message, and would report success.
+    assert device.say(ack(PUBREL, 7)) == ack(PUBREC, 7, b"\x87") + ack(PUBCOMP, 7, b"\x92")
+
+
+OVER_QUOTA = _refusal(503, 10077, b"maximum messages per prefix exceeded: 's.1' has reached ...")
+
+
+@pytest.mark.parametrize("session", [b"", b"K"])
+@pytest.mark.parametrize("qos", [1, 2])
+def test_a_message_over_its_quota_gets_that_code_and_is_not_retained(
+    fleet: Fleet, qos: int, session: bytes
+) -> None:
+    fleet.keep()
+    fleet.tickets.set_limited(lambda subject: True)
+    device = fleet.device(5, session=session)
+    device.say(publish(b"s/1", flags=qos << 1 | RETAIN, v5=b""))
+    fleet.answer(0, OVER_QUOTA)
+    if qos == 2 and session:
+        device.mqtt.complete(1)
+    assert device.say(PING) == ack(0x30 + 16 * qos, 1, b"\x97") + PONG
+    assert b"$MQTT.rmsgs.s.1" not in [each[0] for each in fleet.kept]
+
+
+@pytest.mark.parametrize("is_closed", [False, True])
+def test_only_a_stream_with_a_limit_delays_retained_copies_and_they_keep_their_order(
+    fleet: Fleet, is_closed: bool
+) -> None:
+    fleet.keep()
+    fleet.tickets.sessions, fleet.tickets.is_patient = b"", True
+    fleet.tickets.set_limited(lambda subject: subject == b"s.1")
+    device = fleet.device()
+    data = publish(b"s/0", b"a", QOS1 | RETAIN) + publish(b"s/1", b"b", QOS1 | RETAIN, pid=2)
+    device.say(data + publish(b"s/1", b"c", RETAIN))
+    assert [each[0] for each in fleet.kept] == [b"s.0", b"$MQTT.rmsgs.s.0", b"s.1"]
+    fleet.answer(0)
+    fleet.answer(1)
+    # A new leader of the retained messages has missed nothing.
+    fleet.tickets.rewind(RETAINED)
+    fleet.tickets.resume(RETAINED)
+    if is_closed:
+        device.link.close()
+    fleet.answer(2)
+    retained = [each[3] for each in fleet.kept if each[0] == b"$MQTT.rmsgs.s.1"]
+    assert retained == ([] if is_closed else [b"b", b"c"])
 
 
 def test_a_repeated_pubrel_never_releases_the_next_message(fleet: Fleet) -> None:

@@ -44,7 +44,14 @@ from pubsub.transport.tcp import is_reset, read_to_end
 from pubsub.values.connection_type import ConnectionType
 from pubsub.wire.mqtt import packets
 from pubsub.wire.mqtt.properties import Property
-from pubsub.wire.mqtt.reasons import MqttFault, NotCommitted, NotKept, Reason, protocol_error
+from pubsub.wire.mqtt.reasons import (
+    MqttFault,
+    NotCommitted,
+    NotKept,
+    OverQuota,
+    Reason,
+    protocol_error,
+)
 from pubsub.wire.mqtt.topics import MAX_LEVELS
 
 if TYPE_CHECKING:
@@ -505,7 +512,8 @@ class MqttProtocol(ClientProtocol):
         """Log an error of the client, and close with its reason code if it requires that."""
         if self.closed_state is not None:
             return
-        self.log(*self.describe_fault(fault))
+        level, text = self.describe_fault(fault)
+        self.log(LogLevel.debug if isinstance(fault, OverQuota) else level, text)
         self.table.count(fault)
         self.table.totals.mqtt_refused += isinstance(fault, NotKept)
         reason = fault.reason if isinstance(fault, MqttFault) else None

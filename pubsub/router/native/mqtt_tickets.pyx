@@ -18,8 +18,8 @@ from zope.interface import classImplements
 from pubsub.errors import MaximumPayloadViolation, PublishPermissionViolation
 from pubsub.interfaces import PeerKind
 from pubsub.router.mqtt_faults import not_committed, not_kept, wrong_packet
-from pubsub.router.mqtt_interfaces import IPatientTickets, IReservingTickets
-from pubsub.router.mqtt_keepers import COPY_OVERHEAD, KEPT_BYTES, is_final
+from pubsub.router.mqtt_interfaces import IPatientTickets, IQuotaTickets, IReservingTickets
+from pubsub.router.mqtt_keepers import COPY_OVERHEAD, KEPT_BYTES, is_final, is_over_quota
 from pubsub.wire.mqtt.headers import retained_headers, with_message_id
 from pubsub.wire.mqtt.reasons import MqttFault, Reason
 
@@ -61,6 +61,7 @@ cdef enum:
     UNSPECIFIED_ERROR = 0x80
     NOT_AUTHORIZED = 0x87
     PACKET_IDENTIFIER_NOT_FOUND = 0x92
+    QUOTA_EXCEEDED = 0x97
 
 # A message with the room for its two sizes as text.
 cdef struct Sized:
@@ -112,6 +113,12 @@ cdef class NativeTickets:
             self.streams = Decisions(listens, False)
             self.streams.key = self.account.core.hash_key
 
+    def set_limited(self, is_limited):
+        self.limited = None
+        if is_limited is not None:
+            self.limited = Decisions(is_limited, False)
+            self.limited.key = self.account.core.hash_key
+
     def batch_received(self, MessageBatch batch not None):
         cdef dict owners = {}
         cdef Entry* entry
@@ -151,8 +158,7 @@ cdef class NativeTickets:
 
     def rewind(self, int keeper):
         self.waiting[keeper] = deque([
-            each for each in self.open.values()
-            if keeper == RETAINED or each is not ((<Answer>each).owner.last_copy or (None,))[0]
+            each for each in self.open.values() if not is_unsent(each, keeper)
         ])
 
     def resume(self, int keeper):
@@ -184,7 +190,7 @@ cdef class NativeTickets:
         self.link.close()
 
 
-classImplements(NativeTickets, IPatientTickets, IReservingTickets)
+classImplements(NativeTickets, IPatientTickets, IQuotaTickets, IReservingTickets)
 
 
 cdef class MqttPublisher(MqttOutput):
@@ -193,7 +199,7 @@ cdef class MqttPublisher(MqttOutput):
     def restore(self, received, number):
         self.received = dict.fromkeys(received, False)
         self.restored = <int>len(self.received)
-        self.number = number
+        self.number, self.is_resumed = number, True
 
     def complete(self, int packet_id):
         cdef Answer refused = self.refused
@@ -229,6 +235,11 @@ cdef int put_ticket(Buffer* out, Answer answer, int keeper) except -1:
 
 cdef inline bint may_repeat(Answer answer, int keeper) noexcept:
     return keeper == RETAINED or answer.kind == PUBACK or answer.is_held
+
+
+cdef bint is_unsent(Answer answer, int keeper) except -1:
+    cdef tuple copy = answer.owner.retained_copy if keeper == RETAINED else answer.owner.last_copy
+    return copy is not None and copy[0] is answer
 
 
 cdef inline int64_t size_of(tuple copy) except -1:
@@ -297,7 +308,7 @@ cdef int refuse(Answer answer, object key, int keeper, bytes cause) except -1:
         answer.is_in_stream = False
     cdef bint is_first = keeper != SESSIONS and not answer.is_in_stream
     if answer.is_held and has_codes and is_first and (
-        for_good or cause.startswith(b'{"code":400', 9)
+        for_good or cause.startswith(b'{"code":400', 9) or is_over_quota(cause)
     ):
         # No keeper has the number. The input has paused, so it is still the last one.
         answer.is_held = False
@@ -313,7 +324,8 @@ cdef int fail(Answer answer, bytes cause) except -1:
     answer.owner.tickets.open.pop(answer.number, None)
     forget(answer, RETAINED)
     forget(answer, SESSIONS)
-    answer.keepers, answer.reason, answer.failure = 0, UNSPECIFIED_ERROR, cause
+    answer.keepers, answer.failure = 0, cause
+    answer.reason = QUOTA_EXCEEDED if is_over_quota(cause) else UNSPECIFIED_ERROR
     return 0
 
 
@@ -562,13 +574,22 @@ cdef int put_retained_headers(Buffer* out, Incoming* message) except -1:
 
 
 cdef int copy_retained(MqttPublisher client, Answer answer, Incoming* message) except -1:
+    cdef Span subject = message.subject
+    cdef Span payload = message.payload
+    # an own reference: the test may replace itself
+    cdef Decisions limited = client.tickets.limited
     cdef Buffer out
     open_buffer(&out)
     try:
         put_retained_headers(&out, message)
-        return publish_copy(
-            client.tickets, answer, RETAINED, &out, message.subject, message.payload
-        )
+        if answer.keepers & STREAM and limited is not None and (
+            limited.allows(subject.data, <int>subject.size)
+        ):
+            client.retained_copy = (
+                answer, subject.data[:subject.size], out.data[:out.size], payload.data[:payload.size]
+            )
+            return 0
+        return publish_copy(client.tickets, answer, RETAINED, &out, subject, payload)
     finally:
         close_buffer(&out)
 
@@ -603,20 +624,18 @@ cdef int copy_for_sessions(
         close_buffer(&out)
 
 
-cdef int publish_last_copy(MqttPublisher client) except -1:
+cdef int publish_late_copy(MqttPublisher client, int keeper, tuple copy) except -1:
     cdef Answer answer
     cdef Buffer out
-    answer, subject, headers, payload = client.last_copy
-    if answer.keepers & ~SESSIONS:
-        return 0
-    client.last_copy = None
+    answer, subject, headers, payload = copy
+    # After the end of the connection, a retained copy could replace the client's will.
     if not answer.keepers or client.conn.closed:
         return 0
     open_buffer(&out)
     try:
         put_bytes(&out, headers)
         return publish_copy(
-            client.tickets, answer, SESSIONS, &out, span_of(subject), span_of(payload)
+            client.tickets, answer, keeper, &out, span_of(subject), span_of(payload)
         )
     finally:
         close_buffer(&out)
@@ -684,8 +703,13 @@ cdef inline Py_ssize_t ring_size(MqttPublisher client) except -1:
 cdef int advance(MqttPublisher client) except -1:
     """Write the answers that are due, and pause or resume the input."""
     cdef Answer answer
-    if client.last_copy is not None:
-        publish_last_copy(client)
+    cdef tuple copy
+    if client.retained_copy is not None and not (<Answer>client.retained_copy[0]).keepers & STREAM:
+        copy, client.retained_copy = client.retained_copy, None
+        publish_late_copy(client, RETAINED, copy)
+    if client.last_copy is not None and not (<Answer>client.last_copy[0]).keepers & ~SESSIONS:
+        copy, client.last_copy = client.last_copy, None
+        publish_late_copy(client, SESSIONS, copy)
     while client.ring is not None:
         answer = client.ring if type(client.ring) is Answer else client.ring[0]
         if not is_due(client, answer):
@@ -696,7 +720,9 @@ cdef int advance(MqttPublisher client) except -1:
             client.ring = None
         write_answer(client, answer)
     cdef int most = client.receive_maximum // 2 if client.is_congested else client.receive_maximum
-    cdef bint congested = client.last_copy is not None or ring_size(client) > most
+    cdef bint congested = (
+        client.last_copy is not None or client.retained_copy is not None or ring_size(client) > most
+    )
     if congested != client.is_congested and not client.conn.closed:
         client.is_congested = congested
         client.handler.congested(congested)
@@ -715,7 +741,8 @@ cdef int write_answer(MqttPublisher client, Answer answer) except -1:
         return 0
     if answer.kind == PUBCOMP:
         if not (answer.is_held and client.received.get(packet_id)):
-            return acknowledge(client, PUBCOMP, packet_id, PACKET_IDENTIFIER_NOT_FOUND)
+            reason = 0 if client.is_resumed else PACKET_IDENTIFIER_NOT_FOUND
+            return acknowledge(client, PUBCOMP, packet_id, reason)
         return release_later(client, packet_id) if client.session else complete(client, packet_id)
     if answer.kind == PUBLISH:
         if answer.failure is None and answer.refusal is None:
@@ -731,6 +758,8 @@ cdef int write_answer(MqttPublisher client, Answer answer) except -1:
         reason = UNSPECIFIED_ERROR
     elif answer.refusal is not None:
         fail_client(client, answer.refusal)
+    if answer.kind == PUBREC and reason:
+        client.is_resumed = False
     return 0 if client.has_failed else acknowledge(client, answer.kind, packet_id, reason)
 
 

@@ -9,8 +9,13 @@ The session store commits the packet id of a persistent session's message with Q
 on a repetition is answered without being published. So the store gets such a message last, when the
 other keepers have answered. The input pauses meanwhile, which keeps later messages behind it.
 
-These messages have running numbers without gaps, by which the store knows a copy that is late or
-follows a lost one. So a failure ends the connection, unless the stream has refused the message.
+A retained message replaces its predecessor for good. So if its stream may reject it at a limit, its
+copy waits for that stream in the same way. Other copies do not: a client that subscribes during the
+wait gets the message neither live nor as a retained one.
+
+A session's messages with QoS 2 have running numbers without gaps, by which the store knows a copy
+that is late or follows a lost one. So a failure ends the connection, unless the stream has refused
+the message.
 
 A stream may thus have a message whose packet id the store does not hold, and has to know its
 repetition by ``Nats-Msg-Id``. The running number depends on the order in which the client resends,
@@ -39,7 +44,12 @@ from zope.interface import implementer
 from pubsub.errors import ClientFault, MaximumPayloadViolation, PublishPermissionViolation
 from pubsub.interfaces import ILinkHandler, IRouter, PeerKind
 from pubsub.router.mqtt_faults import not_committed, not_kept, wrong_packet
-from pubsub.router.mqtt_interfaces import IMqttHandler, IPatientTickets, IReservingTickets
+from pubsub.router.mqtt_interfaces import (
+    IMqttHandler,
+    IPatientTickets,
+    IQuotaTickets,
+    IReservingTickets,
+)
 from pubsub.router.mqtt_keepers import (
     COPY_OVERHEAD,
     KEPT_BYTES,
@@ -47,6 +57,7 @@ from pubsub.router.mqtt_keepers import (
     SESSIONS,
     STREAM,
     is_final,
+    is_over_quota,
 )
 from pubsub.router.python.message import Message
 from pubsub.router.python.mqtt_delivery import MqttOutput
@@ -97,13 +108,19 @@ def _may_repeat(answer: _Answer, keeper: int) -> bool:
     return keeper == RETAINED or answer.kind == PUBACK or answer.is_held
 
 
-@implementer(IPatientTickets, IReservingTickets)
+def _is_unsent(answer: _Answer, keeper: int) -> bool:
+    copy = answer.owner._retained_copy if keeper == RETAINED else answer.owner._last_copy
+    return copy is not None and copy[0] is answer
+
+
+@implementer(IPatientTickets, IQuotaTickets, IReservingTickets)
 class PythonTickets:
     """See :class:`~pubsub.router.mqtt_interfaces.ITickets`. It is the handler of a SINK link."""
 
     def __init__(self, router: IRouter, account: str, prefix: bytes) -> None:
         self.sessions = self.retained = self.domain = b""
         self.streams: Decisions | None = None
+        self.limited: Decisions | None = None
         self._router = router
         self._account = account
         self._prefix = prefix + b"."
@@ -122,6 +139,10 @@ class PythonTickets:
     def set_streams(self, listens: Callable[[bytes], bool] | None) -> None:
         """Set the test for whether a stream stores the messages on a subject."""
         self.streams = None if listens is None else Decisions(listens)
+
+    def set_limited(self, is_limited: Callable[[bytes], bool] | None) -> None:
+        """Set the test for whether the stream for a subject rejects messages at a limit."""
+        self.limited = None if is_limited is None else Decisions(is_limited)
 
     def ticket(self, answer: _Answer, keeper: int) -> bytes:
         """The reply subject for one of ``answer.keepers``."""
@@ -168,9 +189,7 @@ class PythonTickets:
     def rewind(self, keeper: int) -> None:
         """Let all unanswered copies wait again."""
         self._waiting[keeper] = deque(
-            answer
-            for answer in self._open.values()
-            if keeper == RETAINED or answer is not (answer.owner._last_copy or (None,))[0]
+            answer for answer in self._open.values() if not _is_unsent(answer, keeper)
         )
 
     def resume(self, keeper: int) -> bool:
@@ -230,7 +249,8 @@ class PythonTickets:
         if keeper == STREAM:
             answer.is_in_stream = False
         is_first = keeper != SESSIONS and not answer.is_in_stream
-        if answer.is_held and has_codes and is_first and (for_good or cause.startswith(_INVALID)):
+        is_certain = for_good or cause.startswith(_INVALID) or is_over_quota(cause)
+        if answer.is_held and has_codes and is_first and is_certain:
             # No keeper has the number. The input has paused, so it is still the last one.
             answer.is_held = False
             owner._number -= 1
@@ -245,7 +265,8 @@ class PythonTickets:
         self._open.pop(answer.number, None)
         self._forget(answer, RETAINED)
         self._forget(answer, SESSIONS)
-        answer.keepers, answer.reason, answer.failure = 0, Reason.UNSPECIFIED_ERROR, cause
+        answer.keepers, answer.failure = 0, cause
+        answer.reason = Reason.QUOTA_EXCEEDED if is_over_quota(cause) else Reason.UNSPECIFIED_ERROR
 
     def expire(self) -> bool:
         """Fail old messages; return whether there may be more of them."""
@@ -280,6 +301,9 @@ class MqttPublisher(MqttOutput):
         #: how many an earlier connection left
         self._received: dict[int, bool] = {}
         self._restored = 0
+        #: Whether an unknown PUBREL repeats one whose PUBCOMP was lost with an earlier connection.
+        #: A refusal ends that: Paho answers it with PUBREL, and reports only the code of PUBCOMP.
+        self._is_resumed = False
         self._number = 0
         self._released: list[int] = []
         self.reservations: dict[int, int] = {}
@@ -287,6 +311,8 @@ class MqttPublisher(MqttOutput):
         self._refused: _Answer | None = None
         #: the copy that the session store gets last
         self._last_copy: tuple[_Answer, bytes, bytes, bytes] | None = None
+        #: the copy to be retained, while it waits for a stream with a limit
+        self._retained_copy: tuple[_Answer, bytes, bytes, bytes] | None = None
         #: by keeper, the number of the last answer whose message it has stored
         self._stored: dict[int, int] = {}
 
@@ -294,7 +320,7 @@ class MqttPublisher(MqttOutput):
         """Continue a session."""
         self._received = dict.fromkeys(received, False)
         self._restored = len(self._received)
-        self._number = number
+        self._number, self._is_resumed = number, True
 
     def complete(self, packet_id: int) -> None:
         """Write PUBCOMP or the refusal, and forget the id."""
@@ -380,7 +406,10 @@ class MqttPublisher(MqttOutput):
                 answer.reason = Reason.NO_MATCHING_SUBSCRIBERS
         if keepers & RETAINED and not answer.failure:
             own = retained_headers(headers, subject, not payload)
-            tickets.copy(answer, RETAINED, subject, own, payload)
+            if answer.keepers & STREAM and tickets.limited is not None and tickets.limited(subject):
+                self._retained_copy = (answer, subject, own, payload)
+            else:
+                tickets.copy(answer, RETAINED, subject, own, payload)
         if keepers & SESSIONS and not answer.failure:
             if session:
                 held = b" %d %d" % (answer.packet_id, self._number) if is_held else b""
@@ -408,6 +437,11 @@ class MqttPublisher(MqttOutput):
     def _advance(self) -> None:
         """Write the answers that are due, and pause or resume the input."""
         ring = self._ring
+        if self._retained_copy is not None and not self._retained_copy[0].keepers & STREAM:
+            (answer, *fields), self._retained_copy = self._retained_copy, None
+            # After the end of the connection, the copy could replace the client's will.
+            if answer.keepers and not self.link.closed:
+                self._tickets.copy(answer, RETAINED, *fields)
         if self._last_copy is not None and not self._last_copy[0].keepers & ~SESSIONS:
             (answer, *fields), self._last_copy = self._last_copy, None
             if answer.keepers and not self.link.closed:
@@ -416,7 +450,7 @@ class MqttPublisher(MqttOutput):
             self._answer(ring.popleft())
         most = self.settings.receive_maximum
         is_full = len(ring) > most // 2 if self._is_congested else len(ring) > most
-        congested = is_full or self._last_copy is not None
+        congested = is_full or self._last_copy is not None or self._retained_copy is not None
         if congested != self._is_congested and not self.link.closed:
             self._is_congested = congested
             self.handler.congested(congested)
@@ -440,7 +474,8 @@ class MqttPublisher(MqttOutput):
             return
         if answer.kind == PUBCOMP:
             if not (answer.is_held and self._received.get(packet_id)):
-                self._acknowledge(PUBCOMP, packet_id, Reason.PACKET_IDENTIFIER_NOT_FOUND)
+                reason = Reason.SUCCESS if self._is_resumed else Reason.PACKET_IDENTIFIER_NOT_FOUND
+                self._acknowledge(PUBCOMP, packet_id, reason)
             elif self.settings.session:
                 self._released.append(packet_id)
             else:
@@ -460,6 +495,8 @@ class MqttPublisher(MqttOutput):
             reason = Reason.UNSPECIFIED_ERROR
         elif answer.refusal is not None:
             self._fault(answer.refusal)
+        if answer.kind == PUBREC and reason:
+            self._is_resumed = False
         if not self._has_failed:
             self._acknowledge(answer.kind, packet_id, reason)
 

@@ -6,7 +6,15 @@ import enum
 
 from pubsub.errors import ClientFault, ClosedState
 
-__all__ = ["MqttFault", "NotCommitted", "NotKept", "Reason", "malformed", "protocol_error"]
+__all__ = [
+    "MqttFault",
+    "NotCommitted",
+    "NotKept",
+    "OverQuota",
+    "Reason",
+    "malformed",
+    "protocol_error",
+]
 
 
 class Reason(enum.IntEnum):
@@ -60,7 +68,7 @@ class Reason(enum.IntEnum):
 class MqttFault(ClientFault):
     """Ends the connection of an MQTT client; MQTT 5 tells it the ``reason``."""
 
-    closed_state = ClosedState.PROTOCOL_VIOLATION
+    closed_state: ClosedState | None = ClosedState.PROTOCOL_VIOLATION
 
     def __init__(self, reason: Reason, detail: str = "") -> None:
         super().__init__(detail or reason.name.lower().replace("_", " "))
@@ -73,6 +81,18 @@ class NotCommitted(ClientFault):
 
 class NotKept(ClientFault):
     """A message is acknowledged, although a stream refuses it for good."""
+
+
+class OverQuota(MqttFault):
+    """A quota has rejected a message. The stream logs that, at a limited rate.
+
+    :param closes: the client can get no reason code for the message.
+    """
+
+    def __init__(self, detail: str, closes: bool) -> None:
+        super().__init__(Reason.QUOTA_EXCEEDED, detail)
+        if not closes:
+            self.closed_state = None
 
 
 def malformed(detail: str) -> MqttFault:
