@@ -58,12 +58,23 @@ def report(request: ApiRequest, denied: NotGranted) -> ApiError:
     account.denied += 1
     if account.faults.admits((account.name, NotGranted)):
         _log.warn(
-            "Request of user {user!r} in account {account}: {reason}",
-            user=request.describe_requester().get("user", ""),
+            "Request of {user} in account {account}: {reason}",
+            user=_describe_user(request),
             account=account.name,
             reason=str(denied),
         )
     return ApiError(_DENIED, denied)
+
+
+def _describe_user(request: ApiRequest) -> str:
+    """Only the user's own server knows its name. The login of a leaf node is not that name."""
+    client = request.describe_requester()
+    if client.get("kind") == "Client" and client.get("user"):
+        return f"user {client['user']!r}"
+    try:
+        return f"the user with the owner id {read_label(request.headers).owner[:64]!r}"
+    except NotGranted:
+        return "an unknown user"
 
 
 def find_relay(subject: bytes) -> tuple[Row, Sequence[str]] | None:
