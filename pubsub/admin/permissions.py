@@ -12,7 +12,7 @@ from pubsub.auth.users import UserList
 from pubsub.config.build import configure
 from pubsub.errors import AuthenticationFailed, UsageError
 from pubsub.grants.logins import permissions_fault
-from pubsub.grants.rights import RESERVED, bucket_subjects, grants_of
+from pubsub.grants.rights import FOR_MQTT, RESERVED, bucket_subjects, grants_of
 from pubsub.router.restrictions import HIDDEN
 from pubsub.text_files import read_file
 from pubsub.values.identity import Identity, Permissions
@@ -78,7 +78,7 @@ def _rows(permissions: Permissions) -> Iterator[tuple[str, str]]:
     if grants := grants_of(permissions, ()):
         yield "restricted", "only grants give access to JetStream"
         yield from sorted(map(_grant_row, grants.entries))
-        publish = [each for each in publish or () if not os.fsencode(each).startswith(RESERVED)]
+        publish = [each for each in publish or () if _is_in_effect(os.fsencode(each))]
         others = (each for each in subscribe or () if not os.fsencode(each).startswith(HIDDEN))
         subscribe = ("its own inboxes", *others)
     for verb, allow, deny in (
@@ -92,6 +92,11 @@ def _rows(permissions: Permissions) -> Iterator[tuple[str, str]]:
         count = responses.max_messages if responses.max_messages > 0 else "any number"
         within = f", within {responses.expires:g} s" if responses.expires > 0 else ""
         yield "responses", f"{count} for each request{within}"
+
+
+def _is_in_effect(entry: bytes) -> bool:
+    """Whether an entry in the publish allow list of a restricted user allows anything."""
+    return not entry.startswith(RESERVED) or entry.startswith((FOR_MQTT, b"$MQTT.*.", b"$MQTT.>"))
 
 
 def _grant_row(entry: str) -> tuple[str, str]:

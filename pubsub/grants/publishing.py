@@ -9,7 +9,16 @@ from collections.abc import Mapping
 
 from pubsub.grants.batches import with_own_batch_id
 from pubsub.grants.requests import RELAYED, Rule, admit, classify
-from pubsub.grants.rights import CONSUME, READ, WRITE, Grants, NotGranted, bucket_subjects, missing
+from pubsub.grants.rights import (
+    CONSUME,
+    FOR_MQTT,
+    READ,
+    WRITE,
+    Grants,
+    NotGranted,
+    bucket_subjects,
+    missing,
+)
 from pubsub.router.subjects import is_valid
 from pubsub.wire.headers import build_headers, get_header
 from pubsub.wire.message_ids import with_scoped_id
@@ -100,6 +109,9 @@ def needs_label(grants: Grants, subject: bytes) -> bool:
 
     :raises NotGranted: it is not allowed.
     """
+    if subject.startswith(FOR_MQTT):
+        grants.require_for_mqtt(subject)
+        return False
     if not subject.startswith(b"$JS."):
         if grants.may_publish(subject):
             return False
@@ -128,7 +140,7 @@ def own_headers(
 
     :raises NotGranted: the user lacks the rights for a side effect.
     """
-    _check_headers(grants, subject, reply, headers, is_mqtt)
+    _check_headers(grants, subject, reply, headers, is_mqtt or subject.startswith(FOR_MQTT))
     return with_scoped_id(grants.id_scope, with_own_batch_id(grants.inbox, headers))
 
 

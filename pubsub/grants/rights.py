@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "CONSUME",
+    "FOR_MQTT",
     "INBOX",
     "MAX_GRANTS",
     "NO_GRANT",
@@ -46,7 +47,9 @@ _PREFIX = "$GRANT."
 NO_GRANT = "$GRANT.NONE"
 READ, WRITE, CONSUME = b"READ", b"WRITE", b"CONSUME"
 INBOX = b"_INBOX."
-#: No publish permission opens these to a restricted user.
+#: The server publishes a message again on the rest of the subject, as if from an MQTT client.
+FOR_MQTT = b"$MQTT.pub."
+#: No publish permission opens these to a restricted user, except one that names ``FOR_MQTT``.
 RESERVED = (b"$JS.", b"$JSC.", b"$NRG.", b"$MQTT.", b"$GRANT.")
 #: Nor does the server publish on these for it.
 _NO_TARGETS = (*RESERVED, INBOX, b"$SYS.", b"_R_.", b"_GR_.", b"$GR.")
@@ -154,6 +157,10 @@ class Grants:
         return PatternSet((*filter(is_valid_pattern, listed), *keys))
 
     @cached_property
+    def _allowed_for_mqtt(self) -> PatternSet:
+        return PatternSet(each for each in self._allowed if each.startswith(b"$MQTT."))
+
+    @cached_property
     def text(self) -> bytes:
         """The parameters as one line of JSON."""
         return json.dumps([self.owner, *self._lists], separators=(",", ":")).encode()
@@ -232,6 +239,12 @@ class Grants:
         """Raise :class:`NotGranted` unless the server may publish on a subject for the user."""
         if subject.startswith(_NO_TARGETS) or not self.may_publish(subject):
             raise NotGranted(f"missing permission to publish to {subject.decode(errors='replace')}")
+
+    def require_for_mqtt(self, subject: bytes) -> None:
+        """The same for a subject below ``FOR_MQTT``, which needs both permissions."""
+        if self.denies(subject) or not self._allowed_for_mqtt.matches(subject):
+            raise NotGranted(f"missing permission to publish to {subject.decode(errors='replace')}")
+        self.require_target(subject.removeprefix(FOR_MQTT))
 
     def narrow(self, stream: bytes, filters: Sequence[str]) -> tuple[str, ...]:
         """Return the readable part of some filters, of which none means all subjects.

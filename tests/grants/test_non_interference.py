@@ -232,7 +232,7 @@ _SENDERS = """users: [
     { user: bob, password: secret, permissions: $SENDER }
 """
 _SENDER = """SENDER: {
-  publish: ["T.>", "via.>"]
+  publish: ["T.>", "via.>", "$MQTT.pub.T.>"]
   streams { T { read: ">" }, via { read: ">" } }
 }
 """
@@ -331,6 +331,7 @@ _WAYS = {
     **{f"QoS {qos}": _mqtt(qos) for qos in range(3)},
     "QoS 2 of a session": _mqtt(2, clean=False),
     "retained": _mqtt(1, retain=True),
+    "from NATS to MQTT": _nats("$MQTT.pub.T.x", {"Nmqtt-Retain": "1"}),
     **{f"will with QoS {qos}": _will(qos) for qos in range(3)},
     "retained will": _will(1, retain=True),
     "will at a takeover": _will(1, is_taken_over=True),

@@ -57,6 +57,19 @@ def test_deny_list_revokes_a_grant_and_changes_the_inbox():
     assert not found[0].may_publish(b"other")
 
 
+def test_publishing_for_mqtt_needs_both_permissions():
+    allow = ["$GRANT.NONE", "$MQTT.>", "a.*", "_INBOX.>", "$JS.>"]
+    grants = Grants("a", allow, ["a.2", "$MQTT.pub.a.3"])
+    assert not needs_label(grants, b"$MQTT.pub.a.1")
+    rests = b"b", b"a.2", b"a.3", b"a.*", b"_INBOX.x", b"$JS.API.INFO", b"$MQTT.pub.a.1", b""
+    for subject in (b"$MQTT.msgs.a.1", b"$MQTT.rmsgs.a.1", *map(b"$MQTT.pub.".__add__, rests)):
+        with pytest.raises(NotGranted):
+            needs_label(grants, subject)
+    # The server's copies of the message would carry the header, too.
+    with pytest.raises(NotGranted):
+        own_headers(grants, b"$MQTT.pub.a.1", b"", b"NATS/1.0\r\nNats-Batch-Id: 1\r\n\r\n")
+
+
 def test_no_permission_opens_what_no_grant_allows():
     grants = Grants("a", [">", "$GRANT.READ.S.>", "$GRANT.CONSUME.S.C"], ())
     never = [f"$JS.{row}" for row, rule in REQUESTS.items() if rule is Rule.NEVER]
