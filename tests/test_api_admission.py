@@ -1,14 +1,16 @@
 """The rules of admission control, before a simulated server that answers 200 requests a second."""
 
 from collections import Counter, deque
-from itertools import count
+from itertools import count, product
 from random import Random
 
 import pytest
 from twisted.internet.task import Clock
 
+from pubsub import work_queue
 from pubsub.jetstream.api import admission
 from pubsub.jetstream.api.admission import RequestAdmission, RequestTicket
+from pubsub.work_queue import Growth
 from tests.router.test_turns import Turns
 
 TICK, CAPACITY = 0.05, 200
@@ -64,26 +66,49 @@ def is_served(requests, within=float("inf")):
 
 def short_burst_is_served_beside_new_arrivals():
     (server := Server()).send(3 * CAPACITY)
-    server.run(3, server.send)
+    server.run(3, lambda: server.send(15))
+    server.run(6)
+    assert is_served(server.sent)
+
+
+def long_burst_drains_while_other_requests_arrive():
+    server, choice = Server(), Random(0).choice
+    for number in range(10 * CAPACITY):
+        server.send(stream=f"S{number}")
+    server.run(15, lambda: server.send(client=choice(["c", "monitor"])))
     server.run(1)
     assert is_served(server.sent)
 
 
-def long_burst_drains_while_other_clients_arrive():
-    server = Server()
-    for number in range(10 * CAPACITY):
-        server.send(stream=f"S{number}")
-    server.run(15, lambda: server.send(client="monitor"))
-    assert is_served(server.sent)
-
-
 def clients_that_wait_for_answers_are_not_refused():
-    for connections in 1, 600:
+    for connections, seconds in product((1, 2000), (3, 10)):
         server = Server()
-        for number in range(3 * CAPACITY):
+        for number in range(seconds * CAPACITY):
             server.send(client=number % connections)
-        server.run(10, answered=lambda request, it=server: it.send(client=request.client))
+        server.run(15, answered=lambda request, it=server: it.send(client=request.client))
         assert not server.admission.refused
+
+
+def jobs_that_begin_one_after_the_other_are_not_refused():
+    server = Server()
+    for client in "aabc":
+        server.send(1000, client)
+        server.run(5, answered=lambda request: server.send(client=request.client))
+    assert not server.admission.refused
+
+
+def a_trickle_of_new_clients_is_no_overload():
+    (server := Server()).send(2000)
+    for client in range(20):
+        server.send(client=client)
+        server.run(0.5, answered=lambda request: server.send(client=request.client))
+    assert not server.admission.refused
+
+
+def a_full_queue_does_not_hide_an_overload():
+    server = Server((2000, 2000))
+    server.run(8, lambda: server.send(200))
+    assert is_served([each for each in server.sent if (each.answered or 0) > 6], within=2)
 
 
 def overload_has_short_waits_and_ends_at_once():
@@ -193,14 +218,52 @@ def requests_wait_in_the_queue_and_not_at_a_slow_leader():
     assert all(each.answered - each.began < 2.5 for each in requests[100:])
 
 
+def run_at_a_distance(server, round_trip, seconds, each_tick=list):
+    """Answer any number of requests after a round trip; return the most that were in flight."""
+    most = 0
+    for _ in range(round(seconds / TICK)):
+        each_tick()
+        server.clock.advance(TICK)
+        most, now = max(most, len(server.work)), server.clock.seconds()
+        while server.work and server.work[0].began + round_trip < now + TICK / 2:
+            (request := server.work.popleft()).answered = now
+            server.admission.end(request)
+        server.clock.advance(0)
+    return most
+
+
 def a_distant_stream_keeps_its_share():
-    (server := Server()).send(300)
-    for _ in range(5):
-        server.clock.advance(2)
+    (server := Server()).send(240)
+    run_at_a_distance(server, 2, 8.5)
+    assert is_served(server.sent)
+
+
+def distance_does_not_limit_a_burst():
+    for round_trip in 0.05, 0.15, 0.6:
+        (server := Server()).send(2000)
+        run_at_a_distance(server, round_trip, 5)
+        assert is_served(server.sent)
+
+
+def distance_does_not_limit_a_steady_rate():
+    server = Server()
+    run_at_a_distance(server, 0.15, 6, lambda: server.send(100))
+    assert is_served([each for each in server.sent if 3 < each.arrived < 5], within=0.25)
+
+
+def requests_on_the_wire_are_bounded():
+    (server := Server()).send(10_000)
+    assert run_at_a_distance(server, 0.4, 6) == 2048 + 48
+
+
+def a_near_stream_has_nothing_on_the_wire():
+    (server := Server()).send(1000)
+    while server.work:
+        assert len(server.work) <= 48
+        server.clock.advance(0.009)
         while server.work:
             server.admission.end(server.work.popleft())
         server.clock.advance(0)
-        assert len(server.work) == 48
 
 
 def a_surge_does_not_wait_in_the_sockets():
@@ -241,11 +304,26 @@ def nothing(*arguments):
     return None
 
 
+def always(*arguments):
+    return True
+
+
+def ignoring_refusals(self, unanswered, now, real=Growth.note):
+    real(self, unanswered - self.refused, now)
+
+
 #: Each rule, and a mistake that breaks it.
 RULES = {
     short_burst_is_served_beside_new_arrivals: ("BURST", 0.5),
-    long_burst_drains_while_other_clients_arrive: ("RequestAdmission.submit", merging("client")),
-    clients_that_wait_for_answers_are_not_refused: ("_GROWTH", 0),
+    long_burst_drains_while_other_requests_arrive: ("Growth.is_lasting", always),
+    clients_that_wait_for_answers_are_not_refused: ("Growth.is_lasting", always),
+    jobs_that_begin_one_after_the_other_are_not_refused: ("_REST", 99),
+    a_trickle_of_new_clients_is_no_overload: ("_STEP", 1),
+    a_full_queue_does_not_hide_an_overload: ("Growth.note", ignoring_refusals),
+    distance_does_not_limit_a_burst: ("_MAX_ON_WIRE", 0),
+    distance_does_not_limit_a_steady_rate: ("_MAX_ON_WIRE", 0),
+    requests_on_the_wire_are_bounded: ("_MAX_ON_WIRE", 10**6),
+    a_near_stream_has_nothing_on_the_wire: ("_NEAR", 0),
     overload_has_short_waits_and_ends_at_once: ("RequestAdmission._detect_overload", nothing),
     slight_overload_is_refused_before_requests_get_old: ("_GROWTH", 99),
     clients_take_turns_and_keep_their_order: ("RequestAdmission.submit", merging("client")),
@@ -266,7 +344,9 @@ RULES = {
 def test_rule_holds_and_fails_with_a_mistake(rule, monkeypatch):
     rule()
     name, mistake = RULES[rule]
-    monkeypatch.setattr(f"{admission.__name__}.{name}", mistake)
+    for module in admission, work_queue:
+        if hasattr(module, name.partition(".")[0]):
+            monkeypatch.setattr(f"{module.__name__}.{name}", mistake)
     with pytest.raises(AssertionError):
         rule()
 

@@ -11,9 +11,9 @@ from pubsub.work_queue import WorkQueue
 class Case:
     """A queue with one place."""
 
-    def __init__(self):
+    def __init__(self, *max_wait):
         self.clock = Clock()
-        self.queue = WorkQueue(Slices(self.clock), 1)
+        self.queue = WorkQueue(Slices(self.clock), 1, *max_wait)
         self.begun, self.refused = [], []
 
     def add(self, *names, seconds=1.0, size=0):
@@ -25,8 +25,18 @@ class Case:
             self.queue.add(answer(name), size, lambda name=name: self.refused.append(name))
 
 
-def test_requests_run_in_order_unless_they_have_waited_for_four_seconds():
+def test_a_burst_drains_in_order_however_long_it_takes():
     case = Case()
+    case.add(*range(20))
+    for number in range(20, 40):
+        case.clock.advance(1)
+        case.add(number)
+    case.clock.pump([1] * 20)
+    assert (case.begun, case.refused) == ([*range(40)], [])
+
+
+def test_a_request_is_refused_once_its_sender_has_repeated_it():
+    case = Case(4)
     for _ in range(2):
         case.add(*"abcdefg")
         case.clock.pump([1] * 5)
@@ -44,10 +54,10 @@ def test_under_lasting_overload_waits_are_short():
 
 def test_queue_shrinks_while_the_running_request_hangs():
     case = Case()
-    case.add(*"abc", seconds=100)
-    case.clock.advance(5)
-    case.add("d")
-    assert case.refused == ["b", "c"]
+    for number in range(100):
+        case.add(number, seconds=100)
+        case.clock.advance(0.1)
+    assert case.refused[:80] == [*range(1, 81)]
 
 
 def test_memory_of_waiting_requests_is_bounded():

@@ -103,7 +103,7 @@ def test_a_flood_at_a_follower_delays_no_other_client_and_loses_nothing(api, mod
     [
         (b'{"seq":1}', 5e6, "answered"),
         (b'{"seq":1,"batch":1}', 5e6, "answered"),
-        (b'{"seq":1}', 5e5, "refused"),
+        (b'{"seq":1}', 5e5, "answered late"),
         (b'{"seq":1}', 5e6, "control"),
     ],
 )
@@ -121,7 +121,6 @@ def test_long_answers_wait_for_their_route(body, rate, outcome, monkeypatch):
         local = it.client(leader).begin("$JS.API.DIRECT.GET.S", body)
         it.advance(0.1)
         assert local[0].payload
-        it.advance(12 if outcome == "refused" else 3)
+        it.advance(21 if outcome == "answered late" else 3)
         assert all(sent) == (outcome != "control")
-        refusals = {got[0].headers[0] for got in sent if got and not got[0].payload}
-        assert refusals == ({"NATS/1.0 429 Too Many Requests"} if outcome == "refused" else set())
+        assert all(got[0].payload for got in sent if got)

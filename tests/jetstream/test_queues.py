@@ -49,14 +49,19 @@ class Hanging(World):
 
 
 @pytest.mark.parametrize("body", [b'{"seq":1,"batch":1}', b'{"multi_last":["a"]}'])
-def test_few_batches_are_loaded_at_a_time_and_late_ones_are_refused(monkeypatch, logged, body):
+def test_few_batches_are_loaded_at_a_time_and_only_a_growing_queue_refuses(monkeypatch, logged, body):
     monkeypatch.setattr(direct, "_MAX_RUNNING", 2)
     world = Hanging()
     sent = [world.send(f"$JS.API.{GET}", body) for _ in range(5)]
     world.advance(5)
+    assert (sent, logged("direct gets")) == ([[]] * 5, 0)
+    for _ in range(5):
+        more = [world.send(f"$JS.API.{GET}", body) for _ in range(10)]
+        world.advance(1)
     world.recover()
     assert [got[0].payload for got in sent[:2]] == [b"value"] * 2
     assert [answer.headers for (answer,) in sent[2:]] == [REFUSED] * 3
+    assert all(more)
     assert logged("direct gets") == 1
     assert world.send(f"$JS.API.{GET}", body)[0].payload == b"value"
     # a handover waits for this

@@ -231,13 +231,14 @@ def test_flood_of_requests_is_refused_and_delays_no_other_account(flooded: str) 
 
     case = Case(CONNZ=FakePage(slow))
     answers = Listener.on(case.server, "flood")
-    for number in range(20):
-        subject = f"$SYS.REQ.ACCOUNT.{flooded.format(number)}.CONNZ"
-        case.requester.client.publish(subject.encode(), b"", b"flood")
-    assert case.data("$SYS.REQ.ACCOUNT.$G.CONNZ") == "page"
-    assert case.data("$SYS.REQ.ACCOUNT.A.INFO")
     with capturedLogs() as events:
-        case.server.clock.advance(5)
+        for _ in range(5):
+            for number in range(20):
+                subject = f"$SYS.REQ.ACCOUNT.{flooded.format(number)}.CONNZ"
+                case.requester.client.publish(subject.encode(), b"", b"flood")
+            assert case.data("$SYS.REQ.ACCOUNT.$G.CONNZ") == "page"
+            assert case.data("$SYS.REQ.ACCOUNT.A.INFO")
+            case.server.clock.advance(1)
     codes = [answer.get("error", {}).get("code", 200) for _, answer in answers.take()]
-    assert sorted(codes) == [200] * 8 + [429] * 12
+    assert sorted(codes) == [200] * 8 + [429] * 92
     assert ["refuses requests on $SYS.REQ.ACCOUNT." in each["text"] for each in events] == [True]

@@ -9,10 +9,13 @@ turns, and so do the clients of an account. A client's requests for one stream s
   account has left. So a slow stream takes at most half of them, and never blocks another.
 * **Windows.** A request in flight cannot be refused any more, so it must not wait for long. A
   stream's share shrinks while its requests take much longer than its fastest one did.
-* **Overload.** Only a new arrival causes refusals, so a burst drains however long it takes. A
-  client is overloaded if its queue has stood for ``BURST`` seconds, and still grows or has a
-  request of that age. An account is overloaded if a client has had no turn for so long. Requests
-  then wait for at most ``SHORT_WAIT``: the oldest are refused, whose clients would give up first.
+* **Distance.** A request on the wire is no work for any server, so it takes no place. By Little's
+  law, a stream has as many of those as it answers within a round trip.
+* **Overload.** Requests are refused only while their account's queue keeps growing: see
+  :class:`~pubsub.work_queue.Growth`. A client is then overloaded if its own queue has stood for
+  ``BURST`` seconds, and still grows or has a request of that age. The account is overloaded if a
+  client has had no turn for so long. Requests then wait for at most ``SHORT_WAIT``: the oldest are
+  refused, whose clients would give up first.
 * **Urgent requests** free resources. They have places of their own, and only a full queue refuses
   them. They overtake their client's requests for other consumers, which cannot depend on them.
 * **Reading comes first.** A request in a socket has no age, and cannot be refused. So only a few
@@ -28,7 +31,7 @@ from math import inf
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from pubsub.end_of_turn import EndOfTurnCall
-from pubsub.work_queue import BURST, SHORT_WAIT
+from pubsub.work_queue import BURST, SHORT_WAIT, Growth
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
@@ -41,6 +44,10 @@ _PLACES = 96
 _MAX_IN_FLIGHT, _MAX_URGENT = 256, 64
 #: The seconds that requests may wait in flight, and the smallest window that enforces this.
 _MAX_DELAY, _MIN_WINDOW = 1.0, 8
+#: The requests of one account that may be on the wire: over 10,000 a second at 150 ms.
+_MAX_ON_WIRE = 2048
+#: The seconds of an answer that count as work, and not as distance.
+_NEAR = 0.01
 #: A queue grows if it exceeds its earlier peak by this factor, and by ``_PLACES``. That of a client
 #: with a fixed window of requests never does.
 _GROWTH = 1.1
@@ -116,18 +123,29 @@ class _ClientQueue(Generic[_T]):
 
 
 class _Window:
-    """Limits the requests in flight for a stream, as long as others wait for it."""
+    """Limits the requests in flight for a stream, as long as others wait for it or are on the wire.
+
+    :ivar on_wire: those that have no place.
+    """
 
     def __init__(self) -> None:
-        self.size = _PLACES
+        self.size, self.on_wire = _PLACES, 0
         #: The time that distance or a slow disk explains. Fewer requests would not shorten it.
         self._fastest = inf
+        #: The times of the recent ends. One more request may be on the wire for each.
+        self.ends: deque[float] = deque(maxlen=_MAX_ON_WIRE)
 
-    def adapt(self, seconds: float, in_flight: int) -> None:
-        """Take account of a request that has ended after this time, and has left these others."""
+    def adapt(self, now: float, seconds: float, placed: int) -> None:
+        """Take account of a request that has ended after this time, and of those with a place."""
+        in_flight = placed + self.on_wire
         self._fastest = min(self._fastest, seconds)
         is_late = seconds - self._fastest > _MAX_DELAY
         self.size = max(_MIN_WINDOW, min(self.size - 1, in_flight) if is_late else self.size + 1)
+        # With the ends of only one round trip, the rate would take seconds to rise.
+        oldest = now - min(2 * (self._fastest - _NEAR), _MAX_DELAY)
+        self.ends.append(now)
+        while self.ends and self.ends[0] <= oldest:
+            self.ends.popleft()
 
 
 class _AccountQueue(Generic[_T]):
@@ -135,7 +153,9 @@ class _AccountQueue(Generic[_T]):
 
     def __init__(self) -> None:
         self.in_flight: dict[_T, None] = {}
+        #: Those that need no place.
         self.urgent: dict[_T, None] = {}
+        self.on_wire: dict[_T, None] = {}
         #: The number in ``in_flight`` for each stream that has any.
         self.streams: dict[str, int] = {}
         #: The clients that wait, in the order of ``last_turn``.
@@ -144,13 +164,31 @@ class _AccountQueue(Generic[_T]):
         self.ready: OrderedDict[_ClientQueue[_T], None] = OrderedDict()
         self.blocked: dict[str, OrderedDict[_ClientQueue[_T], None]] = {}
         self.freed: OrderedDict[str, None] = OrderedDict()
-        #: Those of the blocked streams.
+        #: Those of the streams that are blocked, or have requests on the wire.
         self.windows: defaultdict[str, _Window] = defaultdict(_Window)
         #: The number of waiting requests, indexed by ``is_reading``, and their bytes.
         self.counts, self.size = [0, 0], 0
         #: The client with the longest queue, as far as the arrivals have shown.
         self.busiest: _ClientQueue[_T] | None = None
         self.is_overloaded = False
+        self.growth = Growth()
+
+    @property
+    def unanswered(self) -> int:
+        """The number of requests that wait or are in flight."""
+        return sum(self.counts) + len(self.in_flight) + len(self.urgent) + len(self.on_wire)
+
+    def has_wire(self, stream: str) -> bool:
+        """Whether a further request for a stream may be on the wire."""
+        window = self.windows.get(stream)
+        if window is None or len(self.on_wire) >= _MAX_ON_WIRE:
+            return False
+        return window.on_wire < len(window.ends)
+
+    def drop_window(self, stream: str) -> None:
+        """Forget the window of a stream unless it is in use."""
+        if stream in self.windows and not (stream in self.blocked or self.windows[stream].on_wire):
+            del self.windows[stream]
 
 
 class RequestAdmission(Generic[_T]):
@@ -217,15 +255,17 @@ class RequestAdmission(Generic[_T]):
             del account.in_flight[ticket]
             if others := account.streams.pop(ticket.stream) - 1:
                 account.streams[ticket.stream] = others
-            if ticket.stream in account.blocked:
-                account.freed[ticket.stream] = None
-                account.windows[ticket.stream].adapt(self._clock.seconds() - ticket.started, others)
+            self._free_stream(account, ticket)
+        elif ticket in account.on_wire:
+            del account.on_wire[ticket]
+            account.windows[ticket.stream].on_wire -= 1
+            self._free_stream(account, ticket)
         else:
             account.urgent.pop(ticket, None)
         if account.clients:
             self._due[account] = None
             self._turn.plan()
-        elif not (account.in_flight or account.urgent):
+        elif not (account.in_flight or account.urgent or account.on_wire):
             del self._accounts[ticket.account]
 
     def withdraw(self, name: str) -> list[_T]:
@@ -238,11 +278,22 @@ class RequestAdmission(Generic[_T]):
 
     # places
 
+    def _free_stream(self, account: _AccountQueue[_T], ended: _T) -> None:
+        stream = ended.stream
+        if stream in account.blocked:
+            account.freed[stream] = None
+        elif stream not in account.windows:
+            return
+        now = self._clock.seconds()
+        account.windows[stream].adapt(now, now - ended.started, account.streams.get(stream, 0))
+        account.drop_window(stream)
+
     def _has_share(self, account: _AccountQueue[_T], stream: str) -> bool:
-        if not (used := account.streams.get(stream)):
-            return True
-        if stream in account.windows and used >= account.windows[stream].size:
+        used, window = account.streams.get(stream, 0), account.windows.get(stream)
+        if window is not None and used + window.on_wire >= window.size:
             return False
+        if not used or account.has_wire(stream):
+            return True
         taken = len(account.in_flight) - len(account.streams)
         return used + 1 < _PLACES // (len(self._queued) or 1) - taken
 
@@ -255,6 +306,9 @@ class RequestAdmission(Generic[_T]):
     def _begin(self, account: _AccountQueue[_T], ticket: _T, now: float) -> None:
         if ticket.is_urgent and self._may_hurry(account, ticket):
             account.urgent[ticket] = None
+        elif account.has_wire(ticket.stream):
+            account.on_wire[ticket] = None
+            account.windows[ticket.stream].on_wire += 1
         else:
             account.in_flight[ticket] = None
             account.streams[ticket.stream] = account.streams.get(ticket.stream, 0) + 1
@@ -267,7 +321,7 @@ class RequestAdmission(Generic[_T]):
         now = self._clock.seconds()
         self._timer = self._clock.callLater(_LEASE_INTERVAL, self._expire)
         for account in self._queued:
-            for ticket in [*account.in_flight, *account.urgent]:
+            for ticket in [*account.in_flight, *account.urgent, *account.on_wire]:
                 if ticket.started + _LEASE <= now:
                     self.end(ticket)
 
@@ -317,7 +371,7 @@ class RequestAdmission(Generic[_T]):
         if not account.clients:
             del self._queued[account]
             self._due.pop(account, None)
-            account.is_overloaded = False
+            account.is_overloaded, account.growth = False, Growth()
         if not self._queued and self._timer is not None:
             self._turn.cancel()
             self._timer.cancel()
@@ -334,7 +388,7 @@ class RequestAdmission(Generic[_T]):
             if not account.blocked[stream]:
                 del account.blocked[stream]
                 account.freed.pop(stream, None)
-                account.windows.pop(stream, None)
+                account.drop_window(stream)
 
     # turns
 
@@ -389,9 +443,13 @@ class RequestAdmission(Generic[_T]):
     def _detect_overload(
         self, account: _AccountQueue[_T], client: _ClientQueue[_T], now: float
     ) -> None:
-        if now - client.since < BURST:
+        account.growth.note(account.unanswered, now)
+        if is_new := now - client.since < BURST:
             client.peak = max(client.peak, len(client.tickets))
-        elif (
+        if not account.growth.is_lasting(now):
+            account.is_overloaded = client.is_overloaded = False
+            return
+        if not is_new and (
             client.is_overloaded
             or len(client.tickets) > client.peak * _GROWTH + _PLACES
             or now - next(iter(client.tickets)).arrived >= BURST
@@ -432,6 +490,7 @@ class RequestAdmission(Generic[_T]):
 
     def _refuse(self, account: _AccountQueue[_T], client: _ClientQueue[_T], ticket: _T) -> None:
         example = next(iter((account.busiest or client).tickets), ticket)
+        account.growth.refused += 1
         self._dequeue(account, client, ticket)
         # This forgets the account if it has no other request.
         if not account.clients:

@@ -48,7 +48,7 @@ from pubsub.steps import Hurried
 from pubsub.store_interfaces import StoredMessage, StoreFailed, SubjectState
 from pubsub.wire.headers import get_header
 from pubsub.wire.long_json import read_payload
-from pubsub.work_queue import BURST, WorkQueue
+from pubsub.work_queue import WorkQueue
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.commits import Commits
@@ -396,7 +396,7 @@ class DirectGet:
             else:
                 request = yield from read_get(subject.decode(errors="replace"), body)
             is_batch = bool(request.batch or request.multi_last)
-            yield from self._wait_for_room(reply, is_full)
+            yield from self._wait_for_room(is_full)
             if self._is_abandoned(reply):
                 return
             for answer in () if stream.closed else self._find(request):
@@ -411,7 +411,7 @@ class DirectGet:
                     stream.answer(partial(send, answers), lost)
                 answers = []
                 yield waiting
-                has_waited = yield from self._wait_for_room(reply, is_full)
+                has_waited = yield from self._wait_for_room(is_full)
                 if (has_waited or isinstance(waiting, Hurried)) and not stream.closed:
                     yield from self._wait_for_removals(request.last_by_subj.encode())
                 if has_failed or stream.closed:
@@ -426,19 +426,13 @@ class DirectGet:
             if is_batch or (isinstance(last, tuple) and len(last[0]) > _LARGE):
                 yield from self._wait_until_sent()
 
-    def _wait_for_room(self, reply: bytes, is_full: IsFull) -> Steps[bool]:
-        """Wait while the link for the answers is full; return whether it was.
-
-        :raises GetRefused: it stays full for longer than a client waits.
-        """
+    def _wait_for_room(self, is_full: IsFull) -> Steps[bool]:
+        """Wait while the link for the answers is full; return whether it was. A link that does not
+        drain is closed, and then counts as empty."""
         if not is_full():
             return False
         stream, clock = self._stream, self._stream.account.clock
-        end = clock.seconds() + BURST
         while is_full() and not stream.closed:
-            if clock.seconds() >= end:
-                stream.overload.add("direct_gets", "it refuses direct gets", sender=reply)
-                raise GetRefused(429, "Too Many Requests")
             yield deferLater(clock, _POLL_INTERVAL)
         return True
 
