@@ -47,6 +47,7 @@ _MAX_BATCH_BYTES = 32 * 1024
 _BATCH = b".BATCH"
 _UNREADABLE = "Another server has passed on a request that is unreadable"
 _UNFINISHED = "another server has not finished it in time, and its outcome is unknown"
+_SLOW = "another server still has it, and may answer after the client's timeout"
 
 
 class _Batch:
@@ -157,9 +158,12 @@ class Forwarding:
 
     def _expire(self) -> None:
         for number in [number for number, each in self._away.items() if self._is_given_up(each)]:
-            routed = self._forget(number)
-            self.end(routed)
-            self._router.log_drop(routed.account, routed.message.subject, _UNFINISHED)
+            routed, server, sent = self._away[number]
+            self.end(self._forget(number))
+            if self._has_lost_contact(server, sent):
+                self._router.log_drop(routed.account, routed.message.subject, _UNFINISHED)
+            else:
+                self._router.log_drop(routed.account, routed.message.subject, _SLOW, "is slow")
         self._timer = self._clock.callLater(_POLL_INTERVAL, self._expire) if self._away else None
 
     def _returned(

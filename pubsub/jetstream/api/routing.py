@@ -280,13 +280,16 @@ class RequestRouter:
         self.log_drop(routed.account, routed.message.subject, reason)
         return True
 
-    def log_drop(self, account: str, subject: bytes, reason: str) -> None:
-        """Log a request that gets no answer."""
+    def log_drop(
+        self, account: str, subject: bytes, reason: str, fate: str = "gets no response"
+    ) -> None:
+        """Log a request for which this server has stopped waiting."""
         if not self.is_closed and self._drops.admits(account):
             self._log.warn(
-                "JetStream request {subject!r} of account {account} gets no response: {reason}",
+                "JetStream request {subject!r} of account {account} {fate}: {reason}",
                 subject=original_subject(subject)[:300].decode(errors="replace"),
                 account=account,
+                fate=fate,
                 reason=reason,
             )
 

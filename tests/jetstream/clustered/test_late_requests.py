@@ -1,5 +1,7 @@
 """A change that arrives after its retry has no effect. Each fence has its negative control."""
 
+from functools import partial
+
 import pytest
 
 from pubsub.jetstream.api.forwarding import Forwarding
@@ -170,6 +172,17 @@ def test_entry_server_logs_a_request_that_a_frozen_leader_keeps(cluster):
     assert "STREAM.PURGE.S" in line
     assert "has not finished it in time" in line
     leader.pause(False)
+
+
+def test_a_slow_request_that_is_answered_is_not_logged_as_lost(cluster):
+    leader, client, _ = prepare(cluster)
+    dispatcher = clustered(leader).router.dispatchers["A"]
+    dispatcher.answer = partial(leader.process.callLater, 5, dispatcher.answer)
+    answers = ask(client, "STREAM.INFO.S", None)
+    cluster.advance(8)
+    assert code(answers) == 0
+    (line,) = [line for line in cluster.log if "STREAM.INFO.S" in line]
+    assert "is slow" in line
 
 
 @pytest.mark.parametrize("expires", [True, False])
