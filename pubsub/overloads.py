@@ -1,4 +1,5 @@
-"""Reports what full queues refuse or drop: in the log, in a metric, and in ``/healthz``."""
+"""Reports what full queues refuse or drop, and whom they slow down: in the log, in a metric, and
+in ``/healthz``."""
 
 from __future__ import annotations
 
@@ -14,6 +15,7 @@ __all__ = [
     "LOG_INTERVAL",
     "QUEUE_NAMES",
     "WARNING_DURATION",
+    "Bottleneck",
     "OverloadEvent",
     "OverloadLog",
     "Overloads",
@@ -42,6 +44,10 @@ QUEUE_NAMES: tuple[QueueName, ...] = get_args(QueueName)
 LOG_INTERVAL, WARNING_DURATION = 10.0, 30.0
 #: The warnings that are kept. More would not help the reader of ``/healthz``.
 _MAX_WARNINGS = 100
+#: The queues that the log names in one interval as the cause of pauses.
+_MAX_LOGGED_CAUSES = 10
+#: Characters of a queue's name in a warning, since a client chooses its own.
+_MAX_NAME_LENGTH = 300
 #: A refusal has to be cheap, so only a sample is traced to its clients: the first few in each log
 #: interval, and then one in ``_STRIDE``. That is a prime, since clients often take turns.
 _FIRST_SAMPLES, _STRIDE, _MAX_SAMPLES = 16, 61, 128
@@ -51,6 +57,21 @@ class OverloadEvent(NamedTuple):
     """What has happened, and to which account and stream, if any."""
 
     text: str
+    account: str = ""
+    stream: str = ""
+    #: Whether clients were only slowed down.
+    is_pause: bool = False
+
+
+class Bottleneck(NamedTuple):
+    """A queue that can slow down publishers; see :mod:`pubsub.connection.backpressure`."""
+
+    #: Returns its size as a share of its limit.
+    fill: Callable[[], float]
+    #: Returns its name for a warning.
+    describe: Callable[[], str]
+    #: Whether it slows only the publishers of this server and its other workers.
+    is_local: bool = False
     account: str = ""
     stream: str = ""
 
@@ -64,11 +85,13 @@ class _Refusals:
 
 
 class Overloads:
-    """The refusals of one server, except those of admission control.
+    """The refusals of one server, except those of admission control, and what slows its clients.
 
     :ivar counts: the refusals since the start, by queue.
     :ivar identify: describes a sender in an account; see :mod:`pubsub.client.senders`.
     """
+
+    _log = Logger()
 
     def __init__(self, seconds: Callable[[], float]) -> None:
         self.counts: Counter[str] = Counter()
@@ -76,6 +99,9 @@ class Overloads:
         self._seconds = seconds
         #: In the order in which they last happened.
         self._events: dict[OverloadEvent, _Refusals] = {}
+        #: The causes of pauses that were logged in this interval, and its end.
+        self._logged: set[OverloadEvent] = set()
+        self._interval_ends = -inf
 
     def add(
         self, queue: QueueName, event: OverloadEvent, count: int = 1, sender: object = None
@@ -83,6 +109,17 @@ class Overloads:
         """Count refusals, and show them."""
         self.counts[queue] += count
         self.show(event, sender)
+
+    def slowed(self, queue: Bottleneck, sender: object) -> None:
+        """Show and log that a queue slows down a client, or those of another server."""
+        text = f"Publishers are slowed down by {queue.describe()[:_MAX_NAME_LENGTH]}"
+        self.show(event := OverloadEvent(text, queue.account, queue.stream, True), sender)
+        if (now := self._seconds()) >= self._interval_ends:
+            self._logged.clear()
+            self._interval_ends = now + LOG_INTERVAL
+        if event not in self._logged and len(self._logged) < _MAX_LOGGED_CAUSES:
+            self._logged.add(event)
+            self._log.warn("{text}{cause}", text=event.text, cause=self.cause(event))
 
     def show(self, event: OverloadEvent, sender: object) -> None:
         """Show a refusal in ``/healthz``."""
@@ -105,7 +142,8 @@ class Overloads:
     def cause(self, event: OverloadEvent) -> str:
         """The end of a warning that is shown: the client with the most refusals, if it is known."""
         client = self._busiest(event)
-        return client and f"; the busiest refused client is {client}"
+        role = "publisher" if event.is_pause else "refused client"
+        return client and f"; the busiest {role} is {client}"
 
     def recent(self) -> list[OverloadEvent]:
         """The events that ``/healthz`` shows."""

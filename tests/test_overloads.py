@@ -12,7 +12,7 @@ from twisted.logger import capturedLogs, formatEvent
 from pubsub import work_queue
 from pubsub.embed import serve
 from pubsub.jetstream.streams import direct
-from pubsub.overloads import OverloadEvent, OverloadLog, Overloads
+from pubsub.overloads import Bottleneck, OverloadEvent, OverloadLog, Overloads
 from pubsub.system import requests
 from tests.monitor.metrics.everything import samples
 from tests.mqtt.device import Nats
@@ -31,9 +31,22 @@ def test_refusals_are_logged_every_ten_seconds_and_shown_for_thirty():
     lines = [f"X is overloaded: it refuses ({total} so far)" for total in (1, 11)]
     assert [*map(formatEvent, events)] == lines
     clock.advance(28)
-    assert overloads.recent() == [("X is overloaded: it refuses", "A", "S")]
+    assert overloads.recent() == [("X is overloaded: it refuses", "A", "S", False)]
     clock.advance(1)
     assert (overloads.recent(), overloads.counts) == ([], {"pulls": 15})
+
+
+def test_the_causes_of_pauses_are_logged_at_a_limited_rate():
+    clock = Clock()
+    overloads = Overloads(clock.seconds)
+    with capturedLogs() as events:
+        for _ in range(15):
+            for name in "aabcdefghijkl":
+                overloads.slowed(Bottleneck(float, name.upper), None)
+            clock.advance(1)
+    lines = [f"Publishers are slowed down by {name}" for name in "ABCDEFGHIJ"]
+    assert [*map(formatEvent, events)] == lines * 2
+    assert (len(overloads.recent()), overloads.counts) == (12, {})
 
 
 def test_only_the_latest_warnings_are_kept():

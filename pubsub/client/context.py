@@ -36,6 +36,7 @@ from pubsub.wire.info import InfoRenderer
 
 if TYPE_CHECKING:
     from pubsub.client.grant_probes import GrantProbe
+    from pubsub.overloads import Overloads
 
 __all__ = ["ClientContext", "link_options"]
 
@@ -154,6 +155,11 @@ class ClientContext:
     def next_cid(self) -> Callable[[], int]:
         """Return a new id for a connection of any kind."""
         return self.registry.next_cid
+
+    @property
+    def overloads(self) -> Overloads:
+        """Reports what slows down publishers."""
+        return self.registry.overloads
 
     @property
     def credentials_optional(self) -> bool:

@@ -32,7 +32,7 @@ from pubsub.client.context import ClientContext, link_options
 from pubsub.client.limits import least
 from pubsub.client.registration import RegisteredClient
 from pubsub.connection import keepalive
-from pubsub.connection.backpressure import FULL, Fill, Pause
+from pubsub.connection.backpressure import FULL, Pause
 from pubsub.connection.handshake import Preamble, PreambleSettings
 from pubsub.connection.kinds import CLIENT
 from pubsub.connection.tls_refusal import tls_refusal
@@ -55,6 +55,7 @@ from pubsub.interfaces import (
     Identity,
     ILink,
 )
+from pubsub.overloads import Bottleneck
 from pubsub.transport.admission import time_lost
 from pubsub.values.connection_type import ConnectionType
 from pubsub.wire.connect import ConnectError, ConnectOptions, decode_json_object
@@ -429,10 +430,11 @@ class ClientProtocol(RegisteredClient):
         if self.closed_state is None:
             self._pause().last(seconds)
 
-    def slow_down(self, fill: Fill, size: int, account: str, pattern: bytes) -> None:
+    def slow_down(self, queue: Bottleneck, size: int, account: str, pattern: bytes) -> None:
         """Pause the client if it has added to a full queue."""
-        if self.closed_state is None and fill() > FULL:
-            self._pause().add(fill, size)
+        if self.closed_state is None and queue.fill() > FULL:
+            self._pause().add(queue.fill, size)
+            self.context.overloads.slowed(queue, self)
             # The router reads a megabyte at once from a plain socket, so a few clients could fill
             # the rest of the queue. Other transports read less, and may have read their end.
             if self.native and not self.tls.version:

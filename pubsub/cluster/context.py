@@ -12,6 +12,7 @@ from pubsub.config.options import Options
 from pubsub.connection.handshake_settings import TlsDetails
 from pubsub.connection.rate_limited_log import SERVER_LINES_PER_SECOND, RateLimitedLog
 from pubsub.connection.tls_refusal import ChainRefusal, no_chain_refusal
+from pubsub.overloads import Overloads
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -76,6 +77,9 @@ class LinkContext:
     random: Random = field(default_factory=Random)
     #: the log of errors and events that other servers cause
     faults: RateLimitedLog = field(init=False)
+    #: reports what slows down publishers; the server assigns its own
+    overloads: Overloads = field(init=False)
 
     def __post_init__(self) -> None:
         self.faults = RateLimitedLog(self.monotonic, self.KIND, SERVER_LINES_PER_SECOND)
+        self.overloads = Overloads(self.monotonic)

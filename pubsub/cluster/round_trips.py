@@ -8,10 +8,11 @@ from typing import TYPE_CHECKING, Final
 
 from twisted.internet.defer import Deferred
 
-from pubsub.connection.backpressure import FULL, READS, Fill, FullSignals, RemoteQueues
+from pubsub.connection.backpressure import FULL, READS, FullSignals, RemoteQueues
 from pubsub.connection.base import Connection
 from pubsub.connection.read_window import READS_SIZE, ReadWindow
 from pubsub.interfaces import PeerKind
+from pubsub.overloads import Bottleneck
 from pubsub.transport.tcp import input_silence, is_unreachable, output_moves
 
 if TYPE_CHECKING:
@@ -92,7 +93,7 @@ class SynchronizedConnection(Connection):
 
     @cached_property
     def _remote_queues(self) -> RemoteQueues:
-        return RemoteQueues(self.context.deadlines.clock.seconds)
+        return RemoteQueues(self.context.deadlines.clock.seconds, self.describe_peer)
 
     @cached_property
     def _full_signals(self) -> FullSignals:
@@ -115,8 +116,19 @@ class SynchronizedConnection(Connection):
     def reads_sent(self, publisher: object, account: str) -> None:
         """Slow down a sender of pulls or direct gets, if too many wait here or further on."""
         if isinstance(publisher, Connection):
-            publisher.slow_down(self.read_window.add(), READS_SIZE, account, READS)
+            publisher.slow_down(self.count_reads(), READS_SIZE, account, READS)
             self._remote_queues.report(publisher, READS_SIZE, account, READS)
+
+    def count_reads(self) -> Bottleneck:
+        """Count a report of pulls and direct gets; return what their client has to wait for."""
+        return Bottleneck(self.read_window.add(), self._describe_reads)
+
+    def _describe_reads(self) -> str:
+        return f"the pulls and direct gets that wait on {self.describe_peer()}"
+
+    def describe_peer(self) -> str:
+        """Also name the other server."""
+        return f"{super().describe_peer()} to {self.peer_name()!r}"
 
     def is_reply_path_full(self) -> bool:
         """Whether answers to the other server's requests should wait, lest they close the link."""
@@ -127,10 +139,14 @@ class SynchronizedConnection(Connection):
             and not link.closed
         )
 
-    def slow_down(self, fill: Fill, size: int, account: str, pattern: bytes) -> None:
+    def slow_down(self, queue: Bottleneck, size: int, account: str, pattern: bytes) -> None:
         """Keep reading, and let the other server pause its publishers."""
+        if queue.is_local and not (self.link is not None and self.link.peer.worker):
+            return
         # each end of a leaf connection has its own name for the account
-        self._full_signals.add(fill, "" if self.kind.peer == PeerKind.LEAF else account, pattern)
+        account = "" if self.kind.peer == PeerKind.LEAF else account
+        if self._full_signals.add(queue.fill, account, pattern, is_local=queue.is_local):
+            self.context.overloads.slowed(queue, self)
 
     def path_through(self, path: bytes) -> bytes:
         """Extend a path by this connection."""

@@ -262,6 +262,8 @@ class Options:
     )
     #: 0 or -1 for no limit
     max_connections_per_user: int = 0
+    #: whether a slow client of this server also slows down the publishers of other servers
+    stall_remote_publishers: bool = False
 
     @property
     def mqtt_replicas(self) -> int:

@@ -13,6 +13,12 @@ see :mod:`pubsub.cluster.relay`), and applies the rule to the messages for that 
 
 An empty account stands for all that the link carries.
 
+**A slow client slows only the publishers of its own server,** or it would set the pace of a feed
+for its subscribers everywhere. So its signal goes only to other workers. It ends with ``,client``,
+and stays among them. ``stall_remote_publishers`` treats a client like any other queue.
+
+Each pause and each signal names its cause in the log and in ``/healthz``.
+
 This needs no cluster level: earlier releases and nats-server ignore the signals.
 """
 
@@ -23,6 +29,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from pubsub.overloads import Bottleneck
 from pubsub.router.subjects import matches
 
 if TYPE_CHECKING:
@@ -44,8 +51,8 @@ Fill = Callable[[], float]
 
 #: A queue is full above this share of its limit, as in nats-server.
 FULL = 0.75
-#: The same for the clients of other servers. The rest is for the messages in flight: the link to
-#: this server may be full, too.
+#: The same for the clients of other servers and workers. The rest is for the messages in flight:
+#: the link to this server may be full, too, so no later start is safe.
 _FULL_FOR_LINKS = 0.125
 #: The bytes per second that a paused client can still publish; a little less than in nats-server.
 MIN_RATE = 4_000_000
@@ -62,7 +69,7 @@ _RENEWAL, _LIFETIME = 0.5, 2.0
 #: The most subscriptions of a link with a signal in force. Each report searches them.
 _MAX_SIGNALS = 64
 #: The fields are bounded, so that a signal fits into a control line.
-_SIGNAL = re.compile(rb"(full|room),((?:[0-9a-f]{2}){0,128}),((?:[0-9a-f]{2}){1,256})")
+_SIGNAL = re.compile(rb"(full|room),((?:[0-9a-f]{2}){0,128}),((?:[0-9a-f]{2}){1,256})(,client)?")
 
 
 class Pause:
@@ -112,21 +119,23 @@ class FullSignals:
         #: by the fields of the signal; a check is planned unless this is empty
         self._sent: dict[bytes, _SentSignal] = {}
 
-    def add(self, fill: Fill, account: str, pattern: bytes) -> None:
-        """Note that the other server has added to a queue through this subscription."""
+    def add(self, fill: Fill, account: str, pattern: bytes, *, is_local: bool = False) -> bool:
+        """Note that the other server has added to a queue through this subscription; return whether
+        a signal is in force."""
         if fill() <= _FULL_FOR_LINKS:
-            return
-        fields = f"{_hex(account)},{pattern.hex()}".encode()
+            return False
+        fields = f"{_hex(account)},{pattern.hex()}{',client' * is_local}".encode()
         now, sent = self._deadlines.clock.seconds(), self._sent.get(fields)
         if sent is None:
             if len(self._sent) >= _MAX_SIGNALS or not _SIGNAL.fullmatch(b"full," + fields):
-                return
+                return False
             if not self._sent:
                 self._deadlines.add(_POLL_INTERVAL, FullSignals._check, self)
         if sent is None or now >= sent.time + _RENEWAL:
             sent = self._sent[fields] = _SentSignal(now)
             self._send(b"full," + fields)
         sent.fills[fill] = None
+        return True
 
     def _check(self) -> None:
         now = self._deadlines.clock.seconds()
@@ -143,19 +152,28 @@ class _RemoteQueue:
     """A full queue behind a link, and when its signal expires."""
 
     seconds: Callable[[], float]
+    describe_link: Callable[[], str]
     end: float = 0.0
+
+    def describe(self) -> str:
+        return f"a queue behind {self.describe_link()}, whose other end names it"
 
     def fill(self) -> float:
         return float(self.seconds() < self.end)
 
 
 class RemoteQueues:
-    """The subscriptions whose queues another server has signalled as full."""
+    """The subscriptions whose queues another server has signalled as full.
 
-    def __init__(self, seconds: Callable[[], float]) -> None:
-        self._seconds = seconds
-        #: by hexadecimal account, and pattern
-        self._queues: dict[tuple[str, bytes], _RemoteQueue] = {}
+    :param describe_link: returns the name of the link to that server.
+    """
+
+    def __init__(
+        self, seconds: Callable[[], float], describe_link: Callable[[], str] = str
+    ) -> None:
+        self._seconds, self._describe_link = seconds, describe_link
+        #: by hexadecimal account, pattern, and whether it is a client's
+        self._queues: dict[tuple[str, bytes, bool], _RemoteQueue] = {}
 
     def __bool__(self) -> bool:
         return bool(self._queues)
@@ -164,13 +182,13 @@ class RemoteQueues:
         """Handle a signal; return whether it is one about a queue."""
         if (found := _SIGNAL.fullmatch(signal)) is None:
             return False
-        key = found[2].decode(), bytes.fromhex(found[3].decode())
+        key = found[2].decode(), bytes.fromhex(found[3].decode()), bool(found[4])
         if found[1] == b"room":
             if key in self._queues:
                 self._queues.pop(key).end = float("-inf")
         elif key in self._queues or len(self._queues) < _MAX_SIGNALS:
-            queue = self._queues.setdefault(key, _RemoteQueue(self._seconds))
-            queue.end = self._seconds() + _LIFETIME
+            new = _RemoteQueue(self._seconds, self._describe_link)
+            self._queues.setdefault(key, new).end = self._seconds() + _LIFETIME
         return True
 
     def request_reports(self, link: object) -> None:
@@ -182,15 +200,15 @@ class RemoteQueues:
     def report(self, publisher: object, size: int, account: str, subject: bytes) -> None:
         """Slow down a publisher if its message goes to one of the queues."""
         if self._queues and hasattr(publisher, "slow_down"):
-            for fill, pattern in self.matching(account, subject):
-                publisher.slow_down(fill, size, account, pattern)
+            for queue, pattern in self.matching(account, subject):
+                publisher.slow_down(queue, size, account, pattern)
 
-    def matching(self, account: str, subject: bytes) -> list[tuple[Fill, bytes]]:
+    def matching(self, account: str, subject: bytes) -> list[tuple[Bottleneck, bytes]]:
         """The queues that a message goes to, with their patterns."""
         name = _hex(account)
         return [
-            (queue.fill, pattern)
-            for (owner, pattern), queue in self._queues.items()
+            (Bottleneck(queue.fill, queue.describe, is_local), pattern)
+            for (owner, pattern, is_local), queue in self._queues.items()
             if owner in ("", name)
             and (pattern == READS if subject == READS else matches(subject, pattern))
         ]

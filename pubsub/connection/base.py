@@ -31,7 +31,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from pubsub.connection import keepalive, tracing
-from pubsub.connection.backpressure import PROGRESS_TIMEOUT, Fill
+from pubsub.connection.backpressure import PROGRESS_TIMEOUT
 from pubsub.connection.closing import WITHOUT_FLUSH, hang_up
 from pubsub.connection.congestion import Congestion
 from pubsub.connection.handshake_settings import TlsDetails, loss_text
@@ -42,7 +42,8 @@ from pubsub.errors import (
     ClosedState,
     UserAuthenticationExpired,
 )
-from pubsub.interfaces import ILink, ILinkHandler, IMessageTrace
+from pubsub.interfaces import ILink, ILinkHandler, IMessageTrace, PeerKind
+from pubsub.overloads import Bottleneck
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -396,6 +397,10 @@ class Connection(Protocol):
         """Do nothing: only clients are slowed down, since a server also forwards messages of
         others."""
 
+    def publisher_stalled(self, publisher: object) -> None:
+        """Report that the output is the reason for a call of the publisher's :meth:`stall`."""
+        self.context.overloads.slowed(self.output(), publisher)
+
     def queue_grew(
         self, publisher: object, size: int, account: str, pattern: bytes, subject: bytes
     ) -> None:
@@ -406,7 +411,17 @@ class Connection(Protocol):
         :param subject: for a server, the subject with which it gets the last message.
         """
         if isinstance(publisher, Connection):
-            publisher.slow_down(self.fill, size, account, pattern)
+            publisher.slow_down(self.output(), size, account, pattern)
+
+    def output(self) -> Bottleneck:
+        """The queue of the pending output."""
+        is_client = self.kind.peer == PeerKind.CLIENT
+        is_local = is_client and not self.context.options.stall_remote_publishers
+        return Bottleneck(self.fill, self.describe_peer, is_local)
+
+    def describe_peer(self) -> str:
+        """The kind and the label of the connection, for a warning."""
+        return f"the {self.kind.noun} {self.label()}"
 
     def fill(self) -> float:
         """The pending output as a share of ``max_pending``; 0 if the peer makes no progress."""
@@ -417,7 +432,7 @@ class Connection(Protocol):
             return 0.0
         return float(link.pending_bytes / max(context.router.settings.max_pending, 1))
 
-    def slow_down(self, fill: Fill, size: int, account: str, pattern: bytes) -> None:
+    def slow_down(self, queue: Bottleneck, size: int, account: str, pattern: bytes) -> None:
         """Handle a report that the peer has added to a queue; see :meth:`queue_grew`."""
 
     def delivery_congested(self, account: str, inbox: bytes, reply: bytes) -> None:

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from pubsub.connection.rate_limited_log import RateLimitedLog
     from pubsub.errors import ClientFault, ClosedState
     from pubsub.interfaces import ILink, IRouter
+    from pubsub.overloads import Overloads
 
 __all__ = [
     "BlockableConnection",
@@ -49,6 +50,10 @@ class ServerContext(Protocol):
     @property
     def faults(self) -> RateLimitedLog:
         """The log of errors and events that peers cause."""
+
+    @property
+    def overloads(self) -> Overloads:
+        """Reports what slows down publishers."""
 
     @property
     def tls_details(self) -> Callable[[Any], TlsDetails]:

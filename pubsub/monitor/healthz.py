@@ -172,10 +172,11 @@ def findings(state: IServerState, options: HealthzOptions) -> Steps[list[HealthF
                 cause = health.API_OVERLOADED if text.endswith(_REFUSED) else condition
                 problem = f"MQTT sessions are unavailable: {text}"
                 found.append(HealthFinding(cause, problem, "ACCOUNT", name))
-    for text, account, stream in state.registry.overloads.recent():
-        if _concerns(health.QUEUE_OVERLOADED.problem(text, account, stream), options):
+    for text, account, stream, is_pause in state.registry.overloads.recent():
+        condition = health.PUBLISHERS_SLOWED if is_pause else health.QUEUE_OVERLOADED
+        if _concerns(condition.problem(text, account, stream), options):
             kind = "STREAM" if stream else "ACCOUNT" if account else "CONNECTION"
-            found.append(HealthFinding(health.QUEUE_OVERLOADED, text, kind, account, stream))
+            found.append(HealthFinding(condition, text, kind, account, stream))
     if not options.meta_only:
         found += map(_about_clients, state.registry.late_deliveries.problems())
     if state.jetstream is not None and cluster is not None and not options.meta_only:

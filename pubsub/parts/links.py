@@ -94,11 +94,11 @@ class ServerLinks(ServerPart):
             ),
             has_workers=shared,
         )
-        self.cluster.context.relay = relay
+        self.cluster.context.relay, self.cluster.context.overloads = relay, clients.overloads
         if self.leafs.context is not None:
             self.leafs.context.relay = relay
         if table is not None:
-            table.context.relay = relay
+            table.context.relay, table.context.overloads = relay, clients.overloads
 
     def _sources(self) -> Iterator[SynchronizedConnection]:
         yield from self.cluster.members.routes()

@@ -10,6 +10,7 @@ import os
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -32,6 +33,7 @@ from pubsub.interfaces import (
     LinkOptions,
     PeerKind,
 )
+from pubsub.overloads import Bottleneck
 from pubsub.router_interfaces import Batch, IOutlet
 from pubsub.steps import complete, difference, for_each
 from pubsub.values.links import TURN
@@ -341,7 +343,9 @@ class BatchClient(InternalClient, ABC):
         self._resumed: list[Deferred[None]] | None = None
         #: the number of batches that have left ``_later``, and how often the link was resumed
         self._begun = self._resumptions = 0
+        #: The limit of the waiting messages, and the stream that they wait for.
         self.max_bytes: Callable[[], int] | None = None
+        self.stream = ""
         #: the bytes of ``_later``, and about those that the router keeps
         self._later_bytes = self._kept_bytes = 0
         #: when messages began to wait, or some were last processed
@@ -353,7 +357,13 @@ class BatchClient(InternalClient, ABC):
         """Slow down a publisher if too much waits; see :mod:`pubsub.connection.backpressure`."""
         self._kept_bytes += size
         if hasattr(publisher, "slow_down"):
-            publisher.slow_down(self._fill, size, account, pattern)
+            queue = Bottleneck(
+                self._fill, partial(self._describe, account), False, account, self.stream
+            )
+            publisher.slow_down(queue, size, account, pattern)
+
+    def _describe(self, account: str) -> str:
+        return f"the stream {account} > {self.stream}"
 
     def _fill(self) -> float:
         if self.max_bytes is None or self._clock.seconds() - self._progressed > _PROGRESS_TIMEOUT:

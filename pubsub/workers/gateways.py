@@ -151,9 +151,10 @@ class GatewayRelay:
         if cid not in self._signals:
             deadlines = self._table.context.deadlines
             self._signals[cid] = FullSignals(deadlines, partial(self._signal, cid))
-        self._signals[cid].add(gateway.fill, "", b">")
-        for _ in range(reads):
-            self._signals[cid].add(gateway.read_window.add(), "", READS)
+        queues = [(gateway.output(), b">"), *((gateway.count_reads(), READS) for _ in range(reads))]
+        for queue, pattern in queues:
+            if self._signals[cid].add(queue.fill, "", pattern):
+                self._table.context.overloads.slowed(queue, "")
 
     def _signal(self, cid: int, text: bytes) -> None:
         self._interest_changed(cid, b"RS- $G %b %b\r\n" % (SIGNAL, text))
@@ -218,7 +219,7 @@ class RelayedGateway(InternalClient):
         self._counted = 0, 0
         #: the calls of :meth:`reads_sent` that the first worker has yet to learn of
         self._reads = 0
-        self._full = RemoteQueues(clock.seconds)
+        self._full = RemoteQueues(clock.seconds, lambda: f"the gateway to {self._server!r}")
         self.interest = RemoteInterest(self)
         self.interest.interest_only = description["interest_only"]
         self.link.peer = ServerPeer(

@@ -129,7 +129,7 @@ class WorkerPages:
         if not self._first and (events := self._server.registry.overloads.take()):
             self._requests.send("overloads", {"events": events})
 
-    def _show_overloads(self, events: list[tuple[list[str], str]]) -> Steps[Iterable[Any]]:
+    def _show_overloads(self, events: list[tuple[list[Any], str]]) -> Steps[Iterable[Any]]:
         yield
         for event, client in events if self._first else ():
             self._server.registry.overloads.show(OverloadEvent(*event), client)

@@ -3,15 +3,22 @@
 from __future__ import annotations
 
 from math import inf
+from types import SimpleNamespace
 
 import pytest
 from twisted.internet.task import Clock
 
+from pubsub.cluster.round_trips import SynchronizedConnection
 from pubsub.config.options import Options
 from pubsub.connection import backpressure, base
 from pubsub.connection.backpressure import MIN_RATE, PROGRESS_TIMEOUT, FullSignals, RemoteQueues
 from pubsub.connection.deadlines import Deadlines
+from pubsub.connection.kinds import ROUTE
+from pubsub.health import PUBLISHERS_SLOWED
+from pubsub.interfaces import ServerPeer
 from pubsub.jetstream.replicas import leadership
+from pubsub.monitor.healthz import HealthzOptions, findings
+from pubsub.steps import complete
 from tests.client.conftest import Peer, Server
 from tests.consensus.kit import needs_engine
 from tests.simulation.client import Client, Connection
@@ -72,6 +79,22 @@ def test_no_publisher_waits_for_a_short_queue_a_watcher_or_a_stopped_reader(
     assert pause_after(server, 10) < 0.004
 
 
+@pytest.mark.parametrize(
+    ("subject", "percent", "blocked"), [(b"x", 60, 0), (b"x", 76, 0), (b">", 76, 0), (b"x", 76, 2)]
+)
+def test_each_pause_names_its_reader_and_its_publisher(server, log, subject, percent, blocked):
+    server.context.overloads.identify = lambda account, sender: "the writer"
+    reader = behind(server, subject, percent)
+    server.clock.advance(blocked * PROGRESS_TIMEOUT)
+    is_paused = bool(pause_after(server, 10))
+    assert is_paused == (percent > 75)
+    text = (
+        f"Publishers are slowed down by the client {reader.protocol.label()};"
+        " the busiest publisher is the writer"
+    )
+    assert [each.text for each in server.context.overloads.recent()] == log == [text] * is_paused
+
+
 @pytest.mark.parametrize(("is_native", "processed"), [(True, 1), (False, 10)])
 def test_the_rest_of_a_read_from_a_plain_socket_waits(server, is_native, processed):
     behind(server)
@@ -90,12 +113,12 @@ def test_a_signal_covers_one_subscription_while_its_queue_is_full():
     for _ in range(10):
         signals.add(lambda: share, "A", b"a.*")
         clock.advance(0.4)
-        ((fill, _),) = remote.matching("A", b"a.b")
-        assert fill() == 1
+        ((queue, _),) = remote.matching("A", b"a.b")
+        assert queue.fill() == 1
     assert remote.matching("B", b"a.b") == remote.matching("A", b"b.b") == []
     share = 0.1
     clock.advance(0.01)
-    assert (fill(), bool(remote), clock.getDelayedCalls()) == (0, False, [])
+    assert (queue.fill(), bool(remote), clock.getDelayedCalls()) == (0, False, [])
 
 
 def test_signals_are_validated_and_bounded_and_expire():
@@ -105,9 +128,9 @@ def test_signals_are_validated_and_bounded_and_expire():
     for number in range(256):
         assert remote.received(b"full,%02x,3e" % number)
     assert not remote.matching("z", b"a")
-    ((fill, _),) = remote.matching("0", b"a")
+    ((queue, _),) = remote.matching("0", b"a")
     clock.advance(3)
-    assert fill() == 0
+    assert queue.fill() == 0
 
 
 def burst(cluster: Cluster, writer: Connection, subject: str, count: int) -> None:
@@ -132,7 +155,8 @@ def mode(request, monkeypatch):
 @pytest.mark.parametrize("slow", ["local reader", "remote reader", "route"])
 def test_a_burst_closes_no_reader_and_no_route(mode, slow):
     limit = "1MB" if slow == "route" else "8MB"
-    with Cluster(2, more=f"max_pending: {limit}\n" + "router: python" * (mode == "python")) as it:
+    more = f"max_pending: {limit}, stall_remote_publishers: {slow == 'remote reader'}\n"
+    with Cluster(2, more=more + "router: python" * (mode == "python")) as it:
         reader = Client(it["n1" if slow == "local reader" else "n2"], "A")
         got, connection = reader.listen("x"), reader.connection
         others, writer = it.client("n2").listen("y"), Client(it["n1"], "A").connection
@@ -151,6 +175,50 @@ def test_a_burst_closes_no_reader_and_no_route(mode, slow):
         it.advance(4)
         assert (len(got) == 120) == (mode != "control")
         assert it.failures == []
+        causes = {
+            "local reader": ["by the client", ""],
+            "remote reader": ["by a queue behind the route", "by the client"],
+            "route": ["by the route", ""],
+        }
+        for machine, cause in zip(it, causes[slow], strict=True):
+            found = slowed_by(machine)
+            assert cause in found if cause else not found
+
+
+def slowed_by(machine) -> str:
+    """The warnings of ``/healthz`` about publishers, which fail no check."""
+    with machine.process.entered():
+        found = complete(findings(machine.server, HealthzOptions()))
+    return " ".join(each.text for each in found if each.condition is PUBLISHERS_SLOWED)
+
+
+@needs_engine
+@pytest.mark.parametrize("router", ["", "router: python"])
+def test_a_slow_client_of_another_server_does_not_delay_a_feed(router):
+    with Cluster(2, more=f"max_pending: 8MB\n{router}") as it:
+        slow, got = Client(it["n2"], "A"), it.client("n1").listen("x")
+        slow.listen("x")
+        it.advance(0.1)
+        slow.connection.transport.pauseProducing()
+        burst(it, Client(it["n1"], "A").connection, "x", 120)
+        it.advance(0.3)
+        assert len(got) == 120
+        assert not it["n1"].server.registry.totals.publisher_pauses
+        assert any("Slow Consumer" in line for line in it.log)
+
+
+@pytest.mark.parametrize(
+    ("signal", "to_worker", "passed_on"),
+    [(b"", False, True), (b"", True, True), (b",client", False, False), (b",client", True, True)],
+)
+def test_the_signal_of_a_client_stays_among_the_workers(server, signal, to_worker, passed_on):
+    remote, sent = RemoteQueues(server.clock.seconds), []
+    link = SynchronizedConnection(server.context, server.context.registry)
+    link.kind, link.signal = ROUTE, sent.append
+    link.link = SimpleNamespace(peer=ServerPeer(worker=to_worker))
+    remote.received(b"full,41,78" + signal)
+    remote.report(link, STEP, "A", b"x")
+    assert sent == [b"full,41,78" + signal] * passed_on
 
 
 @needs_engine
@@ -170,3 +238,4 @@ def test_a_burst_does_not_overflow_the_queue_of_a_stream(mode, at, monkeypatch):
         it.advance(3)
         stored = client.request("STREAM.INFO.S")["state"]["messages"]
         assert (stored == 100) == (mode != "control")
+        assert "by the stream A > S" in slowed_by(leader)

@@ -317,6 +317,7 @@ CHANGES = [
             "ping_max": 100,
             "write_deadline": "50s",
             "no_fast_producer_stall": True,
+            "stall_remote_publishers": True,
             "client_advertise": lambda own, server: f"localhost:{own.servers[server].port}",
         },
     ),

@@ -117,7 +117,7 @@ def test_the_queue_of_a_stream_counts_until_it_makes_no_progress(world: World) -
     slow.work = (each for each in [deferLater(slow.clock, 10)])
     slow.publish(b"first")
     world.attach("writer")
-    world.peers["writer"].slow_down = lambda fill, *_: fills.append(fill)
+    world.peers["writer"].slow_down = lambda queue, *_: fills.append(queue.fill)
     for share in 0.25, 0.5, 0.75:
         assert not slow.sink.collect(4 * STEP)
         world.feed("writer", b"PUB s %d\r\n%b\r\n" % (STEP, bytes(STEP)))

@@ -138,7 +138,7 @@ def test_worker_pauses_its_publisher_for_a_full_queue(full: str) -> None:
     elif full == "reader":
         shared.raw.send(b"RS- $G $NRG..RELAY full,2447,6d")
     fills: list[float] = []
-    shared.client.link.handler.slow_down = lambda fill, *_: fills.append(fill())
+    shared.client.link.handler.slow_down = lambda queue, *_: fills.append(queue.fill())
     for _ in range(2):
         shared.client.send("PUB m 70000", "x" * 70_000)
         shared.clock.advance(0)
@@ -149,7 +149,7 @@ def test_worker_pauses_a_flood_of_gets_until_the_other_cluster_has_read_them() -
     shared = _Shared(OLD_INFO)
     shared.gateways.start()
     fills = []
-    shared.client.link.handler.slow_down = lambda fill, *_: fills.append(fill)
+    shared.client.link.handler.slow_down = lambda queue, *_: fills.append(queue.fill)
     for is_paused in False, False, True:
         shared.client.send(*["PUB $JS.API.DIRECT.GET.S in 0", ""] * 700)
         shared.clock.advance(0)

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from pubsub.config.options import LeafNodeOptions, Options, TlsOptions
     from pubsub.connection.deadlines import Deadlines
     from pubsub.interfaces import IAuthenticator, IRouter
+    from pubsub.overloads import Overloads
 
 __all__ = ["LeafContext", "LeafMembers"]
 
@@ -151,6 +152,11 @@ class LeafContext:
     def next_cid(self) -> Callable[[], int]:
         """Returns a new connection id."""
         return self.client.next_cid
+
+    @property
+    def overloads(self) -> Overloads:
+        """Reports what slows down publishers."""
+        return self.client.overloads
 
     @property
     def wall(self) -> Callable[[], float]:

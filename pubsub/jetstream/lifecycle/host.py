@@ -129,6 +129,7 @@ class HostedStream:
         stream.bound_waiting(sink.collect)
         account = stream.context.account
         sink.max_bytes = lambda: account.server_limits.max_buffered_size
+        sink.stream = stream.context.config.name
 
     def begin(self) -> Steps[None]:
         """Subscribe to the subjects of a new stream, and commit it."""

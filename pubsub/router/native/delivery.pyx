@@ -174,6 +174,9 @@ cdef int stall_publisher(Core* core, Conn* origin, Conn* dest) except -1:
         dest.stalls += 1
         try:
             (<object>origin.handler).stall(0.005 if dest.pending >= core.max_pending else 0.002)
+            report = getattr(<object>dest.handler, "publisher_stalled", None)
+            if report is not None:
+                report(<object>origin.handler)
         except Exception:
             log_failure("holding back a fast producer")
     return 1

@@ -403,6 +403,8 @@ def stall_publisher(publisher: Link, link: Link) -> None:
     link.stalls += 1
     full = link.pending_bytes >= link.router.settings.max_pending
     publisher.handler.stall(_LONG_STALL if full else _SHORT_STALL)
+    if hasattr(link.handler, "publisher_stalled"):
+        link.handler.publisher_stalled(publisher.handler)
 
 
 def traced_payload(link: Link, direction: str, payload: bytes) -> None:

@@ -129,6 +129,13 @@ ROWS = (
         reloadable=True,
     ),
     Option(
+        "stall_remote_publishers",
+        K.BOOL,
+        "Let a slow client of this server also pause the publishers of other servers",
+        own=True,
+        reloadable=True,
+    ),
+    Option(
         "connect_error_reports",
         K.INTEGER,
         "Log one in this many failed attempts to connect to another server for the first time",
