@@ -96,6 +96,16 @@ def test_mistakes_in_the_configuration_name_their_line(admin, permissions, error
     assert (code, error in output, "server.conf:1" in output) == (1, True, True), output
 
 
+def test_only_the_reserved_entries_that_allow_something_are_printed(admin):
+    config = with_user('objects { o: read }, publish: ["$MQTT.pub.a", "$MQTT.msgs.a", "$JS.>"]')
+    printed = admin(config, "ann")[1]
+    assert [each in printed for each in ("$MQTT.pub.a", "$MQTT.msgs", "$JS")] == [
+        True,
+        False,
+        False,
+    ]
+
+
 @pytest.mark.parametrize("subject", ["a.{{b}}", "a.{{name()}", "{{"])
 def test_braces_stay_literal_in_a_block_of_an_earlier_release(admin, subject):
     config = with_user(f'publish: "{subject}"')

@@ -6,7 +6,7 @@ stream when the first retained message for it arrives, and again after each chan
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 from pubsub.jetstream.responses import ApiCallFailed, read_response
 from pubsub.jetstream.streams.config import NEW
@@ -31,9 +31,7 @@ class LimitedStreams:
 
     def __init__(self, context: ClientContext, tickets: ITickets, publisher: Publisher) -> None:
         self._context, self._publisher = context, publisher
-        self._tickets = (
-            cast("IQuotaTickets", tickets) if IQuotaTickets.providedBy(tickets) else None
-        )
+        self._tickets = tickets if IQuotaTickets.providedBy(tickets) else None
         #: by stream, the answer, or a mark of the request that will bring it
         self._known: dict[str, object] = {}
         self._is_subscribed = False
