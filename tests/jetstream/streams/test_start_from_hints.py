@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from twisted.logger import capturedLogs
 
 from pubsub.jetstream.store.files import hint_writer, hints, rollover
 from pubsub.jetstream.streams.headers import MSG_ID
@@ -205,6 +206,26 @@ def test_the_first_appendix_serves_until_ids_are_needed(tmp_path: Path) -> None:
         assert _values(store, MSG_ID) == keys
         assert keys[0] in path.read_bytes()
         assert path.read_bytes().endswith(b"appendix 2\n")
+    store.stop()
+
+
+def test_a_hint_that_gets_the_second_appendix_is_not_taken_for_damaged(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store, path = _first_appendix(tmp_path)
+    meanwhile, write = [], store.disk.write
+
+    def read_before(descriptor: int, data: bytes, offset: int) -> None:
+        if not path.stat().st_size:
+            parts: list[HeaderValues] = []
+            complete(each_part(store.streams["A"], b"Nats-TTL", range(1, 21), parts.append))
+            meanwhile.extend(value for part in parts for value in part.values)
+        write(descriptor, data, offset)
+
+    monkeypatch.setattr(store.disk, "write", read_before)
+    with capturedLogs() as events:
+        _values(store, MSG_ID)
+    assert (meanwhile, [*events]) == ([b"60"] * 20, [])
     store.stop()
 
 

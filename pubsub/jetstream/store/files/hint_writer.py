@@ -181,6 +181,8 @@ class HintWriter:
                 pages = yield upkeep.read(collect_pages, disk, path, log.salt, hint.slices)
             if hint is not None:
                 arguments = disk, path, segment.size, hint, pages
+                # A reader of the former pages would take the new file for a damaged one.
+                segment.pages = None
                 hint = yield upkeep.change(_write_or_remove, store_hint, *arguments)
         except OSError:
             self.renew(segment)
