@@ -71,6 +71,10 @@ class MonitorRequest(Request):
         # add the password to its requests.
         operation = self.method == b"POST" and self.getHeader("X-Requested-With") == "dashboard"
         path = unquote(self.path.decode("ascii", "replace"), errors="replace")
+        if path == "*":
+            # Health checks also use OPTIONS *, which is about the whole server.
+            self._send(Answer(200 if self.method == b"OPTIONS" else 400, [], _TEXT))
+            return
         # Other pages only read, and ignore the method as in nats-server: HAProxy sends OPTIONS.
         pages = self.channel.site.pages  # type: ignore[attr-defined]
         is_strict = not isinstance(pages, Pages) or path.startswith(pages.dashboard_base)

@@ -112,7 +112,7 @@ def test_post_needs_a_header_that_other_sites_cannot_send(
 
 
 @pytest.mark.parametrize(
-    "line", [b"OPTIONS /", b"OPTIONS /healthz", b"get /healthz", b"POST /healthz"]
+    "line", [b"OPTIONS /", b"OPTIONS *", b"OPTIONS /healthz", b"get /healthz", b"POST /healthz"]
 )
 def test_health_checks_of_load_balancers_may_use_any_method(browser: Browser, line: bytes) -> None:
     code, headers, _ = browser.send(line + b" HTTP/1.0\r\n\r\n")
