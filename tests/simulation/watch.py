@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any
+from unittest import mock
 
 from pubsub.consensus.group import RaftGroup
 from pubsub.consensus.host import RaftHost
@@ -22,6 +23,7 @@ from pubsub.jetstream.store import changes
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.reclaim import Reclaimer
 from pubsub.jetstream.store.replicated import ReplicatedStream
+from pubsub.jetstream.streams.intake import Intake
 from pubsub.router.internal import MessageSink
 from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.store.disk import TestDisk
@@ -35,6 +37,7 @@ if TYPE_CHECKING:
     from pubsub.consensus.interfaces import Position
     from pubsub.consensus.limits import HostLimits
     from pubsub.consensus.log import LogSizes
+    from pubsub.router_interfaces import Batch
     from tests.simulation.machine import Machine, Process
     from tests.simulation.simulation import Simulation
 
@@ -42,6 +45,8 @@ __all__ = ["Watch"]
 
 #: The bytes of the largest burst of the workloads, by which any limit may be exceeded.
 _BURST = 64 * 1024
+#: More than the bytes that a commit adds to a message.
+_PER_MESSAGE = 64
 
 
 def _summary(store: Any) -> dict[str, Any]:
@@ -114,6 +119,7 @@ class Watch:
         hooks.before(Recovery, "rebuild", self._rebuilding)
         hooks.before(ReplicatedStream, "_diverge", lambda _, reason: require(False, 2, reason))
         hooks.before(MessageSink, "batch_received", self._arrived)
+        hooks.around(Intake, "receive", self._storing)
         hooks.before(TestDisk, "write", self._writing)
         hooks.before(RaftLog, "_rolled_over", self._check_log)
         hooks.before(RaftHost, "_tick", self._check_host)
@@ -227,18 +233,24 @@ class Watch:
         meta = running().machine.meta
         return " ".join(f"{meta.name_of(each >> 32)}.{each & 0xFFFF:04x}" for each in replicas)
 
+    def _storing(self, receive: Any, intake: Intake, batch: Batch, end: float) -> Any:
+        """Let a step run out of time on a long backlog, as a real one does. Simulated work takes
+        none, so a stream would store any amount between two looks at its limit."""
+        if sum(_PER_MESSAGE + sum(map(len, message)) for message in batch) <= _BURST:
+            return receive(intake, batch, end)
+        self._rare("steps out of time")
+        # Compiled code looks at the clock only after more messages than the small limits allow.
+        with mock.patch.object(Intake, "compiled", None):
+            return receive(intake, batch, 0.0)
+
     def _compare(self, replica: Replica, *_: Any) -> None:
         store: Any = replica.store
         if store is None or store.applied is None or store.applied.index < store.ahead_until:
             return
         most = leadership.MOST_UNCOMMITTED + _BURST
-        commits = store.commit_queue.commits
-        if store.uncommitted > most:
-            # Simulated work takes no time, so a stream stores its whole backlog as one burst.
-            most += max(commit.size for commit in commits)
         if store.uncommitted > most and replica.name == "R":
             # Only publishers wait for the limit: the queue of the API bounds its requests.
-            recorded = pairwise(commit for commit in commits if commit.size)
+            recorded = pairwise(commit for commit in store.commit_queue.commits if commit.size)
             most += sum(b.size for a, b in recorded if a.totals.last_seq == b.totals.last_seq)
         require(store.uncommitted <= most, 9, f"{store.uncommitted} bytes are uncommitted")
         if store.uncommitted or store._has_own_changes or store.damage:
