@@ -14,6 +14,7 @@ import re
 import shutil
 import subprocess
 import time
+import warnings
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, nullcontext
 from functools import partial
@@ -53,6 +54,8 @@ _CASES = [
 ROOT = Path(__file__).parents[2]
 _CONFIG = 'mqtt { listen: "127.0.0.1:-1", stream_replicas: 3 }'
 _QUEUE = f"\njetstream {{ request_queue_limit: {QUEUE_LIMIT} }}"
+#: A step of a handover may take 2 s, which a few such stalls use up.
+_STALLS = '\nlog_stalls: "500ms"'
 #: a server logs these when it cannot read what another one has sent, or what it has stored
 _MISREAD = re.compile(
     r".*(differs from its leader|cannot be applied|unreadable|rebuilt|malformed|damaged).*"
@@ -177,20 +180,20 @@ class Upgrade:
         The retries and message IDs of the other clients would hide a misread handover record.
         """
 
-        def failovers() -> int:
-            return sum(
-                "PLAIN" in line and "messages may be lost" in line
-                for server in self.cluster.servers
-                for line in server.log.splitlines()
-            )
-
-        # If a server stalls for two seconds, the handover becomes a failover and says so.
-        for _ in range(3):
-            before = failovers()
+        def attempt() -> tuple[list[str], list[str]]:
+            starts = {server: len(server.log) for server in self.cluster.servers}
             stored, sent = self._hand_over(one, other)
-            if failovers() == before:
-                break
-        assert stored == sent
+            log = "\n".join(server.log[start:] for server, start in starts.items())
+            failovers = re.findall(r".*PLAIN.*messages may be lost.*", log)
+            assert failovers or stored == sent
+            return failovers, re.findall(r".*The reactor stalled.*", log)
+
+        failovers, stalls = attempt()
+        # A handover rightly becomes a failover if the machine has starved a server.
+        if failovers and stalls:
+            warnings.warn(f"a handover was repeated: {failovers[0]}; {stalls[0]}", stacklevel=1)
+            failovers, _ = attempt()
+        assert not failovers
 
     def _hand_over(self, one: ClusterServer, other: ClusterServer) -> tuple[dict, dict]:
         self.caller.api("STREAM.CREATE.PLAIN", name="PLAIN", subjects=["plain.*"], num_replicas=3)
@@ -245,7 +248,7 @@ class Upgrade:
 @pytest.fixture
 def upgrade(tmp_path: Path, previous: Sequence[str]) -> Iterator[Upgrade]:
     with (
-        ChildCluster(tmp_path, _CONFIG + _QUEUE, command=previous) as cluster,
+        ChildCluster(tmp_path, _CONFIG + _QUEUE + _STALLS, command=previous) as cluster,
         ExitStack() as stack,
     ):
         yield Upgrade(cluster, stack)
