@@ -166,17 +166,19 @@ def test_all_servers_reach_what_is_created(cluster: Cluster, waits: bool) -> Non
 
 @pytest.mark.slow
 def test_a_burst_of_creations_is_answered_however_long_it_takes(
-    request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     # With fewer at a time, a small burst outlasts the time limit of a request.
     monkeypatch.setattr("pubsub.jetstream.replicas.assignments._CREATIONS", 8)
-    cluster: Cluster = request.getfixturevalue("cluster")
-    # A random latency of this size has outliers that take a server out of reach.
-    cluster.links(*cluster, delay=0.2)
-    sent = [ask(cluster.client(), f"STREAM.CREATE.S{n}", config(f"S{n}")) for n in range(64)]
-    began = cluster.scheduler.now
-    cluster.until(lambda: all(sent), 60)
-    assert cluster.scheduler.now - began > 5
+    # This random latency has outliers of 2 s, which the default timeout takes for a failure.
+    with Cluster(3, jetstream='election_timeout: "5s"') as cluster:
+        cluster.network.latency = 0.1
+        # A steady delay makes the burst long, whatever the seed draws.
+        cluster.links(*cluster, delay=0.1)
+        sent = [ask(cluster.client(), f"STREAM.CREATE.S{n}", config(f"S{n}")) for n in range(64)]
+        began = cluster.scheduler.now
+        cluster.until(lambda: all(sent), 60)
+        assert cluster.scheduler.now - began > 5
     assert {*map(code, sent)} == {0}
     assert {answers[0].json["cluster"]["leader"] for answers in sent} == {"n1", "n2", "n3"}
 
