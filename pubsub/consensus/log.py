@@ -357,7 +357,8 @@ class RaftLog:
     ) -> None:
         self.syncs += 1
         self._duration = self._clock.seconds() - self._began
-        self.sync_seconds += self._duration
+        # A busy reactor must not pass for a slow disk, which would move the leaderships away.
+        self.sync_seconds += max(self._duration - self._threads.lateness, 0.0)
         try:
             if error is not None and (steps[done][0] == SYNC or not error.errno):
                 self._sync_failed(error)

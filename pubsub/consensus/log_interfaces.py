@@ -75,6 +75,10 @@ class LogThreads(Protocol):
     def run(self) -> Callable[[list[Step], Callable[[int, OSError | None], object]], None]:
         """Begins steps; reports how many have succeeded, and the error of the next one."""
 
+    @property
+    def lateness(self) -> float:
+        """The seconds for which the result that is being reported has waited for the reactor."""
+
     def stop(self) -> None:
         """End the threads."""
 

@@ -18,6 +18,7 @@ from libc.string cimport strcmp
 from posix.fcntl cimport O_CLOEXEC, O_CREAT, O_EXCL, O_RDONLY, O_RDWR
 from posix.fcntl cimport open as open_path
 from posix.stat cimport mkdir
+from posix.time cimport CLOCK_MONOTONIC, clock_gettime, timespec
 from posix.types cimport off_t
 from posix.unistd cimport close, ftruncate, pwrite, read, unlink, usleep, write
 
@@ -79,6 +80,13 @@ cdef struct Work:
     Py_ssize_t done
     int error
     bint sync_failed
+    double ended_at
+
+
+cdef double monotonic() noexcept nogil:
+    cdef timespec now
+    clock_gettime(CLOCK_MONOTONIC, &now)
+    return now.tv_sec + now.tv_nsec * 1e-9
 
 
 cdef int open_file(Step* step) noexcept nogil:
@@ -227,6 +235,8 @@ cdef class JobThreads:
     cdef set running
     cdef int threads, most
     cdef bint is_stopping
+    # see ``DiskThreads.lateness``
+    cdef readonly double lateness
     # pipes to the threads and back
     cdef int wake, woken, end, ended
 
@@ -252,6 +262,7 @@ cdef class JobThreads:
                 got = read(self.woken, &work, sizeof(work))
                 if got > 0 and work != NULL:
                     perform(work)
+                    work.ended_at = monotonic()
                     write(self.end, &work, sizeof(work))
                 elif got >= 0 or errno != EINTR:
                     break
@@ -312,6 +323,7 @@ cdef class JobThreads:
             job = <DiskJob>works[i].job
             self.running.remove(job)
             self.hand_out()
+            self.lateness = monotonic() - job.work.ended_at
             try:
                 job.end(self.sync_failed)
             except Exception:

@@ -10,6 +10,7 @@ data or close the descriptors of a job in flight.
 from __future__ import annotations
 
 import contextlib
+import time
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeAlias
@@ -44,9 +45,10 @@ THREADS = 16
 Step: TypeAlias = tuple[int, int | str, int, Any]
 #: Gets the number of steps that have succeeded, and the error of the next one if there is one.
 Ended: TypeAlias = Callable[[int, OSError | None], object]
+_Result: TypeAlias = tuple[int, OSError | None]
 
 
-def perform(disk: Disk, steps: list[Step]) -> tuple[int, OSError | None]:
+def perform(disk: Disk, steps: list[Step]) -> _Result:
     """Do a job in this thread; return the arguments for :data:`Ended`."""
     current: int | str = -1
     descriptor = own = done = -1
@@ -82,6 +84,10 @@ def perform(disk: Disk, steps: list[Step]) -> tuple[int, OSError | None]:
     return len(steps), None
 
 
+def _perform_timed(disk: Disk, steps: list[Step]) -> tuple[_Result, float]:
+    return perform(disk, steps), time.monotonic()
+
+
 def _change_names(disk: Disk, kind: int, path: str) -> None:
     if kind == MAKE_DIRECTORY:
         with contextlib.suppress(FileExistsError):
@@ -107,6 +113,7 @@ class DiskThreads:
         self._clock = clock
         self._in_thread = in_thread
         self._compiled: Any = None
+        self._lateness = 0.0
         self.run: Callable[[list[Step], Ended], None] = self._run_in_python
         if COMPILED and type(disk) is Disk and IReactorFDSet.providedBy(clock):
             from pubsub.jetstream.native.syncer import JobThreads
@@ -114,8 +121,20 @@ class DiskThreads:
             self._compiled = JobThreads(clock, THREADS, SyncFailed)
             self.run = self._compiled.run
 
+    @property
+    def lateness(self) -> float:
+        """The seconds for which the result that is being reported has waited for the reactor."""
+        return self._lateness if self._compiled is None else float(self._compiled.lateness)
+
+    def _note_lateness(self, timed: tuple[_Result, float]) -> _Result:
+        result, ended_at = timed
+        # Other disks are simulated, and so is their time.
+        self._lateness = time.monotonic() - ended_at if type(self._disk) is Disk else 0.0
+        return result
+
     def _run_in_python(self, steps: list[Step], ended: Ended) -> None:
-        performed = self._in_thread(perform, self._disk, steps)
+        performed = self._in_thread(_perform_timed, self._disk, steps)
+        performed.addCallback(self._note_lateness)
         if performed.called:
             # a program without a reactor has no threads
             ended = partial(self._clock.callLater, 0, ended)

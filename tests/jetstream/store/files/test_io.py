@@ -3,15 +3,19 @@
 import errno
 import os
 import select
+import time
 from typing import Any
 
 import pytest
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorFDSet
 from twisted.internet.task import Clock
 from zope.interface import implementer
 
 from pubsub.jetstream.store.files import io
 from pubsub.jetstream.store.files.disk import Disk, SyncFailed
+from tests.consensus.log_histories import open_log
+from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Threads
 
 
@@ -94,6 +98,33 @@ def test_job_ends_at_its_first_error(run, tmp_path, kind, name, error, number):
     ((done, found),) = run([(io.CREATE, path, 0, None), failing, (io.WRITE, path, 0, b"x")])
     assert (done, type(found), found.errno) == (1, error, number)
     assert not (tmp_path / "a").read_bytes()
+
+
+@pytest.mark.parametrize("make_clock", [Readers, Clock])
+def test_the_wait_for_the_reactor_is_told_apart(make_clock):
+    clock, seen, held = make_clock(), [], Deferred()
+
+    def in_thread(function, *arguments):
+        result = function(*arguments)
+        return held.addCallback(lambda _: result)
+
+    threads, began = io.DiskThreads(Disk(), clock, in_thread), time.monotonic()
+    threads.run([], lambda *_: seen.append(threads.lateness))
+    if readers := getattr(clock, "readers", []):
+        select.select(readers, [], [])
+    clock.read() if readers else held.callback(None)
+    assert 0 < seen[0] <= time.monotonic() - began
+    threads.stop()
+
+
+def test_a_busy_reactor_is_no_slow_disk(monkeypatch):
+    monkeypatch.setattr(io.DiskThreads, "lateness", 0.75)
+    clock = Clock()
+    log = open_log(TestDisk(), clock=clock)
+    log._threads.run = lambda steps, ended: clock.callLater(1, ended, len(steps), None)
+    log.probe()
+    clock.advance(1)
+    assert log.sync_seconds == 0.25
 
 
 def test_other_disks_need_python():
