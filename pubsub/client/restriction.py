@@ -112,7 +112,9 @@ class Restriction:
                 raise NotGranted("no grant allows a trace of this request")
             if reply:
                 _watch(sender, subject, self.inbox + reply)
-            return label(self.grants, subject, reply and self.inbox + reply, headers)
+            return label(
+                self.grants, subject, reply and self.inbox + reply, headers, sender.identity.user
+            )
         except NotGranted as denied:
             self._deny(sender, written, reply, denied)
             return False

@@ -14,13 +14,24 @@ from threading import Lock
 from pubsub.grants.rights import Grants, NotGranted
 from pubsub.wire.headers import get_header
 
-__all__ = ["LABEL", "LABELLED", "REPLY", "label", "label_get", "original_subject", "read_label"]
+__all__ = [
+    "LABEL",
+    "LABELLED",
+    "REPLY",
+    "USER",
+    "label",
+    "label_get",
+    "original_subject",
+    "read_label",
+]
 
 #: Replaces ``$JS.`` in the subject. No client may publish below it.
 LABELLED = b"$JS.API.STREAM.GRANTED."
 LABEL = b"Pubsub-Grants"
 #: The reply subject again: a server without JetStream replaces it with one for a single answer.
 REPLY = b"Pubsub-Grants-Reply"
+#: A hub with ``stamp_sender`` removes or replaces this, as it does not trust a leaf node's names.
+USER = b"Pubsub-User"
 #: The only headers of the client that a labelled request keeps.
 _KEPT = (b"Nats-Required-Api-Level", b"Pubsub-Stream-Extent", b"traceparent", b"tracestate")
 #: The bytes of all cached labels. Their grants need about eight times as much memory.
@@ -29,12 +40,17 @@ _MAX_CACHED_BYTES = 8 << 20
 _OVERHEAD = 2048
 
 
-def label(grants: Grants, subject: bytes, reply: bytes, headers: bytes) -> tuple[bytes, bytes]:
+def label(
+    grants: Grants, subject: bytes, reply: bytes, headers: bytes, user: str = ""
+) -> tuple[bytes, bytes]:
     """Return the subject and the headers with which a request travels.
 
     :param reply: with the prefix of the user's inboxes, or empty.
+    :param user: the name for the log of the stream's server.
     """
     block = b"NATS/1.0\r\n%b: %b\r\n%b: %b\r\n" % (LABEL, grants.text, REPLY, reply)
+    if user:
+        block += b"%b: %b\r\n" % (USER, ascii(user[:256]).encode())
     for name in _KEPT if headers else ():
         if (value := get_header(headers, name)) is not None:
             block += b"%b: %b\r\n" % (name, value.translate(None, b"\r\n"))

@@ -38,7 +38,7 @@ def test_grants_apply_through_a_leaf_node_but_not_to_its_link(tmp_path, domain):
         wait_for(lambda: leaf.page("leafz")["leafnodes"], "the link")
         use_grants({"e1": hub, "leaf": leaf}, Way("leaf", ["e1"]))
         assert [each.page("varz")["grant_denials"] for each in (leaf, hub)] == [1, 2]
-        assert "Request of the user with the owner id '" in hub.log
+        assert "Request of user 'restricted' in" in hub.log
         with (
             socket.create_connection(("127.0.0.1", port), 30) as link,
             link.makefile("rb") as lines,

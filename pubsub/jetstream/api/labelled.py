@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from pubsub.grants.labels import REPLY, original_subject, read_label
+from pubsub.grants.labels import REPLY, USER, original_subject, read_label
 from pubsub.grants.publishing import CODE, ERR_CODE, refusal
 from pubsub.grants.requests import RELAYED, Rule, admit, classify
 from pubsub.grants.rights import NotGranted
@@ -68,6 +68,8 @@ def report(request: ApiRequest, denied: NotGranted) -> ApiError:
 
 def _describe_user(request: ApiRequest) -> str:
     """Only the user's own server knows its name. The login of a leaf node is not that name."""
+    if name := get_header(request.headers, USER):
+        return f"user {name[:1024].decode(errors='replace')}"
     client = request.describe_requester()
     if client.get("kind") == "Client" and client.get("user"):
         return f"user {client['user']!r}"
