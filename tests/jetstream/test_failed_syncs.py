@@ -206,7 +206,8 @@ def test_a_plugin_that_cannot_reread_its_file_answers_nothing_from_it(
 def test_a_message_that_a_deferred_sync_has_lost_is_no_duplicate(
     kind: str, reads: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, lines: list[str]
 ) -> None:
-    site = Site(kind, tmp_path, monkeypatch, **{"persist_mode": "async"} if kind == "async" else {})
+    mode = "async" if kind == "async" else "default"
+    site = Site(kind, tmp_path, monkeypatch, persist_mode=mode, duplicate_window=3600 * 10**9)
     world = site.world
     wait(world, 130)
     before = shown(world)
