@@ -14,6 +14,7 @@ __all__ = [
     "DECLARED_HEADER",
     "DECLARED_MARKS",
     "MOVE_MARK",
+    "declared_metadata",
     "is_declared",
     "is_open_copy",
     "marks_of",
@@ -32,6 +33,12 @@ _OPEN: Final = re.compile(r'\[(?:[^,]*, ){3}""')
 def is_declared(metadata: Mapping[str, str]) -> bool:
     """Whether a server has applied an entry of its configuration to this stream or consumer."""
     return f"{DECLARED_MARKS}entries" in metadata
+
+
+def declared_metadata(metadata: Mapping[str, str]) -> set[str]:
+    """The keys of the metadata that the latest applied entry has set, quoted as in a URL."""
+    fields = metadata.get(f"{DECLARED_MARKS}fields", "").partition("@")[0].split()
+    return {each.removeprefix("metadata.") for each in fields if each.startswith("metadata.")}
 
 
 def is_open_copy(metadata: Mapping[str, str]) -> bool:

@@ -16,6 +16,8 @@ streams {
   } }
   F { account: A, subjects: ["failed.*"], protected: true
       metadata { "pubsub.max_msgs_per_prefix": "9", "pubsub.prefix_tokens": "2" } }
+  ONE { account: A, subjects: ["one.>"]
+        metadata { "pubsub.max_msgs_per_prefix": "9", "pubsub.prefix_tokens": "1" } }
 }
 """
 HINT = "Did you mean pubsub.retry_delays?"
@@ -26,7 +28,8 @@ def test_the_check_warns_and_succeeds(tmp_path):
     (tmp_path / "f").write_text(head + ENTRIES)
     command = [sys.executable, "-m", "pubsub", "-t", "-c", tmp_path / "f"]
     text = subprocess.run(command, capture_output=True, text=True, check=True).stderr
-    misplaced, typo, lost = (line for line in text.splitlines() if ": warning: A > " in line)
+    misplaced, typo, one, lost = (line for line in text.splitlines() if ": warning: A > " in line)
+    assert "A > ONE has one quota for all" in one
     assert misplaced.endswith("pubsub.retry_delays is for consumers.")
     assert f"{HINT} Did you mean pubsub.dead_letter_" in typo
     assert "S > lost has the dead-letter subject faild.jobs, which no declared stream" in lost
@@ -39,3 +42,5 @@ def test_each_start_warns_of_an_unknown_key():
         cluster["n1"].restart()
         cluster.advance(1)
         assert sum("A > S > typo" in line and HINT in line for line in cluster.log) == 1
+        assert any("Stream A > ONE: pubsub.prefix_tokens is 1" in line for line in cluster.log)
+        assert "error" not in cluster.client().publish("one.a")

@@ -240,6 +240,22 @@ def test_a_reload_applies_a_quota_that_no_prefix_exceeds(tmp_path, monkeypatch, 
             assert app.messages(name) == 5
 
 
+def test_an_update_without_metadata_keeps_a_declared_quota(tmp_path):
+    def quotas(name, **changes):
+        config = app.api(f"STREAM.INFO.{name}")["config"]
+        if changes:
+            config = app.api(f"STREAM.UPDATE.{name}", **config | changes)["config"]
+        return [value for key, value in config["metadata"].items() if key.endswith("_per_prefix")]
+
+    key, entries = "pubsub.max_keys_per_prefix", "buckets { b { %s }, own {} }"
+    with running(tmp_path, entries % "max_keys_per_prefix: 2") as (reload, app):
+        assert quotas("KV_b", metadata=None) == quotas("KV_b", metadata={"a": "b"}) == ["2"]
+        assert quotas("KV_b", metadata={key: "3"}) == quotas("KV_own", metadata={key: "3"}) == ["3"]
+        assert quotas("KV_own", metadata=None) == []
+        reload(entries % "")
+        assert quotas("KV_b") == []
+
+
 def test_a_filter_does_not_release_waiting_messages(tmp_path):
     with running(tmp_path, ORDERS % ("retention: interest", "")) as (reload, app):
         app(app.js.publish("S.a"))

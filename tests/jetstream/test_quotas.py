@@ -368,7 +368,7 @@ def test_the_quota_applies_to_transformed_and_scheduled_subjects(world: World) -
 
 
 def test_an_update_applies_the_quota_in_steps_and_can_end_it(world: World) -> None:
-    world.stream()
+    world.stream("S", "S.>", "T.>")
     for number in range(3000):
         world.client().publish(b"S.%d.x" % (number % 2), b"")
     world.advance()
@@ -438,6 +438,48 @@ def test_an_invalid_quota_is_rejected_with_the_reason(metadata: Any, reason: str
 
 
 @pytest.mark.parametrize(
+    ("subjects", "tokens", "dest", "is_shared"),
+    [
+        ("a.>", 1, "", True),
+        ("a.b.*", 2, "", True),
+        ("a.eu.> a.us.>", 1, "", True),
+        ("a.b a.c", 1, "", True),
+        ("a.*", 2, "b.c.{{wildcard(1)}}", True),
+        ("a.>", 2, "", False),
+        ("a.eu.> a.us.>", 2, "", False),
+        ("a.*.b", 2, "", False),
+        ("a", 1, "", False),
+        ("a.*", 1, "{{wildcard(1)}}.a", False),
+        ("a.*", 1, "$1.a", False),
+    ],
+)
+def test_a_new_prefix_that_all_messages_share_is_rejected(
+    subjects: str, tokens: int, dest: str, is_shared: bool
+) -> None:
+    config: Any = {"name": "S", "subjects": subjects.split(), "metadata": quota(1, tokens)}
+    config |= {"subject_transform": {"src": subjects, "dest": dest}} if dest else {}
+    world = World()
+    world.stream()
+    for answer in (World().request("STREAM.CREATE.S", config), update(world, **config)):
+        assert "all messages share" in answer["error"]["description"] if is_shared else answer["ts"]
+
+
+def test_a_stored_prefix_that_all_messages_share_stays_valid_with_a_warning(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    server = Server("files", tmp_path)
+    with monkeypatch.context() as patch:
+        patch.setattr("pubsub.jetstream.lifecycle.operations.check_prefix", lambda *_: None)
+        server.world.stream(metadata=quota(5, 1))
+    with capturedLogs() as events:
+        world = server.restart()
+    assert sum("all messages share" in formatEvent(each) for each in events) == 1
+    config = world.stream(metadata=quota(5, 1))["config"]
+    assert "error" not in update(world, metadata=quota(6, 1))
+    assert "deliver_subject" in World().request("STREAM.RESTORE.S", {"config": config, "state": {}})
+
+
+@pytest.mark.parametrize(
     ("old", "new", "discards", "harm"),
     [
         ({}, quota(5), "old old", MAX_MSGS),
@@ -455,6 +497,6 @@ def test_protection_rejects_a_quota_that_removes_more(
 ) -> None:
     world, (before, after) = World(), discards.split()
     metadata = old | {"pubsub.protected": "true"}
-    world.stream(NAME, metadata=metadata, discard=before, max_msgs_per_subject=2)
+    world.stream(NAME, "a.>", "b.>", metadata=metadata, discard=before, max_msgs_per_subject=2)
     error = update(world, NAME, metadata=new, discard=after).get("error")
     assert f"this change of {harm}" in error["description"] if harm else error is None

@@ -24,7 +24,8 @@ _STREAMS = {
     "JOBS": {"subjects": ["jobs.*"], "retention": "workqueue"},
     "LOG": {"subjects": ["log"]},
     "MEMORY": {"subjects": ["memory"], "storage": "memory", "max_msgs": 50},
-    "KV_b": {"subjects": ["$KV.b.>"], "max_msgs_per_subject": 2, "allow_direct": True},
+    # Only with a second subject may all keys share a prefix.
+    "KV_b": {"subjects": ["$KV.b.>", "b"], "max_msgs_per_subject": 2, "allow_direct": True},
 }
 #: The bucket is exactly at its quota, and the other stream above it.
 _QUOTAS = {

@@ -32,6 +32,7 @@ from pubsub.jetstream.origins.held import BlockedOrigins
 from pubsub.jetstream.origins.stream import StreamOrigins
 from pubsub.jetstream.service_rules import stored_conflict
 from pubsub.jetstream.streams.config import ASYNC, StreamConfig
+from pubsub.jetstream.streams.quota_rule import shared_prefix
 from pubsub.jetstream.streams.stream import Stream
 from pubsub.jetstream.streams.subject_pages import SubjectPages
 from pubsub.jetstream.subscribers import Subscribers
@@ -291,6 +292,12 @@ class JetStreamAccount:
         if ICompressingStore.providedBy(stores):
             stores.compress(store, config.compression != "none")
 
+    def warn_of_shared_prefix(self, config: StreamConfig) -> None:
+        """Log a quota that lets one user displace or lock out all others."""
+        if text := shared_prefix(config):
+            line = "Stream {account} > {stream}: {text}"
+            self._log.warn(line, account=self.name, stream=config.name, text=text)
+
     def _defer_syncs(self, config: StreamConfig, store: IStreamStore) -> None:
         """Let an async stream acknowledge before the sync, and log whether it does."""
         stores = self.stores[config.storage]
@@ -327,6 +334,7 @@ class JetStreamAccount:
     def host(self, config: StreamConfig, store: IStreamStore) -> HostedStream:
         """Add a stream that does not accept messages yet."""
         self.apply_compression(config, store)
+        self.warn_of_shared_prefix(config)
         if config.persist_mode == ASYNC:
             self._defer_syncs(config, store)
         stream = Stream(config, store, self, self.client, self.clock, self.now)

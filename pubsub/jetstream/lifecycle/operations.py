@@ -17,12 +17,12 @@ from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
 from pubsub.jetstream.streams import protection
 from pubsub.jetstream.streams.config import FILE, StreamConfig
-from pubsub.jetstream.streams.quota_rule import check_quota
+from pubsub.jetstream.streams.quota_rule import check_prefix, check_quota, with_declared_quota
 from pubsub.jetstream.streams.rules import check_stream, check_update
 from pubsub.jetstream.usage import check_reservation, check_tier, count_reserved, release, reserve
 from pubsub.steps import awaited, difference
 from pubsub.store_interfaces import ICompressingStore, StoreFailed
-from pubsub.values.marks import marks_of, with_marks_of
+from pubsub.values.marks import MOVE_MARK, marks_of, with_marks_of
 from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:
@@ -91,7 +91,7 @@ def create_stream(
 
 def check_identical(known: StreamConfig, requested: StreamConfig) -> None:
     """Check that a request would create a stream as it exists."""
-    requested = protection.inherited(known, requested)
+    requested = protection.inherited(known, with_declared_quota(known, requested))
     if known != requested.changed(metadata=with_marks_of(known.metadata, requested.metadata)):
         raise ApiError(errors.STREAM_NAME_EXIST)
 
@@ -162,6 +162,7 @@ def update_stream(
     account.stored(config.storage, counted, config.num_replicas)
     hosted.stream.configure(config)
     account.apply_compression(config, hosted.stream.store)
+    account.warn_of_shared_prefix(config)
     yield from awaited(account.release_subjects(name, gone))
     yield from hosted.listen()
     yield from hosted.stream.conform(before)
@@ -181,10 +182,14 @@ def _checked_update(
         raise ApiError(errors.STREAM_MISMATCH)
     hosted = account.find(name)
     before = hosted.stream.config
+    is_moved = MOVE_MARK in requested.metadata
+    requested = with_declared_quota(before, requested)
     requested = requested.changed(metadata={**marks_of(before.metadata), **requested.metadata})
     requested = protection.inherited(before, requested)
     protection.check_setting(requested, account.level, before)
     check_quota(requested, account.level, before)
+    if not (is_declared or is_moved):
+        check_prefix(requested, before)
     config = yield from check_update(
         before, requested, *limits, pedantic=pedantic, find=account.config_of
     )
@@ -260,6 +265,9 @@ def _place(
     yield from account.homes.check_unique(config, is_restore)
     protection.check_setting(config, account.level)
     check_quota(config, account.level)
+    # What an earlier release has accepted can still be declared, moved and restored.
+    if not (is_restore or marks_of(config.metadata)):
+        check_prefix(config)
     if cluster is None:
         _check_compression(account, config)
     _check_replicas(account, config)

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from itertools import chain
 from typing import NamedTuple
 
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.config import NEW, StreamConfig
+from pubsub.router.subjects import is_subset
 from pubsub.values.levels import LEVEL_5
+from pubsub.values.marks import declared_metadata, is_declared
 
 __all__ = [
     "LONGEST_HISTORY",
@@ -18,9 +21,12 @@ __all__ = [
     "PREFIX_TOKENS",
     "QUOTA_KEYS",
     "QuotaRule",
+    "check_prefix",
     "check_quota",
     "harmful_quota",
     "quota_of",
+    "shared_prefix",
+    "with_declared_quota",
 ]
 
 MAX_MSGS, MAX_KEYS = "pubsub.max_msgs_per_prefix", "pubsub.max_keys_per_prefix"
@@ -34,6 +40,8 @@ _LARGEST = 1_000_000_000
 _MOST_TOKENS = 255
 #: ``$KV``, the bucket, and the first token of the key
 _BUCKET_TOKENS = 3
+#: a token of a subject, or of the destination of a transform, that differs among messages
+_VARIABLE = re.compile(r"[*>]|\$[0-9]+|\{\{.*")
 
 
 class QuotaRule(NamedTuple):
@@ -97,6 +105,55 @@ def check_quota(config: StreamConfig, level: int, before: StreamConfig | None = 
         key = MAX_KEYS if rule.counts_keys else MAX_MSGS
         text = f"{key} cannot be set until all servers are upgraded (cluster level {LEVEL_5})"
         raise ApiError(errors.STREAM_INVALID_CONFIG, text)
+
+
+def shared_prefix(config: StreamConfig) -> str:
+    """Why all messages of a stream share one quota, although their subjects differ; else ``""``."""
+    # The subjects of copies are unknown.
+    if (rule := quota_of(config)) is None or config.sources or config.mirror:
+        return ""
+    subjects: Iterable[str] = config.subjects
+    if (transform := config.subject_transform) is not None:
+        source = (transform.src or ">").encode()
+        kept = (each for each in config.subjects if not is_subset(each.encode(), source))
+        subjects = chain([transform.dest], kept)
+    prefix: list[str] = []
+    is_cut = False
+    for subject in subjects:
+        tokens = subject.split(".", rule.tokens)
+        prefix = prefix or tokens[: rule.tokens]
+        if tokens[: rule.tokens] != prefix:
+            return ""
+        is_cut |= len(tokens) > rule.tokens
+    if not is_cut or any(map(_VARIABLE.fullmatch, prefix)):
+        return ""
+    return (
+        f"{PREFIX_TOKENS} is {rule.tokens}, so all messages share the quota of the prefix "
+        f"{'.'.join(prefix)}; include the token that tells users apart"
+    )
+
+
+def check_prefix(config: StreamConfig, before: StreamConfig | None = None) -> None:
+    """Check a prefix that a client has chosen. One that the stream has already stays valid.
+
+    :raises ApiError: it is the same for all messages.
+    """
+    old, new = before and quota_of(before), quota_of(config)
+    if not (old and new and old.tokens == new.tokens) and (text := shared_prefix(config)):
+        raise ApiError(errors.STREAM_INVALID_CONFIG, text)
+
+
+def with_declared_quota(known: StreamConfig, requested: StreamConfig) -> StreamConfig:
+    """The requested configuration, with the declared quota of the stream if it has none.
+
+    A request with the marks of a declaration is exact: it is one, or its client has read them.
+    """
+    if is_declared(requested.metadata) or any(key in requested.metadata for key in QUOTA_KEYS):
+        return requested
+    if declared_metadata(known.metadata).isdisjoint(QUOTA_KEYS):
+        return requested
+    quota = {key: known.metadata[key] for key in QUOTA_KEYS if key in known.metadata}
+    return requested.changed(metadata={**requested.metadata, **quota})
 
 
 def harmful_quota(old: StreamConfig, new: StreamConfig) -> str:
