@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from pubsub.jetstream.streams.config import StreamConfig
-from pubsub.jetstream.streams.quota_rule import shared_prefix
 from pubsub.router.subjects import overlaps
 
 if TYPE_CHECKING:
@@ -16,11 +14,8 @@ __all__ = ["unknown_metadata", "unstored_dead_letters"]
 
 
 def unknown_metadata(streams: Sequence[DeclaredStream]) -> Iterator[tuple[str, str]]:
-    """Yield the label and the warning of each entry with a ``pubsub.`` key that has no effect,
-    or not the intended one."""
+    """Yield the label and the warning of each entry with a ``pubsub.`` key that has no effect."""
     for stream in streams:
-        if text := shared_prefix(StreamConfig.from_json(stream.defaults | stream.config)):
-            yield _label(stream, ""), f"has one quota for all: {text}"
         for consumer in ("", *stream.consumers):
             if text := stream.metadata_warning(consumer):
                 yield _label(stream, consumer), text

@@ -17,7 +17,7 @@ from pubsub.jetstream.consumers.retries import DELAYS
 from pubsub.jetstream.origins.heartbeats import IDLE_HEARTBEAT
 from pubsub.jetstream.streams.config import READS, StreamConfig
 from pubsub.jetstream.streams.protection import PROTECTED
-from pubsub.jetstream.streams.quota_rule import QUOTA_KEYS
+from pubsub.jetstream.streams.quota_rule import QUOTA_KEYS, shared_prefix
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext
@@ -34,7 +34,8 @@ _log = Logger()
 
 
 def describe_unknown_keys(metadata: Mapping[str, str], stream: StreamConfig | None) -> str:
-    """The warning about keys with our prefix that mean nothing; ``""`` if there are none.
+    """The warning about keys with our prefix that mean nothing, or else about a quota that tells
+    no users apart; ``""`` if there is neither.
 
     :param stream: the stream that has the metadata; ``None`` for a consumer.
     """
@@ -45,7 +46,8 @@ def describe_unknown_keys(metadata: Mapping[str, str], stream: StreamConfig | No
     if stream is not None and READS in metadata and not stream.has_local_reads:
         unknown.append(READS)
     if not unknown:
-        return ""
+        text = "" if stream is None else shared_prefix(stream)
+        return text and f"has one quota for all: {text}"
     shown = [key[:_LONGEST] for key in unknown[:_MOST]]
     more = f" and {len(unknown) - _MOST} more" if len(unknown) > _MOST else ""
     hints = dict.fromkeys(_hint(key, known) for key in shown)

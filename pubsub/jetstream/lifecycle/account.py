@@ -292,7 +292,7 @@ class JetStreamAccount:
         if ICompressingStore.providedBy(stores):
             stores.compress(store, config.compression != "none")
 
-    def warn_of_shared_prefix(self, config: StreamConfig) -> None:
+    def _warn_of_shared_prefix(self, config: StreamConfig) -> None:
         """Log a quota that lets one user displace or lock out all others."""
         if text := shared_prefix(config):
             line = "Stream {account} > {stream}: {text}"
@@ -334,7 +334,7 @@ class JetStreamAccount:
     def host(self, config: StreamConfig, store: IStreamStore) -> HostedStream:
         """Add a stream that does not accept messages yet."""
         self.apply_compression(config, store)
-        self.warn_of_shared_prefix(config)
+        self._warn_of_shared_prefix(config)
         if config.persist_mode == ASYNC:
             self._defer_syncs(config, store)
         stream = Stream(config, store, self, self.client, self.clock, self.now)

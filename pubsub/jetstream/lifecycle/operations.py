@@ -162,7 +162,6 @@ def update_stream(
     account.stored(config.storage, counted, config.num_replicas)
     hosted.stream.configure(config)
     account.apply_compression(config, hosted.stream.store)
-    account.warn_of_shared_prefix(config)
     yield from awaited(account.release_subjects(name, gone))
     yield from hosted.listen()
     yield from hosted.stream.conform(before)
