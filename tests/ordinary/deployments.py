@@ -22,6 +22,8 @@ SLOW_SYNC = 0.06
 SLOW_LINK = 20_000_000
 #: Seconds of a round trip to another region, and to another continent.
 DISTANT, OVERSEAS = 0.08, 0.15
+#: Each application has a user, since this server checks a shared password only once.
+_USERS = 300
 _DOMAIN = "hub"
 _MEMBERS = ("n1", "n2", "n3")
 
@@ -29,6 +31,7 @@ _MEMBERS = ("n1", "n2", "n3")
 class Place(NamedTuple):
     """Where clients connect."""
 
+    #: ``#`` stands for the number of the client
     url: str
     mqtt: int = 0
     #: the JetStream domain that its clients have to name
@@ -134,21 +137,25 @@ def _workers(deployment):
     deployment.start("n1", {"workers": 2} if deployment.is_ours else {})
 
 
-def _secured(deployment):
-    """TLS, and a hashed password for the clients behind HAProxy, which all have its address."""
+def _tls(deployment):
+    """With hashed passwords as well, a crowd would need all of two cores on either server."""
     authority = Authority(deployment.directory)
     issued = authority.issue("server")
-    # At the usual cost of 11, nats-server admits too few of a crowd on two cores for a comparison.
-    hashed = bcrypt.hashpw(b"secret", bcrypt.gensalt(6, b"2a")).decode()
-    users = [{"user": "app", "password": hashed}, {"user": "guest", "password": "guest"}]
-    config = {"authorization": {"users": users}, "no_auth_user": "guest"}
-    deployment.start(
-        "n1", {**config, "tls": {"cert_file": issued.cert_file, "key_file": issued.key_file}}
-    )
+    deployment.start("n1", {"tls": {"cert_file": issued.cert_file, "key_file": issued.key_file}})
     deployment.authority = authority.cert_file
+
+
+def _passwords(deployment):
+    """Hashed passwords for the clients behind HAProxy, which all have its address."""
+    users = [{"user": "guest", "password": "guest"}]
+    for number in range(_USERS):
+        # At a higher cost, nats-server admits too few of a crowd on two cores for a comparison.
+        hashed = bcrypt.hashpw(b"secret%d" % number, bcrypt.gensalt(6, b"2a")).decode()
+        users.append({"user": f"app{number}", "password": hashed})
+    deployment.start("n1", {"authorization": {"users": users}, "no_auth_user": "guest"})
     deployment.await_health()
     deployment.balance(["n1"])
-    url = deployment.places["haproxy"].url.replace("nats://", "tls://app:secret@")
+    url = deployment.places["haproxy"].url.replace("//", "//app#:secret#@")
     deployment.places["haproxy"] = Place(url)
 
 
@@ -186,7 +193,8 @@ def _regions(deployment, round_trip):
 LAYOUTS = {
     "single": _single,
     "single-slow-disk": partial(_single, slow_disk=True),
-    "secured": _secured,
+    "tls": _tls,
+    "passwords": _passwords,
     "workers": _workers,
     "cluster": _cluster,
     "cluster-slow-disk": partial(_cluster, slow_disk=True),

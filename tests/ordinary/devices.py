@@ -22,7 +22,7 @@ class _Device:
         self.client.will_set(f"{self.topic}/state", "offline", qos=1, retain=True)
         self.client.on_connect = self._connected
         self.client.on_disconnect = lambda *_: self._fail("disconnected")
-        self.client.on_subscribe = lambda *_: self.missing.discard("SUBACK")
+        self.client.on_subscribe = self._subscribed
         self.client.on_publish = lambda *_: self.missing.discard("PUBACK")
         self.client.on_message = lambda _, __, got: self.missing.discard(got.payload.decode())
 
@@ -36,6 +36,11 @@ class _Device:
         else:
             client.subscribe([(f"{self.topic}/command", 1), (f"{self.fleet}/settings", 0)])
             client.publish(f"{self.topic}/state", "online", qos=1, retain=True)
+
+    def _subscribed(self, _client, _data, _id, reasons, _properties):
+        self.missing.discard("SUBACK")
+        if any(each.is_failure for each in reasons):
+            self._fail("a subscription is refused")
 
     def _fail(self, error):
         self.error = self.error or error

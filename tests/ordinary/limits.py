@@ -11,9 +11,11 @@ NEAR = {
     "jetstream.api.admission: _PLACES _MAX_IN_FLIGHT _MAX_DELAY _MIN_WINDOW _GROWTH": (
         "tenants-slow-disk tenants-slow-disks lookups-overseas applications-haproxy"
     ),
+    "jetstream.api.admission: _MAX_ON_WIRE _NEAR": "lookups-overseas lookups-leaf watches-overseas",
+    "work_queue: _STEP _REST": "tenants-slow-disk histories-member gets-slow-disk",
     "jetstream.api.admission: _MAX_URGENT": "histories-member",
-    "jetstream.api.requests: REQUEST_TIMEOUT": "consumers-slow-disks tenants-slow-disks",
-    "jetstream.api.ordering: _MIN_TIME_LEFT": "consumers-slow-disks watches-overseas",
+    "jetstream.api.requests: REQUEST_TIMEOUT": "consumers-member tenants-slow-disks",
+    "jetstream.api.ordering: _MIN_TIME_LEFT": "consumers-member watches-overseas",
     "jetstream.api.routing: _CREATION_GRACE _SLOW_ATTEMPT": "tenants-slow-disks",
     "jetstream.api.copies: _COPY_TIMEOUT _INTEREST_TIMEOUT": "lookups-leaf applications-gateway",
     "jetstream.catalog.writes: PATIENCE": "tenants-slow-disks",
@@ -38,7 +40,7 @@ NEAR = {
     "connection.backpressure: _FULL_FOR_LINKS _LIFETIME": (
         "feed-slow-member feed-workers feed-gateway service-slow-member burst-slow-link"
     ),
-    "values.jetstream: CONGESTED HOLD_SECONDS": "stored-feed-slow-member",
+    "values.jetstream: CONGESTED HOLD_SECONDS": "stored-feed-slow-member bulk-slow-link",
     "workers.routes: _PATIENCE": "burst-workers applications-workers",
     # streams and their disks
     "jetstream.store.files.backlog: BUDGET": "bulk-slow-disk",
@@ -50,7 +52,7 @@ NEAR = {
     # connections and logins
     "transport.accepting: _MOST _MOST_SHARED": "devices-local applications-workers",
     "transport.tcp: BACKLOG": "devices-local",
-    "transport.admission: AT_ONCE AMONG_HANDSHAKES HANDSHAKES": "applications-passwords",
+    "transport.admission: AT_ONCE AMONG_HANDSHAKES HANDSHAKES": "applications-tls",
     "transport.admission: AMONG_ANSWERS ANSWERS SESSION_PLACES DEAD STANDING LONGEST_WAIT": (
         "applications-passwords devices-slow-disk devices-haproxy"
     ),

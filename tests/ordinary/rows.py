@@ -58,9 +58,11 @@ def _row(client, where, layout, entries="n1", slow="", **sizes):
     return Row(f"{client}-{where}", client, layout, entries.split(), slow, sizes)
 
 
-#: 12 MB/s, of which a slow client reads 5.
-_FEED = {"rate": 3000, "size": 4000}
-_STORED_FEED = {"rate": 500, "size": 16_000}
+#: 12 MB/s for 15 s, of which a slow client reads 5.
+_FEED = {"count": 45_000, "rate": 3000, "size": 4000}
+#: nats-server also pauses for a slow client of its own. Only a longer feed shows who recovers.
+_LONG_FEED = {**_FEED, "count": 90_000}
+_STORED_FEED = {"count": 7500, "rate": 500, "size": 16_000}
 _SERVICE = {"count": 10, "rate": 4, "size": 500_000}
 #: 150 MB, which is more than twice ``max_pending``.
 _BURST = {"count": 15_000, "size": 10_000}
@@ -68,20 +70,22 @@ _MEMBERS = "n2 n3 n1"
 
 ROWS = (
     _row("burst", "local", "single", **_BURST),
-    _row("feed", "slow-client", "single", slow="n1", **_FEED),
+    _row("feed", "slow-client", "single", slow="n1", **_LONG_FEED),
     _row("service", "slow-client", "single", slow="n1", **_SERVICE),
     _row("gets", "large", "single", count=2000, size=20_000),
     _row("webhooks", "local", "single", count=3000, size=20_000),
     _row("watches", "local", "single", count=1000),
-    _row("devices", "local", "single", count=2000),
+    # By default, a stream has at most 1,000 consumers, and nats-server needs one for each device.
+    _row("devices", "local", "single", count=990),
     _row("gets", "slow-disk", "single-slow-disk", count=20_000, writers=8),
-    _row("bulk", "slow-disk", "single-slow-disk", count=100_000, size=1000, writers=4),
+    _row("bulk", "slow-disk", "single-slow-disk", count=32_000, size=6000, writers=4),
     _row("applications", "slow-disk", "single-slow-disk", count=300),
     _row("devices", "slow-disk", "single-slow-disk", count=500),
     _row("tenants", "slow-disk", "single-slow-disk", count=1000),
-    _row("applications", "passwords", "secured", "haproxy", count=300),
+    _row("applications", "tls", "tls", count=300),
+    _row("applications", "passwords", "passwords", "haproxy", count=300),
     _row("burst", "workers", "workers", "n1 n1 n1", **_BURST),
-    _row("feed", "workers", "workers", "n1 n1", slow="n1", **_FEED),
+    _row("feed", "workers", "workers", "n1 n1", slow="n1", **_LONG_FEED),
     _row("gets", "workers", "workers", count=20_000),
     _row("applications", "workers", "workers", count=300),
     _row("feed", "slow-member", "cluster", slow="n2", **_FEED),
@@ -89,17 +93,18 @@ ROWS = (
     _row("stored-feed", "slow-member", "cluster", "n2", slow="n3", **_STORED_FEED),
     _row("burst", "slow-link", "cluster", "slow-leaf", **_BURST),
     _row("gets", "slow-link", "cluster", "slow-leaf", count=2000, size=20_000),
+    _row("bulk", "slow-link", "cluster", "slow-leaf", count=1000, size=60_000, writers=1),
     _row("gets", "member", "cluster", _MEMBERS, count=20_000, writers=4),
     _row("bulk", "member", "cluster", _MEMBERS, count=7200, size=16_000, writers=3),
     _row("lookups", "leaf", "cluster", "leaf", count=2000),
     _row("jobs", "leaf", "cluster", "leaf", count=4000),
+    _row("consumers", "member", "cluster", "n2", count=300),
     _row("histories", "member", "cluster", _MEMBERS, count=1000),
     _row("watches", "leaf", "cluster", "leaf", count=1000),
     _row("applications", "haproxy", "cluster", "haproxy", count=300),
     _row("devices", "haproxy", "cluster", "haproxy", count=500),
     _row("bulk", "slow-disks", "cluster-slow-disk", _MEMBERS, count=48_000, size=2000, writers=3),
-    _row("consumers", "slow-disks", "cluster-slow-disk", "n2", count=500),
-    _row("tenants", "slow-disks", "cluster-slow-disk", "n2", count=200),
+    _row("tenants", "slow-disks", "cluster-slow-disk", "n2", count=120),
     _row("feed", "gateway", "regions", "remote", slow="remote", **_FEED),
     _row("gets", "gateway", "regions", "remote", count=20_000),
     _row("bulk", "gateway", "regions", "remote", count=20_000, size=1000, writers=2),

@@ -10,6 +10,8 @@ import (
 	"net"
 	"os"
 	"regexp"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -106,7 +108,9 @@ func dial(url string, options ...nats.Option) (*nats.Conn, error) {
 	return nats.Connect(url, append(options, quiet)...)
 }
 
-func entry(i int) string { return job.Entries[i%len(job.Entries)] }
+func entry(i int) string {
+	return strings.ReplaceAll(job.Entries[i%len(job.Entries)], "#", strconv.Itoa(i))
+}
 
 func streamsOf(conn *nats.Conn) jetstream.JetStream {
 	if job.Domain != "" {

@@ -10,8 +10,6 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-const feedSeconds = 15
-
 // arrivals counts the messages of one healthy subscriber.
 type arrivals struct{ atomic.Int64 }
 
@@ -32,11 +30,11 @@ func subscribe(conn *nats.Conn, handle func(data []byte)) {
 	check(subscription.SetPendingLimits(-1, -1))
 }
 
-// steadily sends job.Rate messages a second. Each has the time at which it was due, so its lag
+// steadily sends job.Count messages at job.Rate. Each has the time at which it was due, so its lag
 // includes the pauses of the publisher. It gives up when it is far behind.
 func steadily(send func(data []byte)) {
 	began, data := time.Now(), payload(job.Size+1<<20)
-	for i := 0; i < job.Rate*feedSeconds && time.Since(began) < 2*feedSeconds*time.Second; i++ {
+	for i := 0; i < job.Count && time.Since(began) < time.Duration(2*job.Count/job.Rate)*time.Second; i++ {
 		due := began.Add(time.Duration(i) * time.Second / time.Duration(job.Rate))
 		if early := time.Until(due); early > 0 {
 			time.Sleep(early + 5*time.Millisecond)
@@ -61,7 +59,7 @@ func feed() {
 	publisher := must(dial(job.Home))
 	settle()
 	steadily(func(data []byte) { publisher.Publish(job.Name, data) })
-	together(len(healthy), func(i int) { healthy[i].await(job.Rate * feedSeconds) })
+	together(len(healthy), func(i int) { healthy[i].await(job.Count) })
 }
 
 // burst is a feed at full speed.

@@ -88,7 +88,7 @@ func storedFeed() {
 	slowClients(func(conn *nats.Conn) { consume(streamsOf(conn), func([]byte) {}) })
 	js := atHome()
 	steadily(func(data []byte) { js.PublishAsync(numbered(0), data, jetstream.WithStallWait(silence)) })
-	together(len(healthy), func(i int) { healthy[i].await(job.Rate * feedSeconds) })
+	together(len(healthy), func(i int) { healthy[i].await(job.Count) })
 }
 
 // jobs lets 400 workers take one job at a time from a backlog, which is just below max_waiting.
