@@ -32,13 +32,11 @@ DeferToThread = Callable[..., "Deferred[Any]"]
 
 #: Maximum number of running checks, so that they do not occupy all of the reactor's ten threads.
 PARALLEL = 4
-#: Maximum number of waiting checks. Four processors complete about eighty checks per second at
-#: bcrypt's usual cost, and the usual time limit is two seconds, so further checks would wait in
-#: vain.
-IN_ALL = 256
-#: Maximum number of waiting checks of one host: enough for all processes of a machine that
-#: reconnect at once.
-PER_HOST = 64
+#: Maximum number of waiting checks. It only bounds memory: hashes differ a hundredfold in cost, so
+#: the time limit of a login decides which checks are too late.
+IN_ALL = 8192
+#: Maximum number of waiting checks of one host, which may be a proxy with all clients behind it.
+PER_HOST = IN_ALL // 2
 #: Up to so many waiting checks are done in time in any order.
 _FEW = 16
 

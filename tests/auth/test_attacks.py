@@ -18,7 +18,7 @@ from hypothesis import strategies as st
 from twisted.internet.task import Clock
 
 from pubsub.auth.chain import create_chain
-from pubsub.auth.slowwork import IN_ALL, PARALLEL, PER_HOST
+from pubsub.auth.slowwork import PARALLEL
 from pubsub.config.options import AuthorizationOptions, Options, TlsOptions
 from pubsub.errors import AuthenticationFailed, LoginNotChecked
 from pubsub.interfaces import ConnectionAttempt, Identity
@@ -228,7 +228,15 @@ class TestSecretsStaySecret:
             assert secret not in "\n".join(printed)
 
 
+PER_HOST, IN_ALL = 64, 256
+
+
 class TestFloods:
+    @pytest.fixture(autouse=True)
+    def small_limits(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        monkeypatch.setattr("pubsub.auth.slowwork.PER_HOST", PER_HOST)
+        monkeypatch.setattr("pubsub.auth.slowwork.IN_ALL", IN_ALL)
+
     @pytest.mark.parametrize("name", HASHED)
     def test_wrong_passwords_from_one_host_cause_bounded_work(
         self, name: str, threads: Any, log: list[str]

@@ -58,6 +58,15 @@ def test_the_newest_checks_go_first_while_many_wait(work, threads):
     assert len(set(done)) == PARALLEL + PER_HOST + 1
 
 
+def test_all_clients_behind_one_proxy_are_checked(work, threads, log):
+    done = []
+    begin(work, "proxy", 2000, done)
+    assert (done, log) == ([], [])
+    while threads.held:
+        threads.go()
+    assert threads.calls == 2000
+
+
 def test_results_and_failures_are_returned():
     assert SlowWork(lambda f, *a: succeed(f(*a)), Time()).of("a")(max, 1, 2).result == 2
     failed = SlowWork(lambda f, *a: fail(ZeroDivisionError()), Time()).of("a")(max)
