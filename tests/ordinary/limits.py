@@ -38,7 +38,8 @@ NEAR = {
         "burst-local feed-slow-client service-slow-client"
     ),
     "connection.backpressure: _FULL_FOR_LINKS _LIFETIME": (
-        "feed-slow-member feed-workers feed-gateway service-slow-member burst-slow-link"
+        "feed-slow-member feed-workers feed-gateway service-slow-member service-workers"
+        " burst-slow-link"
     ),
     "values.jetstream: CONGESTED HOLD_SECONDS": "stored-feed-slow-member bulk-slow-link",
     "workers.routes: _PATIENCE": "burst-workers applications-workers",

@@ -50,7 +50,7 @@ class Row(NamedTuple):
 
     @property
     def origin(self):
-        # The kernel chooses the worker of a connection, so these rows have several.
+        # These rows have clients at both workers.
         return "another worker" if self.layout == "workers" else _ORIGIN_OF[self.entries[0]]
 
 
@@ -84,8 +84,9 @@ ROWS = (
     _row("tenants", "slow-disk", "single-slow-disk", count=1000),
     _row("applications", "tls", "tls", count=300),
     _row("applications", "passwords", "passwords", "haproxy", count=300),
-    _row("burst", "workers", "workers", "n1 n1 n1", **_BURST),
+    _row("burst", "workers", "workers", "n1 n1", **_BURST),
     _row("feed", "workers", "workers", "n1 n1", slow="n1", **_LONG_FEED),
+    _row("service", "workers", "workers", slow="n1", **_SERVICE),
     _row("gets", "workers", "workers", count=20_000),
     _row("applications", "workers", "workers", count=300),
     _row("feed", "slow-member", "cluster", slow="n2", **_FEED),

@@ -141,11 +141,24 @@ func (slowDialer) Dial(network, address string) (net.Conn, error) {
 	return slowSocket{conn}, err
 }
 
+// atWorker connects to one of two workers. The kernel chooses, and the connection's id tells which.
+func atWorker(i int, url string, options ...nats.Option) *nats.Conn {
+	for range 100 {
+		conn := must(dial(url, options...))
+		if int(must(conn.GetClientID()))%2 == i%2 {
+			return conn
+		}
+		conn.Close()
+	}
+	log.Fatal("cannot reach each worker")
+	return nil
+}
+
 // slowClients calls a function for each slow client of the row. What they get does not count. There
-// are two, so that one is likely to be at each worker, and they return to the same server.
+// is one for each worker, and they return to the same server.
 func slowClients(begin func(*nats.Conn)) {
 	for i := 0; i < 2 && job.Slow != ""; i++ {
-		begin(must(dial(job.Slow, nats.SetCustomDialer(slowDialer{}), nats.IgnoreDiscoveredServers())))
+		begin(atWorker(i, job.Slow, nats.SetCustomDialer(slowDialer{}), nats.IgnoreDiscoveredServers()))
 	}
 }
 

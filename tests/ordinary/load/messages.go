@@ -53,7 +53,7 @@ func (a *arrivals) timed(data []byte) {
 func feed() {
 	healthy := make([]arrivals, len(job.Entries))
 	for i := range healthy {
-		subscribe(must(dial(entry(i))), healthy[i].timed)
+		subscribe(atWorker(i, entry(i)), healthy[i].timed)
 	}
 	slowClients(func(conn *nats.Conn) { subscribe(conn, func([]byte) {}) })
 	publisher := must(dial(job.Home))
@@ -66,7 +66,7 @@ func feed() {
 func burst() {
 	healthy := make([]arrivals, len(job.Entries))
 	for i := range healthy {
-		subscribe(must(dial(entry(i))), func([]byte) { healthy[i].Add(1) })
+		subscribe(atWorker(i, entry(i)), func([]byte) { healthy[i].Add(1) })
 	}
 	publisher, data := must(dial(job.Home)), payload(job.Size+4<<20)
 	settle()
@@ -80,9 +80,7 @@ func burst() {
 // client asks for 40 MB at once, which is within max_pending, and again when it has them.
 func service() {
 	reply := payload(job.Size)
-	for range 2 {
-		must(must(dial(job.Home)).QueueSubscribe(job.Name, "all", func(m *nats.Msg) { m.Respond(reply) }))
-	}
+	must(must(dial(job.Home)).Subscribe(job.Name, func(m *nats.Msg) { m.Respond(reply) }))
 	settle()
 	slowClients(func(conn *nats.Conn) {
 		go func() {
