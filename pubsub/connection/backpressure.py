@@ -40,6 +40,7 @@ __all__ = [
     "MIN_RATE",
     "PROGRESS_TIMEOUT",
     "READS",
+    "WORKER_ROUTE_FULL",
     "Fill",
     "FullSignals",
     "Pause",
@@ -51,9 +52,12 @@ Fill = Callable[[], float]
 
 #: A queue is full above this share of its limit, as in nats-server.
 FULL = 0.75
-#: The same for the clients of other servers and workers. The rest is for the messages in flight:
-#: the link to this server may be full, too, so no later start is safe.
+#: The same for the clients of other servers. The rest is for the messages in flight: the link to
+#: this server may be full, too.
 _FULL_FOR_LINKS = 0.125
+#: A client slows the publishers of other workers almost as late as those of its own. That is safe
+#: as the routes between workers are full early: the rest of its limit holds five of them.
+_FULL_FOR_WORKERS, WORKER_ROUTE_FULL = 2 / 3, 1 / 16
 #: The bytes per second that a paused client can still publish; a little less than in nats-server.
 MIN_RATE = 4_000_000
 #: Seconds for which a socket may accept nothing, and still count as making progress. The kernel
@@ -108,6 +112,8 @@ class _SentSignal:
     """When a signal was last sent, and the queues that have needed it since."""
 
     time: float
+    #: The share of their limits at which it ends.
+    threshold: float
     fills: dict[Fill, None] = field(default_factory=dict)
 
 
@@ -122,7 +128,8 @@ class FullSignals:
     def add(self, fill: Fill, account: str, pattern: bytes, *, is_local: bool = False) -> bool:
         """Note that the other server has added to a queue through this subscription; return whether
         a signal is in force."""
-        if fill() <= _FULL_FOR_LINKS:
+        threshold = _FULL_FOR_WORKERS if is_local else _FULL_FOR_LINKS
+        if fill() <= threshold:
             return False
         fields = f"{_hex(account)},{pattern.hex()}{',client' * is_local}".encode()
         now, sent = self._deadlines.clock.seconds(), self._sent.get(fields)
@@ -132,7 +139,7 @@ class FullSignals:
             if not self._sent:
                 self._deadlines.add(_POLL_INTERVAL, FullSignals._check, self)
         if sent is None or now >= sent.time + _RENEWAL:
-            sent = self._sent[fields] = _SentSignal(now)
+            sent = self._sent[fields] = _SentSignal(now, threshold)
             self._send(b"full," + fields)
         sent.fills[fill] = None
         return True
@@ -140,7 +147,7 @@ class FullSignals:
     def _check(self) -> None:
         now = self._deadlines.clock.seconds()
         for fields, sent in [*self._sent.items()]:
-            if now >= sent.time + _LIFETIME or all(f() <= _FULL_FOR_LINKS for f in sent.fills):
+            if now >= sent.time + _LIFETIME or all(f() <= sent.threshold for f in sent.fills):
                 del self._sent[fields]
                 self._send(b"room," + fields)
         if self._sent:

@@ -22,6 +22,7 @@ from pubsub.cluster.routes.gossip import GOSSIP_DISABLED
 from pubsub.cluster.routes.members import ClusterMembers
 from pubsub.cluster.routes.protocol import RouteProtocol, Target
 from pubsub.config.options import ClusterOptions, RouteUrl
+from pubsub.connection.backpressure import FULL, WORKER_ROUTE_FULL
 from pubsub.interfaces import ServerPeer
 from pubsub.transport.unix import connect_pair
 
@@ -64,6 +65,14 @@ class WorkerRoute(RouteProtocol):
     def first_peer(self) -> ServerPeer:
         """The other end is a worker of this server."""
         return ServerPeer(worker=True)
+
+    def fill(self) -> float:
+        """Count as full early, since its backlog may all be for one slow client."""
+        return super().fill() * FULL / WORKER_ROUTE_FULL
+
+    def describe_peer(self) -> str:
+        """Name the other worker."""
+        return f"the backlog of {self.peer_name()}"
 
     def log(self, level: LogLevel, text: str, *, once: bool = False) -> None:
         """Log information at debug level."""

@@ -121,6 +121,13 @@ def test_a_signal_covers_one_subscription_while_its_queue_is_full():
     assert (queue.fill(), bool(remote), clock.getDelayedCalls()) == (0, False, [])
 
 
+@pytest.mark.parametrize(("share", "is_signalled"), [(0.65, False), (0.7, True)])
+def test_a_client_slows_other_workers_only_when_it_is_almost_full(share, is_signalled):
+    sent = []
+    FullSignals(Deadlines(Clock()), sent.append).add(lambda: share, "A", b"x", is_local=True)
+    assert sent == [b"full,41,78,client"] * is_signalled
+
+
 def test_signals_are_validated_and_bounded_and_expire():
     clock = Clock()
     remote = RemoteQueues(clock.seconds)

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest_twisted
 
+from pubsub.connection.backpressure import FULL
 from pubsub.errors import ClosedState
 from tests.patience import until
 from tests.workers.pair import Pair
@@ -28,6 +29,20 @@ def test_synchronized_worker_knows_all_interest() -> Any:
     assert not other.router.matching("$G", b"news")
     yield routes.synchronize()
     assert other.router.matching("$G", b"news")
+    yield pair.close()
+
+
+@pytest_twisted.inlineCallbacks
+def test_a_short_backlog_between_workers_counts_as_full() -> Any:
+    """A slow client's signal comes so late that a long one would overflow its output."""
+    pair = Pair("max_pending: 16MB")
+    yield pair.open()
+    (route,) = routes_of(pair, 0).members.routes()
+    route.link.pause_output()
+    for is_full in False, True:
+        route.link.write(b"PONG\r\n" * 100_000)
+        assert (route.output().fill() > FULL) == is_full
+    route.close(ClosedState.SLOW_CONSUMER_PENDING_BYTES)
     yield pair.close()
 
 
