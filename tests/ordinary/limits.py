@@ -37,7 +37,7 @@ NEAR = {
     "connection.backpressure: FULL MIN_RATE PROGRESS_TIMEOUT": (
         "burst-local feed-slow-client service-slow-client"
     ),
-    "connection.backpressure: _FULL_FOR_LINKS _LIFETIME": (
+    "connection.backpressure: _FULL_FOR_LINKS _FULL_FOR_WORKERS WORKER_ROUTE_FULL _LIFETIME": (
         "feed-slow-member feed-workers feed-gateway service-slow-member service-workers"
         " burst-slow-link"
     ),

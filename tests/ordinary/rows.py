@@ -33,7 +33,8 @@ class Row(NamedTuple):
     entries: list
     #: The place of the slow clients, if there are any.
     slow: str
-    #: ``count`` of items, ``size`` of each in bytes, ``rate`` per second, number of ``writers``
+    #: ``count`` of items, ``size`` of each in bytes, ``rate`` per second, number of ``writers``,
+    #: and the ``pace`` of a slow client in bytes per second
     sizes: dict
 
     @property
@@ -60,8 +61,10 @@ def _row(client, where, layout, entries="n1", slow="", **sizes):
 
 #: 12 MB/s for 15 s, of which a slow client reads 5.
 _FEED = {"count": 45_000, "rate": 3000, "size": 4000}
-#: nats-server also pauses for a slow client of its own. Only a longer feed shows who recovers.
-_LONG_FEED = {**_FEED, "count": 90_000}
+#: Both servers pause for a slow client of their own, here down to 4 MB/s and there to about 6.5.
+#: Below that, they differ by design: nats-server drops the reader's messages, while this server
+#: delays the feed. So this reader is faster, and the feed is long enough to fill its queue.
+_LONG_FEED = {**_FEED, "count": 75_000, "pace": 8_000_000}
 _STORED_FEED = {"count": 7500, "rate": 500, "size": 16_000}
 _SERVICE = {"count": 10, "rate": 4, "size": 500_000}
 #: 150 MB, which is more than twice ``max_pending``.

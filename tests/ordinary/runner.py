@@ -30,6 +30,7 @@ def _job(row, deployment):
         "size": 100,
         "rate": 0,
         "writers": 0,
+        "pace": 5_000_000,
         **row.sizes,
         "name": row.name,
         "replicas": 3 if "n3" in places else 1,

@@ -21,9 +21,9 @@ import (
 
 // The fields are described in rows.py and deployments.py.
 var job struct {
-	Name, Home, Slow, Domain, Authority, HTTP string
-	Entries                                   []string
-	Count, Size, Replicas, Rate, Writers      int
+	Name, Home, Slow, Domain, Authority, HTTP  string
+	Entries                                    []string
+	Count, Size, Replicas, Rate, Writers, Pace int
 }
 
 var figures = struct {
@@ -43,8 +43,6 @@ var works = map[string]func(){
 const (
 	// What has not arrived after this silence is lost.
 	silence = 10 * time.Second
-	// The bytes that a slow client reads in a second.
-	slowRate = 5_000_000
 )
 
 var (
@@ -130,7 +128,7 @@ type slowSocket struct{ net.Conn }
 
 func (s slowSocket) Read(buffer []byte) (int, error) {
 	size, err := s.Conn.Read(buffer)
-	time.Sleep(time.Duration(size) * time.Second / slowRate)
+	time.Sleep(time.Duration(size) * time.Second / time.Duration(job.Pace))
 	return size, err
 }
 
