@@ -149,8 +149,8 @@ def _passwords(deployment):
     """Hashed passwords for the clients behind HAProxy, which all have its address."""
     users = [{"user": "guest", "password": "guest"}]
     for number in range(_USERS):
-        # At a higher cost, nats-server admits too few of a crowd on two cores for a comparison.
-        hashed = bcrypt.hashpw(b"secret%d" % number, bcrypt.gensalt(6, b"2a")).decode()
+        # At a higher cost, two cores need almost all of the clients' 2 s, or more.
+        hashed = bcrypt.hashpw(b"secret%d" % number, bcrypt.gensalt(5, b"2a")).decode()
         users.append({"user": f"app{number}", "password": hashed})
     deployment.start("n1", {"authorization": {"users": users}, "no_auth_user": "guest"})
     deployment.await_health()

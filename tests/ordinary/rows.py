@@ -50,6 +50,13 @@ class Row(NamedTuple):
         return "slow disk" if self.layout.endswith("slow-disk") else "nothing"
 
     @property
+    def is_paced(self):
+        """Whether a slow client of the publisher's own server sets the pace of a feed. That is the
+        price of losing no local burst, where nats-server closes the client. So the feed's lag is
+        not compared, and the log must name its cause."""
+        return self.client == "feed" and self.slow == "n1"
+
+    @property
     def origin(self):
         # These rows have clients at both workers.
         return "another worker" if self.layout == "workers" else _ORIGIN_OF[self.entries[0]]
@@ -61,10 +68,8 @@ def _row(client, where, layout, entries="n1", slow="", **sizes):
 
 #: 12 MB/s for 15 s, of which a slow client reads 5.
 _FEED = {"count": 45_000, "rate": 3000, "size": 4000}
-#: Both servers pause for a slow client of their own, here down to 4 MB/s and there to about 6.5.
-#: Below that, they differ by design: nats-server drops the reader's messages, while this server
-#: delays the feed. So this reader is faster, and the feed is long enough to fill its queue.
-_LONG_FEED = {**_FEED, "count": 75_000, "pace": 8_000_000}
+#: This one is long enough to fill the queue of a slow client, and still ends at its pace.
+_LONG_FEED = {**_FEED, "count": 60_000, "pace": 8_000_000}
 _STORED_FEED = {"count": 7500, "rate": 500, "size": 16_000}
 _SERVICE = {"count": 10, "rate": 4, "size": 500_000}
 #: 150 MB, which is more than twice ``max_pending``.

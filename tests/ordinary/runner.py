@@ -16,6 +16,7 @@ from tests.ordinary.verdict import Figures
 _ROOT = Path(__file__).parents[2]
 #: Seconds after which a client counts as hung. The most patient one gives up before.
 _LONGEST = 300
+_CAUSE = "Publishers are slowed down by the client"
 
 
 class Breakdown(Exception):
@@ -74,6 +75,10 @@ def _measure(row, deployment, program):
     for name, server in deployment.servers.items():
         if not server.running or "Traceback (most recent" in server.log[logged[name] :]:
             raise Breakdown(f"{name} has died, or logged an exception")
+    if row.is_paced:
+        work["lag"] = work.pop("wait")
+        if deployment.is_ours and _CAUSE not in deployment.servers["n1"].log[logged["n1"] :]:
+            raise Breakdown("the log does not name the client that slows the feed")
     work["wait"] = max(work.get("wait", 0), beside["wait"])
     return Figures(**work, seconds=seconds, bystander_errors=beside["errors"])
 

@@ -23,11 +23,14 @@ class Figures(NamedTuple):
     bystander_errors: dict = {}
     #: why there are no figures, or why they do not count
     breakdown: str = ""
+    #: the seconds by which a feed is behind on purpose; see ``Row.is_paced``
+    lag: float = 0.0
 
     def __str__(self):
         if self.breakdown:
             return "broke down"
-        return f"{self.completed}/{self.offered} in {self.seconds:.1f} s, wait {self.wait:.2f} s"
+        waits = f"wait {self.wait:.2f} s" + f", lag {self.lag:.1f} s" * bool(self.lag)
+        return f"{self.completed}/{self.offered} in {self.seconds:.1f} s, {waits}"
 
 
 def faults(ours, theirs):
