@@ -14,7 +14,17 @@ from pubsub import interfaces, part_interfaces, store_interfaces
 from tests.releases import surface
 
 #: the oldest first
-RELEASES = ["480bba1f", "09fdc4bc", "7773f4eb", "bde7eefa", "0.3.0", "0.4.0", "0.4.1", "0.5.0"]
+RELEASES = [
+    "480bba1f",
+    "09fdc4bc",
+    "7773f4eb",
+    "bde7eefa",
+    "0.3.0",
+    "0.4.0",
+    "0.4.1",
+    "0.5.0",
+    "0.5.1",
+]
 #: The server implements these, and plugins call them: they may get members.
 PROVIDED = {"IAccounts", "IServerAccess", "IServerIdentity", "IUsers", "IInternalClient"}
 #: The second release had put new fields between the old ones. Only one order can hold.
