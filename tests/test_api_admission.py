@@ -220,7 +220,7 @@ def requests_wait_in_the_queue_and_not_at_a_slow_leader():
 
 def run_at_a_distance(server, round_trip, seconds, each_tick=list):
     """Answer any number of requests after a round trip; return the most that were in flight."""
-    most = 0
+    most, server.admission.distance = 0, lambda: round_trip
     for _ in range(round(seconds / TICK)):
         each_tick()
         server.clock.advance(TICK)
@@ -256,11 +256,12 @@ def requests_on_the_wire_are_bounded():
     assert run_at_a_distance(server, 0.4, 6) == 2048 + 48
 
 
-def a_near_stream_has_nothing_on_the_wire():
+def a_slow_stream_nearby_has_nothing_on_the_wire():
     (server := Server()).send(1000)
+    server.admission.distance = lambda: 0.001
     while server.work:
         assert len(server.work) <= 48
-        server.clock.advance(0.009)
+        server.clock.advance(0.1)
         while server.work:
             server.admission.end(server.work.popleft())
         server.clock.advance(0)
@@ -323,7 +324,7 @@ RULES = {
     distance_does_not_limit_a_burst: ("_MAX_ON_WIRE", 0),
     distance_does_not_limit_a_steady_rate: ("_MAX_ON_WIRE", 0),
     requests_on_the_wire_are_bounded: ("_MAX_ON_WIRE", 10**6),
-    a_near_stream_has_nothing_on_the_wire: ("_NEAR", 0),
+    a_slow_stream_nearby_has_nothing_on_the_wire: ("_NEAR", 0),
     overload_has_short_waits_and_ends_at_once: ("RequestAdmission._detect_overload", nothing),
     slight_overload_is_refused_before_requests_get_old: ("_GROWTH", 99),
     clients_take_turns_and_keep_their_order: ("RequestAdmission.submit", merging("client")),

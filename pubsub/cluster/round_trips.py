@@ -40,6 +40,8 @@ class SynchronizedConnection(Connection):
     knows_signals, requests = False, 0
     #: the path of the messages that arrive now, and of those that are sent
     path = sent_path = b""
+    #: The least ``rtt`` so far. Longer ones include the load of either server.
+    shortest_rtt = 0.0
 
     @cached_property
     def unanswered(self) -> deque[Deferred[None]]:
@@ -191,6 +193,7 @@ class SynchronizedConnection(Connection):
         """Process the answer to the earliest PING."""
         self._count_keepalive()
         super().pong_received()
+        self.shortest_rtt = min(self.shortest_rtt or self.rtt, self.rtt)
         self._counted = self.pings_out
         if self.unanswered:
             self.unanswered.popleft().callback(None)

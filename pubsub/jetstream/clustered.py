@@ -116,6 +116,7 @@ class ClusteredJetStream:
         self.homes = Assignments(meta, site, accounts, service.singles, owners.fetch)
         self.room = Room(self.homes, service.usage)
         self.lag = LagWatch(self.homes)
+        service.entry.admission.distance = lambda: cast("LinkFlush", service.flush).distance()
         self.router = RequestRouter(
             server,
             self._prefix,

@@ -111,6 +111,9 @@ class LinkFlush(Protocol):
         """Complete the deliveries that the router has interrupted. A stream and a buffer may change
         places only between two messages."""
 
+    def distance(self) -> float:
+        """The seconds of a round trip to the farthest server of this cluster or another one."""
+
     def hubs(self) -> Collection[object]:
         """The connections of this server to hubs."""
 

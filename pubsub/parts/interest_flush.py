@@ -73,6 +73,14 @@ class InterestFlush:
         """The routes and the connections to hubs; with ``is_far``, also the inbound gateways."""
         return [each for each in self.relay.sources() if is_far or each.kind is not GATEWAY]
 
+    def distance(self) -> float:
+        """The seconds of a round trip to the farthest server of this cluster or another one."""
+        by_server: dict[str, float] = {}
+        for each in self.relay.sources():
+            if (rtt := each.shortest_rtt) and each.kind is not LEAFNODE:
+                by_server[each.peer_name()] = min(rtt, by_server.get(each.peer_name(), rtt))
+        return max(by_server.values(), default=0.0)
+
     def routes(self, account: str) -> Deferred[Any]:
         """Fires when the other servers of the cluster have the interest of an account."""
         routes = self._state.cluster.members.routes()

@@ -10,7 +10,8 @@ turns, and so do the clients of an account. A client's requests for one stream s
 * **Windows.** A request in flight cannot be refused any more, so it must not wait for long. A
   stream's share shrinks while its requests take much longer than its fastest one did.
 * **Distance.** A request on the wire is no work for any server, so it takes no place. By Little's
-  law, a stream has as many of those as it answers within a round trip.
+  law, a stream has as many of those as it answers within a round trip. A busy processor also
+  makes answers slow, so this applies only if some server is known to be far away.
 * **Overload.** Requests are refused only while their account's queue keeps growing: see
   :class:`~pubsub.work_queue.Growth`. A client is then overloaded if its own queue has stood for
   ``BURST`` seconds, and still grows or has a request of that age. The account is overloaded if a
@@ -25,7 +26,7 @@ turns, and so do the clients of an account. A client's requests for one stream s
 
 from __future__ import annotations
 
-from collections import OrderedDict, defaultdict, deque
+from collections import OrderedDict, deque
 from collections.abc import Callable, Hashable
 from math import inf
 from typing import TYPE_CHECKING, Generic, TypeVar
@@ -46,7 +47,7 @@ _MAX_IN_FLIGHT, _MAX_URGENT = 256, 64
 _MAX_DELAY, _MIN_WINDOW = 1.0, 8
 #: The requests of one account that may be on the wire: over 10,000 a second at 150 ms.
 _MAX_ON_WIRE = 2048
-#: The seconds of an answer that count as work, and not as distance.
+#: The seconds of a round trip up to which a server is near. A share then allows 4,800 a second.
 _NEAR = 0.01
 #: A queue grows if it exceeds its earlier peak by this factor, and by ``_PLACES``. That of a client
 #: with a fixed window of requests never does.
@@ -128,12 +129,12 @@ class _Window:
     :ivar on_wire: those that have no place.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, is_distant: bool) -> None:
         self.size, self.on_wire = _PLACES, 0
         #: The time that distance or a slow disk explains. Fewer requests would not shorten it.
         self._fastest = inf
         #: The times of the recent ends. One more request may be on the wire for each.
-        self.ends: deque[float] = deque(maxlen=_MAX_ON_WIRE)
+        self.ends: deque[float] = deque(maxlen=_MAX_ON_WIRE if is_distant else 0)
 
     def adapt(self, now: float, seconds: float, placed: int) -> None:
         """Take account of a request that has ended after this time, and of those with a place."""
@@ -142,7 +143,7 @@ class _Window:
         is_late = seconds - self._fastest > _MAX_DELAY
         self.size = max(_MIN_WINDOW, min(self.size - 1, in_flight) if is_late else self.size + 1)
         # With the ends of only one round trip, the rate would take seconds to rise.
-        oldest = now - min(2 * (self._fastest - _NEAR), _MAX_DELAY)
+        oldest = now - min(2 * self._fastest, _MAX_DELAY)
         self.ends.append(now)
         while self.ends and self.ends[0] <= oldest:
             self.ends.popleft()
@@ -165,7 +166,7 @@ class _AccountQueue(Generic[_T]):
         self.blocked: dict[str, OrderedDict[_ClientQueue[_T], None]] = {}
         self.freed: OrderedDict[str, None] = OrderedDict()
         #: Those of the streams that are blocked, or have requests on the wire.
-        self.windows: defaultdict[str, _Window] = defaultdict(_Window)
+        self.windows: dict[str, _Window] = {}
         #: The number of waiting requests, indexed by ``is_reading``, and their bytes.
         self.counts, self.size = [0, 0], 0
         #: The client with the longest queue, as far as the arrivals have shown.
@@ -199,6 +200,7 @@ class RequestAdmission(Generic[_T]):
         account's busiest client.
     :param limits: the changes, and the reading requests, that may wait in one account.
     :param is_behind: whether the server has input that it has had no time to read.
+    :ivar distance: returns the seconds of a round trip to the farthest server of the cluster.
     :ivar begun: the number of requests that have begun.
     :ivar waited: the seconds that those have waited in total.
     """
@@ -212,6 +214,7 @@ class RequestAdmission(Generic[_T]):
         is_behind: Callable[[], bool] = bool,
     ) -> None:
         self.limits, self._is_behind = limits, is_behind
+        self.distance: Callable[[], float] = float
         self.begun, self.refused, self.waited = 0, 0, 0.0
         self._clock, self._on_begin, self._on_refusal = clock, begin, refuse
         self._accounts: dict[str, _AccountQueue[_T]] = {}
@@ -282,6 +285,8 @@ class RequestAdmission(Generic[_T]):
         stream = ended.stream
         if stream in account.blocked:
             account.freed[stream] = None
+            if stream not in account.windows:
+                account.windows[stream] = _Window(self.distance() > _NEAR)
         elif stream not in account.windows:
             return
         now = self._clock.seconds()

@@ -163,6 +163,22 @@ def test_server_without_a_replica_remembers_the_leader():
         assert len(returned) == 1
 
 
+@pytest.mark.parametrize("is_far", [True, False])
+def test_distant_servers_get_more_requests_at_a_time(is_far):
+    with Cluster(3) as cluster:
+        _, client, _ = prepare(cluster)
+        # New routes measure the distance anew.
+        cluster.links(delay=0.075 * is_far)
+        client.machine.restart()
+        cluster.settle()
+        cluster.advance(2)
+        cluster.links(delay=0.075)
+        client = cluster.client(client.machine)
+        sent = [ask(client, "STREAM.INFO.S", None) for _ in range(500)]
+        cluster.advance(2)
+        assert all(sent) == is_far
+
+
 def test_entry_server_logs_a_request_that_a_frozen_leader_keeps(cluster):
     leader, client, _ = prepare(cluster)
     leader.pause()
