@@ -49,7 +49,7 @@ class Hanging(World):
 
 
 @pytest.mark.parametrize("body", [b'{"seq":1,"batch":1}', b'{"multi_last":["a"]}'])
-def test_few_batches_are_loaded_at_a_time_and_only_a_growing_queue_refuses(monkeypatch, logged, body):
+def test_few_batches_load_at_a_time_and_a_growing_queue_refuses(monkeypatch, logged, body):
     monkeypatch.setattr(direct, "_MAX_RUNNING", 2)
     world = Hanging()
     sent = [world.send(f"$JS.API.{GET}", body) for _ in range(5)]
