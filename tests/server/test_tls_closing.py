@@ -148,4 +148,7 @@ def test_server_closes_without_waiting_for_the_client(
 
 def test_server_closes_a_silent_client_without_waiting_for_it(tmp_path: Path) -> None:
     with serving(tmp_path, 'ping_interval: "100ms", ping_max: 1') as server:
-        assert b"-ERR 'Stale Connection'\r\n" in closed(server.call("clients"))
+        connection = server.call("clients")
+        # Before its login, a client gets no PING.
+        connection.sendall(b"CONNECT {}\r\n")
+        assert b"-ERR 'Stale Connection'\r\n" in closed(connection)

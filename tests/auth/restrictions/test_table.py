@@ -119,7 +119,9 @@ def test_connections_per_user_are_limited_on_every_way_in(kind, tmp_path, monkey
         for number, way in enumerate(WAYS):
             if login.reaches(way):
                 # The service of that callout gives its users no names.
-                expected = 3 if way.is_leaf or kind is logins.OperatorCallout else 2
+                # An idle HTTP login gives way; tests/http_gateway has the limit of busy ones.
+                is_exempt = way.is_leaf or way.name == "http" or kind is logins.OperatorCallout
+                expected = 3 if is_exempt else 2
                 assert observe(login, number, way, login.restricted(number)) == expected, way
 
 
