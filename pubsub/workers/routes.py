@@ -72,7 +72,7 @@ class WorkerRoute(RouteProtocol):
 
     def describe_peer(self) -> str:
         """Name the other worker."""
-        return f"the backlog of {self.peer_name()}"
+        return f"the route to {self.peer_name()}"
 
     def log(self, level: LogLevel, text: str, *, once: bool = False) -> None:
         """Log information at debug level."""
@@ -146,6 +146,7 @@ class WorkerRoutes:
             defer_to_thread=access.defer_to_thread,
             system_account=access.system_account,
         )
+        self.context.overloads = clients.overloads
         self.members = ClusterMembers(self.context)
         clients.synchronize = self._synchronized
         interest.add_view(self.members.propagation)

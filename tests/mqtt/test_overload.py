@@ -1,5 +1,6 @@
 """Floods of subscriptions."""
 
+import re
 import sys
 from unittest.mock import Mock
 
@@ -47,3 +48,19 @@ def test_the_flood_of_any_worker_shows_with_its_client(start, parity):
     assert warning["warning"].endswith('"flooder"')
     assert site.page("varz")["queue_refusals"] == {"mqtt_packets": 1}
     wait_for(lambda: '"flooder" - MQTT is overloaded' in site.server.log)
+
+
+def test_a_slow_device_pauses_another_device_and_is_named(start):
+    site = start("max_pending: 8MB")
+    slow, writer = site.session("slow"), site.session("writer")
+    slow.subscribe("t", options=0)
+
+    def is_named():
+        for _ in range(5):
+            writer.publish("t", bytes(50_000), qos=0)
+        assert writer.publish("other") == 0
+        warnings = site.page("healthz").get("warnings", ())
+        return any(re.search('by the client [^;]* "slow"', each["warning"]) for each in warnings)
+
+    wait_for(is_named)
+    assert "AttributeError" not in site.server.log

@@ -38,6 +38,7 @@ def test_a_short_backlog_between_workers_counts_as_full() -> Any:
     pair = Pair("max_pending: 16MB")
     yield pair.open()
     (route,) = routes_of(pair, 0).members.routes()
+    assert route.context.overloads is pair.servers[0].registry.overloads
     route.link.pause_output()
     for is_full in False, True:
         route.link.write(b"PONG\r\n" * 100_000)

@@ -127,6 +127,7 @@ class MqttContext:
     info = property(attrgetter("_shared.info"))
     monotonic = property(attrgetter("_shared.monotonic"))
     observer = property(attrgetter("_shared.observer"))
+    overloads = property(attrgetter("_shared.overloads"))
     reauthentication = property(attrgetter("_shared.reauthentication"))
     reloading = property(attrgetter("_shared.reloading"))
     synchronize = property(attrgetter("_shared.synchronize"))
