@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -56,10 +56,6 @@ class StreamSubjects:
             self._tree.add(subject, stream)
             self.by_stream[stream] = subjects
         return True
-
-    def names(self, subject: bytes) -> Iterable[str]:
-        """The streams that acknowledge the messages on a subject."""
-        return self._tree.matching(subject.decode(errors="replace"))
 
     def listens(self, subject: bytes) -> bool:
         """Whether a stream acknowledges the messages on a subject."""

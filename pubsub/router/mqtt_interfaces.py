@@ -18,7 +18,6 @@ __all__ = [
     "IMqttLink",
     "IMqttRouter",
     "IPatientTickets",
-    "IQuotaTickets",
     "IReservingLink",
     "IReservingTickets",
     "ITickets",
@@ -131,14 +130,6 @@ class IPatientTickets(ITickets):
 
         Returns True if it has stopped early, and has to be continued by a call in the next turn.
         """
-
-
-class IQuotaTickets(ITickets):
-    """Optional: a message that its stream rejects is not retained."""
-
-    def set_limited(is_limited: Callable[[bytes], bool] | None) -> None:
-        """Set the test for whether the stream for a subject rejects messages at a limit; ``None``,
-        the default, if none does. Its results are cached until the next call."""
 
 
 class IReservingTickets(ITickets):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import socket
 import struct
-import sys
 import time
 
 import pytest
@@ -124,19 +123,6 @@ def test_puback_waits_for_the_stream_on_the_subject(site: Site) -> None:
     assert device.publish("s/4") == 0
 
 
-@pytest.mark.parametrize("config", ["", "workers: 2"])
-def test_a_message_that_a_limit_rejects_is_not_retained(start: Start, config: str) -> None:
-    site = start(config if sys.platform == "linux" else "")
-    device, nats = site.device(version=5), site.nats()
-    stream = {"name": "S", "subjects": ["s.*"], "max_msgs": 1}
-    assert "error" not in nats.request("$JS.API.STREAM.CREATE.S", stream)
-    assert [device.publish("s/1", each, retain=True) for each in (b"old", b"kept")] == [0, 0]
-    assert "error" not in nats.request("$JS.API.STREAM.UPDATE.S", stream | {"discard": "new"})
-    assert [device.publish(each, retain=True) for each in ("s/1", "s/2") * 2] == [0x80] * 4
-    device.subscribe("s/+")
-    assert (device.payloads(1), device.unread()) == ([b"kept"], 0)
-
-
 def test_a_device_at_its_quota_blocks_no_other(site: Site) -> None:
     device, nats = site.device(version=5), site.nats()
     quota = {"pubsub.max_msgs_per_prefix": "1", "pubsub.prefix_tokens": "2"}
@@ -146,7 +132,9 @@ def test_a_device_at_its_quota_blocks_no_other(site: Site) -> None:
     assert site.session("a", 5).publish("q/a/3", qos=2) == 0x97
     with pytest.raises(ConnectionError):
         site.device().publish("q/a/4")
-    assert "was not stored" not in site.server.log
+    # Only the end of a connection is logged.
+    wait_for(lambda: "was not stored" in site.server.log)
+    assert site.server.log.count("was not stored") == 1
     sessions = nats.request("$JS.API.STREAM.INFO.$MQTT_state")["config"] | {"metadata": quota}
     answer = nats.request("$JS.API.STREAM.UPDATE.$MQTT_state", sessions)
     assert "MQTT sessions" in answer["error"]["description"]

@@ -18,7 +18,6 @@ from pubsub.router.mqtt_filters import MAX_DEEP_LEVELS, MAX_SHAPES
 from pubsub.router.mqtt_interfaces import (
     IMqttRouter,
     IPatientTickets,
-    IQuotaTickets,
     IReservingLink,
     IReservingTickets,
 )
@@ -46,7 +45,6 @@ def test_interfaces_are_provided(fleet: Fleet) -> None:
     # A declaration on the router would import MQTT into every server.
     assert verifyObject(IMqttRouter, fleet.router, tentative=True)
     assert verifyObject(IPatientTickets, fleet.tickets)
-    assert verifyObject(IQuotaTickets, fleet.tickets)
     assert verifyObject(IReservingTickets, fleet.tickets)
     assert verifyObject(IReservingLink, fleet.device().mqtt)
 
@@ -537,41 +535,14 @@ OVER_QUOTA = _refusal(503, 10077, b"maximum messages per prefix exceeded: 's.1' 
 
 @pytest.mark.parametrize("session", [b"", b"K"])
 @pytest.mark.parametrize("qos", [1, 2])
-def test_a_message_over_its_quota_gets_that_code_and_is_not_retained(
-    fleet: Fleet, qos: int, session: bytes
-) -> None:
+def test_a_message_over_its_quota_gets_that_code(fleet: Fleet, qos: int, session: bytes) -> None:
     fleet.keep()
-    fleet.tickets.set_limited(lambda subject: True)
     device = fleet.device(5, session=session)
-    device.say(publish(b"s/1", flags=qos << 1 | RETAIN, v5=b""))
+    device.say(publish(b"s/1", flags=qos << 1, v5=b""))
     fleet.answer(0, OVER_QUOTA)
     if qos == 2 and session:
         device.mqtt.complete(1)
     assert device.say(PING) == ack(0x30 + 16 * qos, 1, b"\x97") + PONG
-    assert b"$MQTT.rmsgs.s.1" not in [each[0] for each in fleet.kept]
-
-
-@pytest.mark.parametrize("is_closed", [False, True])
-def test_only_a_stream_with_a_limit_delays_retained_copies_and_they_keep_their_order(
-    fleet: Fleet, is_closed: bool
-) -> None:
-    fleet.keep()
-    fleet.tickets.sessions, fleet.tickets.is_patient = b"", True
-    fleet.tickets.set_limited(lambda subject: subject == b"s.1")
-    device = fleet.device()
-    data = publish(b"s/0", b"a", QOS1 | RETAIN) + publish(b"s/1", b"b", QOS1 | RETAIN, pid=2)
-    device.say(data + publish(b"s/1", b"c", RETAIN))
-    assert [each[0] for each in fleet.kept] == [b"s.0", b"$MQTT.rmsgs.s.0", b"s.1"]
-    fleet.answer(0)
-    fleet.answer(1)
-    # A new leader of the retained messages has missed nothing.
-    fleet.tickets.rewind(RETAINED)
-    fleet.tickets.resume(RETAINED)
-    if is_closed:
-        device.link.close()
-    fleet.answer(2)
-    retained = [each[3] for each in fleet.kept if each[0] == b"$MQTT.rmsgs.s.1"]
-    assert retained == ([] if is_closed else [b"b", b"c"])
 
 
 def test_a_repeated_pubrel_never_releases_the_next_message(fleet: Fleet) -> None:

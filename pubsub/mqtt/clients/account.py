@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, cast
 
 from pubsub.mqtt import names
 from pubsub.mqtt.clients.copies import PendingCopies
-from pubsub.mqtt.clients.limited import LimitedStreams
 from pubsub.mqtt.clients.retained import RetainedProbe
 from pubsub.mqtt.clients.statistics import Statistics
 from pubsub.mqtt.clients.store_channel import StoreChannel
@@ -73,7 +72,6 @@ class MqttAccount:
         self.tickets.set_streams(lambda subject: True)
         self.channel = StoreChannel(context, self.publisher, self._received, self._lost)
         self._copies = PendingCopies(context, self.tickets, self.publisher, self.channel)
-        self._limited = LimitedStreams(context, self.tickets, self.publisher)
         self.channel.reserves = IReservingTickets.providedBy(self.tickets)
         #: whether the log says that the store makes no reservations
         self.lacks_reservations = False
@@ -122,7 +120,7 @@ class MqttAccount:
         elif name == "stream":
             self._named.update(*arguments)
             if self.channel.is_open:
-                self._use_streams(arguments[0])
+                self._use_streams()
         elif name == "confirm":
             self.channel.send(("informed", cid))
         elif name == "pong":
@@ -137,10 +135,9 @@ class MqttAccount:
             self._copies.store_found()
             self._context.deadlines.spread(lambda each: each.attach(), [*self.sessions.values()])
 
-    def _use_streams(self, changed: str | None = None) -> None:
+    def _use_streams(self) -> None:
         self.publisher.streams = streams = self._named
         self.tickets.set_streams(streams.listens if streams.by_stream else None)
-        self._limited.forget(changed)
 
     def update_copies(self) -> None:
         """Send the store no copies while it is certain that no session can need one."""

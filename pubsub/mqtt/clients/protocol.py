@@ -513,7 +513,8 @@ class MqttProtocol(ClientProtocol):
         if self.closed_state is not None:
             return
         level, text = self.describe_fault(fault)
-        self.log(LogLevel.debug if isinstance(fault, OverQuota) else level, text)
+        is_routine = isinstance(fault, OverQuota) and fault.closed_state is None
+        self.log(LogLevel.debug if is_routine else level, text)
         self.table.count(fault)
         self.table.totals.mqtt_refused += isinstance(fault, NotKept)
         reason = fault.reason if isinstance(fault, MqttFault) else None

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from pubsub.config.options import Options
     from pubsub.mqtt.publisher import Publisher
 
-__all__ = ["api_of", "locate"]
+__all__ = ["locate"]
 
 _log = Logger()
 
@@ -80,13 +80,6 @@ async def _create(
         return info
 
 
-def api_of(publisher: Publisher, options: Options) -> str:
-    """Return the prefix of the requests to the JetStream that has the account's sessions."""
-    domain = options.default_js_domain.get(publisher.link.account) or options.mqtt.js_domain
-    is_own = not domain or (options.jetstream.enabled and domain == options.jetstream.domain)
-    return "$JS.API" if is_own else f"$JS.{domain}.API"
-
-
 async def locate(
     publisher: Publisher, options: Options, stream: str, is_overdue: bool = False
 ) -> tuple[bytes, str]:
@@ -95,8 +88,9 @@ async def locate(
     :param is_overdue: clients have waited for ``js_api_timeout`` already.
     :raises ApiCallFailed: JetStream does not answer, or cannot create the stream.
     """
-    api = api_of(publisher, options)
-    is_own = api == "$JS.API"
+    domain = options.default_js_domain.get(publisher.link.account) or options.mqtt.js_domain
+    is_own = not domain or (options.jetstream.enabled and domain == options.jetstream.domain)
+    api = "$JS.API" if is_own else f"$JS.{domain}.API"
 
     async def request(verb: str, replicas: int = 0) -> dict[str, Any]:
         config = {"name": stream, "num_replicas": replicas, **_CONFIGS[stream]}

@@ -21,7 +21,6 @@ cdef class NativeTickets:
     cdef public bytes retained
     cdef public bytes domain
     cdef Decisions streams
-    cdef Decisions limited
     # part of ``router``
     cdef Account* account
     cdef object router
@@ -62,8 +61,6 @@ cdef class MqttPublisher(MqttOutput):
     cdef object refused
     # the copy that the session store gets last: the answer, the subject, headers and payload
     cdef tuple last_copy
-    # the same for the copy to be retained, while it waits for a stream with a limit
-    cdef tuple retained_copy
     # the number of the last answer whose message is retained, and of that which sessions have
     cdef int64_t stored[2]
 

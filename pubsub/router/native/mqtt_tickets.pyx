@@ -18,7 +18,7 @@ from zope.interface import classImplements
 from pubsub.errors import MaximumPayloadViolation, PublishPermissionViolation
 from pubsub.interfaces import PeerKind
 from pubsub.router.mqtt_faults import not_committed, not_kept, wrong_packet
-from pubsub.router.mqtt_interfaces import IPatientTickets, IQuotaTickets, IReservingTickets
+from pubsub.router.mqtt_interfaces import IPatientTickets, IReservingTickets
 from pubsub.router.mqtt_keepers import COPY_OVERHEAD, KEPT_BYTES, is_final, is_over_quota
 from pubsub.wire.mqtt.headers import retained_headers, with_message_id
 from pubsub.wire.mqtt.reasons import MqttFault, Reason
@@ -113,12 +113,6 @@ cdef class NativeTickets:
             self.streams = Decisions(listens, False)
             self.streams.key = self.account.core.hash_key
 
-    def set_limited(self, is_limited):
-        self.limited = None
-        if is_limited is not None:
-            self.limited = Decisions(is_limited, False)
-            self.limited.key = self.account.core.hash_key
-
     def batch_received(self, MessageBatch batch not None):
         cdef dict owners = {}
         cdef Entry* entry
@@ -158,7 +152,8 @@ cdef class NativeTickets:
 
     def rewind(self, int keeper):
         self.waiting[keeper] = deque([
-            each for each in self.open.values() if not is_unsent(each, keeper)
+            each for each in self.open.values()
+            if keeper == RETAINED or each is not ((<Answer>each).owner.last_copy or (None,))[0]
         ])
 
     def resume(self, int keeper):
@@ -190,7 +185,7 @@ cdef class NativeTickets:
         self.link.close()
 
 
-classImplements(NativeTickets, IPatientTickets, IQuotaTickets, IReservingTickets)
+classImplements(NativeTickets, IPatientTickets, IReservingTickets)
 
 
 cdef class MqttPublisher(MqttOutput):
@@ -235,11 +230,6 @@ cdef int put_ticket(Buffer* out, Answer answer, int keeper) except -1:
 
 cdef inline bint may_repeat(Answer answer, int keeper) noexcept:
     return keeper == RETAINED or answer.kind == PUBACK or answer.is_held
-
-
-cdef bint is_unsent(Answer answer, int keeper) except -1:
-    cdef tuple copy = answer.owner.retained_copy if keeper == RETAINED else answer.owner.last_copy
-    return copy is not None and copy[0] is answer
 
 
 cdef inline int64_t size_of(tuple copy) except -1:
@@ -574,22 +564,13 @@ cdef int put_retained_headers(Buffer* out, Incoming* message) except -1:
 
 
 cdef int copy_retained(MqttPublisher client, Answer answer, Incoming* message) except -1:
-    cdef Span subject = message.subject
-    cdef Span payload = message.payload
-    # an own reference: the test may replace itself
-    cdef Decisions limited = client.tickets.limited
     cdef Buffer out
     open_buffer(&out)
     try:
         put_retained_headers(&out, message)
-        if answer.keepers & STREAM and limited is not None and (
-            limited.allows(subject.data, <int>subject.size)
-        ):
-            client.retained_copy = (
-                answer, subject.data[:subject.size], out.data[:out.size], payload.data[:payload.size]
-            )
-            return 0
-        return publish_copy(client.tickets, answer, RETAINED, &out, subject, payload)
+        return publish_copy(
+            client.tickets, answer, RETAINED, &out, message.subject, message.payload
+        )
     finally:
         close_buffer(&out)
 
@@ -624,18 +605,20 @@ cdef int copy_for_sessions(
         close_buffer(&out)
 
 
-cdef int publish_late_copy(MqttPublisher client, int keeper, tuple copy) except -1:
+cdef int publish_last_copy(MqttPublisher client) except -1:
     cdef Answer answer
     cdef Buffer out
-    answer, subject, headers, payload = copy
-    # After the end of the connection, a retained copy could replace the client's will.
+    answer, subject, headers, payload = client.last_copy
+    if answer.keepers & ~SESSIONS:
+        return 0
+    client.last_copy = None
     if not answer.keepers or client.conn.closed:
         return 0
     open_buffer(&out)
     try:
         put_bytes(&out, headers)
         return publish_copy(
-            client.tickets, answer, keeper, &out, span_of(subject), span_of(payload)
+            client.tickets, answer, SESSIONS, &out, span_of(subject), span_of(payload)
         )
     finally:
         close_buffer(&out)
@@ -703,13 +686,8 @@ cdef inline Py_ssize_t ring_size(MqttPublisher client) except -1:
 cdef int advance(MqttPublisher client) except -1:
     """Write the answers that are due, and pause or resume the input."""
     cdef Answer answer
-    cdef tuple copy
-    if client.retained_copy is not None and not (<Answer>client.retained_copy[0]).keepers & STREAM:
-        copy, client.retained_copy = client.retained_copy, None
-        publish_late_copy(client, RETAINED, copy)
-    if client.last_copy is not None and not (<Answer>client.last_copy[0]).keepers & ~SESSIONS:
-        copy, client.last_copy = client.last_copy, None
-        publish_late_copy(client, SESSIONS, copy)
+    if client.last_copy is not None:
+        publish_last_copy(client)
     while client.ring is not None:
         answer = client.ring if type(client.ring) is Answer else client.ring[0]
         if not is_due(client, answer):
@@ -720,9 +698,7 @@ cdef int advance(MqttPublisher client) except -1:
             client.ring = None
         write_answer(client, answer)
     cdef int most = client.receive_maximum // 2 if client.is_congested else client.receive_maximum
-    cdef bint congested = (
-        client.last_copy is not None or client.retained_copy is not None or ring_size(client) > most
-    )
+    cdef bint congested = client.last_copy is not None or ring_size(client) > most
     if congested != client.is_congested and not client.conn.closed:
         client.is_congested = congested
         client.handler.congested(congested)

@@ -9,13 +9,8 @@ The session store commits the packet id of a persistent session's message with Q
 on a repetition is answered without being published. So the store gets such a message last, when the
 other keepers have answered. The input pauses meanwhile, which keeps later messages behind it.
 
-A retained message replaces its predecessor for good. So if its stream may reject it at a limit, its
-copy waits for that stream in the same way. Other copies do not: a client that subscribes during the
-wait gets the message neither live nor as a retained one.
-
-A session's messages with QoS 2 have running numbers without gaps, by which the store knows a copy
-that is late or follows a lost one. So a failure ends the connection, unless the stream has refused
-the message.
+These messages have running numbers without gaps, by which the store knows a copy that is late or
+follows a lost one. So a failure ends the connection, unless the stream has refused the message.
 
 A stream may thus have a message whose packet id the store does not hold, and has to know its
 repetition by ``Nats-Msg-Id``. The running number depends on the order in which the client resends,
@@ -44,12 +39,7 @@ from zope.interface import implementer
 from pubsub.errors import ClientFault, MaximumPayloadViolation, PublishPermissionViolation
 from pubsub.interfaces import ILinkHandler, IRouter, PeerKind
 from pubsub.router.mqtt_faults import not_committed, not_kept, wrong_packet
-from pubsub.router.mqtt_interfaces import (
-    IMqttHandler,
-    IPatientTickets,
-    IQuotaTickets,
-    IReservingTickets,
-)
+from pubsub.router.mqtt_interfaces import IMqttHandler, IPatientTickets, IReservingTickets
 from pubsub.router.mqtt_keepers import (
     COPY_OVERHEAD,
     KEPT_BYTES,
@@ -108,19 +98,13 @@ def _may_repeat(answer: _Answer, keeper: int) -> bool:
     return keeper == RETAINED or answer.kind == PUBACK or answer.is_held
 
 
-def _is_unsent(answer: _Answer, keeper: int) -> bool:
-    copy = answer.owner._retained_copy if keeper == RETAINED else answer.owner._last_copy
-    return copy is not None and copy[0] is answer
-
-
-@implementer(IPatientTickets, IQuotaTickets, IReservingTickets)
+@implementer(IPatientTickets, IReservingTickets)
 class PythonTickets:
     """See :class:`~pubsub.router.mqtt_interfaces.ITickets`. It is the handler of a SINK link."""
 
     def __init__(self, router: IRouter, account: str, prefix: bytes) -> None:
         self.sessions = self.retained = self.domain = b""
         self.streams: Decisions | None = None
-        self.limited: Decisions | None = None
         self._router = router
         self._account = account
         self._prefix = prefix + b"."
@@ -139,10 +123,6 @@ class PythonTickets:
     def set_streams(self, listens: Callable[[bytes], bool] | None) -> None:
         """Set the test for whether a stream stores the messages on a subject."""
         self.streams = None if listens is None else Decisions(listens)
-
-    def set_limited(self, is_limited: Callable[[bytes], bool] | None) -> None:
-        """Set the test for whether the stream for a subject rejects messages at a limit."""
-        self.limited = None if is_limited is None else Decisions(is_limited)
 
     def ticket(self, answer: _Answer, keeper: int) -> bytes:
         """The reply subject for one of ``answer.keepers``."""
@@ -189,7 +169,9 @@ class PythonTickets:
     def rewind(self, keeper: int) -> None:
         """Let all unanswered copies wait again."""
         self._waiting[keeper] = deque(
-            answer for answer in self._open.values() if not _is_unsent(answer, keeper)
+            answer
+            for answer in self._open.values()
+            if keeper == RETAINED or answer is not (answer.owner._last_copy or (None,))[0]
         )
 
     def resume(self, keeper: int) -> bool:
@@ -311,8 +293,6 @@ class MqttPublisher(MqttOutput):
         self._refused: _Answer | None = None
         #: the copy that the session store gets last
         self._last_copy: tuple[_Answer, bytes, bytes, bytes] | None = None
-        #: the copy to be retained, while it waits for a stream with a limit
-        self._retained_copy: tuple[_Answer, bytes, bytes, bytes] | None = None
         #: by keeper, the number of the last answer whose message it has stored
         self._stored: dict[int, int] = {}
 
@@ -406,10 +386,7 @@ class MqttPublisher(MqttOutput):
                 answer.reason = Reason.NO_MATCHING_SUBSCRIBERS
         if keepers & RETAINED and not answer.failure:
             own = retained_headers(headers, subject, not payload)
-            if answer.keepers & STREAM and tickets.limited is not None and tickets.limited(subject):
-                self._retained_copy = (answer, subject, own, payload)
-            else:
-                tickets.copy(answer, RETAINED, subject, own, payload)
+            tickets.copy(answer, RETAINED, subject, own, payload)
         if keepers & SESSIONS and not answer.failure:
             if session:
                 held = b" %d %d" % (answer.packet_id, self._number) if is_held else b""
@@ -437,11 +414,6 @@ class MqttPublisher(MqttOutput):
     def _advance(self) -> None:
         """Write the answers that are due, and pause or resume the input."""
         ring = self._ring
-        if self._retained_copy is not None and not self._retained_copy[0].keepers & STREAM:
-            (answer, *fields), self._retained_copy = self._retained_copy, None
-            # After the end of the connection, the copy could replace the client's will.
-            if answer.keepers and not self.link.closed:
-                self._tickets.copy(answer, RETAINED, *fields)
         if self._last_copy is not None and not self._last_copy[0].keepers & ~SESSIONS:
             (answer, *fields), self._last_copy = self._last_copy, None
             if answer.keepers and not self.link.closed:
@@ -450,7 +422,7 @@ class MqttPublisher(MqttOutput):
             self._answer(ring.popleft())
         most = self.settings.receive_maximum
         is_full = len(ring) > most // 2 if self._is_congested else len(ring) > most
-        congested = is_full or self._last_copy is not None or self._retained_copy is not None
+        congested = is_full or self._last_copy is not None
         if congested != self._is_congested and not self.link.closed:
             self._is_congested = congested
             self.handler.congested(congested)
