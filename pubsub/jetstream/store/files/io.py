@@ -128,13 +128,16 @@ class DiskThreads:
 
     def _note_lateness(self, timed: tuple[_Result, float]) -> _Result:
         result, ended_at = timed
-        # Other disks are simulated, and so is their time.
-        self._lateness = time.monotonic() - ended_at if type(self._disk) is Disk else 0.0
+        self._lateness = time.monotonic() - ended_at
         return result
 
     def _run_in_python(self, steps: list[Step], ended: Ended) -> None:
-        performed = self._in_thread(_perform_timed, self._disk, steps)
-        performed.addCallback(self._note_lateness)
+        if type(self._disk) is Disk:
+            performed = self._in_thread(_perform_timed, self._disk, steps)
+            performed.addCallback(self._note_lateness)
+        else:
+            # Other disks are simulated, and so is their time.
+            performed = self._in_thread(perform, self._disk, steps)
         if performed.called:
             # a program without a reactor has no threads
             ended = partial(self._clock.callLater, 0, ended)
