@@ -44,6 +44,7 @@ RELEASES = [
     ("0.4.0", "e140adc9", LEVEL_4),
     ("0.4.1", "4a5ac086", LEVEL_4),
     ("0.5.0", "e1977a9b", LEVEL_5),
+    ("0.5.1", "5e06e0d0", LEVEL_5),
 ]
 #: CI upgrades from this release, and the release gate from all others.
 _LAST_MINOR = [version for version, _, _ in RELEASES if version.endswith(".0")][-1]
