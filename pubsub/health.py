@@ -236,8 +236,8 @@ PUBLISHERS_SLOWED = _row(
 LATE_MESSAGES_DROPPED = _row(
     "late_messages_dropped",
     (),
-    "In the last minute, a new stream leader has dropped messages that were sent before its"
-    " election. No acknowledged message is lost.",
+    "In the last minute, a new leader has dropped messages or API requests that were sent before"
+    " its election. No acknowledged message is lost.",
     "Check the connections to the other servers. Make publishers retry unacknowledged messages with"
     " the same Nats-Msg-Id.",
 )

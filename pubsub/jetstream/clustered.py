@@ -14,15 +14,19 @@ A server that is in no cluster does not load this module.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
 from twisted.internet.defer import Deferred, gatherResults, succeed
 from twisted.internet.task import deferLater
+from twisted.logger import Logger
 
 from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.jetstream.advisories import Advisories
 from pubsub.jetstream.api.arrivals import RequestArrivals
 from pubsub.jetstream.api.routing import RequestRouter
+from pubsub.jetstream.api.takers import ChangeTakers
+from pubsub.jetstream.lifecycle.fence import Fence
 from pubsub.jetstream.lifecycle.members import CatalogMembers
 from pubsub.jetstream.replicas.assignments import Assignments
 from pubsub.jetstream.replicas.cluster_homes import ClusterHomes
@@ -64,6 +68,8 @@ class ClusteredJetStream:
     :ivar room: watches the limits of this server.
     :ivar members: asks the other servers.
     """
+
+    _log = Logger()
 
     def __init__(
         self,
@@ -126,9 +132,12 @@ class ClusteredJetStream:
             self.announce,
             service.entry.admission,
         )
+        self.takers = ChangeTakers(self.router, self.homes, site.handovers.links)
+        site.handovers.changes = meta.changes = self.takers.handovers
         self.arrivals = RequestArrivals(
             server,
             self.router,
+            self.takers,
             self.homes,
             self._prefix(meta.server),
             lambda requester: service.is_addressed(requester),
@@ -145,7 +154,16 @@ class ClusteredJetStream:
     def homes_of(self, account: JetStreamAccount) -> ClusterHomes:
         """Let a new account keep its streams in the cluster."""
         account.cluster, account.level = self.meta.cluster, self.meta.level
+        account.fence = partial(self._fence, account)
         return ClusterHomes(account, self.homes, self.members)
+
+    def _fence(self, account: JetStreamAccount, stream: str) -> Fence:
+        def warn(text: str) -> None:
+            line = "Stream {account} > {stream}: {text}"
+            self._log.warn(line, account=account.name, stream=stream, text=text)
+
+        sources = self._handovers.links.sources(is_far=True)
+        return Fence(account.clock, sources, warn, lambda: account.late_drops.add(stream))
 
     def keep_silent(self, silent: bool) -> None:
         """Leave all requests to the other servers, or take a share of them."""
@@ -155,7 +173,8 @@ class ClusteredJetStream:
     def _meta_changed(self) -> None:
         # each domain has its own queue group, and only one server may take a request
         is_first = all(self._service.domain <= each for each in self.meta.domains.values())
-        self.arrivals.take_imported(is_first and not self._is_silent and not self._is_leaving)
+        is_in_queue = is_first and not self._is_silent and not self._is_leaving
+        self.arrivals.take_imported(is_member=not self._is_silent, is_in_queue=is_in_queue)
         for account in self._accounts.values():
             account.cluster, account.level = self.meta.cluster, self.meta.level
 
@@ -238,7 +257,9 @@ class ClusteredJetStream:
             await self._service.flush.everywhere()
         await wait_until(
             self._server.clock,
-            lambda: self.router.is_idle and not self._handovers.size,
+            lambda: (
+                self.router.is_idle and self.takers.handovers.is_idle and not self._handovers.size
+            ),
             _LAST_REQUESTS,
         )
 
@@ -247,6 +268,7 @@ class ClusteredJetStream:
         self._announcing.cancel()
         self._announce_all()
         self.router.close()
+        self.takers.handovers.close()
         self.members.close()
         return self.homes.close()
 

@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING, Protocol
 from zope.interface import Attribute, Interface
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping, Sequence
+    from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
     from typing import Any, TypeAlias
 
     from twisted.internet.defer import Deferred
 
+    from pubsub.consensus.interfaces import IGroup
     from pubsub.interfaces import IStreamHook
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.router.internal import Entrance
@@ -22,7 +23,10 @@ if TYPE_CHECKING:
     StreamInfos: TypeAlias = "tuple[Sequence[dict[str, Any]], Sequence[str]]"
 
 __all__ = [
+    "CHANGE_HANDOVER",
+    "META",
     "CatalogParts",
+    "ChangeHandover",
     "IAdvisories",
     "IReplication",
     "IStreamAccount",
@@ -33,6 +37,11 @@ __all__ = [
     "InterestObserver",
     "LinkFlush",
 ]
+
+#: Stands for the meta group where a stream has its account and name.
+META = "", ""
+#: Begins the requests of :class:`ChangeHandover` between the replicas of a group.
+CHANGE_HANDOVER = b"changes "
 
 
 class InterestObserver(Hashable, Protocol):
@@ -127,6 +136,27 @@ class LinkFlush(Protocol):
 
     def conceal(self, account: str, subject: bytes, queue: bytes) -> None:
         """Tell them already that a subscription of JetStream ends; it gets what is on its way."""
+
+
+class ChangeHandover(Protocol):
+    """See :mod:`pubsub.jetstream.api.change_handover`. A key is that of a stream, or ``META``."""
+
+    def hand_over(
+        self,
+        key: tuple[str, str],
+        group: IGroup,
+        servers: Collection[int],
+        transfer: Callable[[], Awaitable[bool]],
+    ) -> Deferred[bool]:
+        """Prepare the servers that may lead next, and call ``transfer``; return its result."""
+
+    def answer(
+        self, key: tuple[str, str], group: IGroup, server: int, request: bytes
+    ) -> Deferred[bytes]:
+        """Answer a request of the old leader, or of its successor."""
+
+    def promoted(self, key: tuple[str, str], group: IGroup) -> None:
+        """Note that this server leads from now on, and has its fence."""
 
 
 class IAdvisories(Interface):

@@ -164,6 +164,7 @@ class Replication:
             leaders=len(cluster.homes.balance) if cluster is not None else 0,
             balances=options.jetstream.balance_leaders and not migrates,
             is_full=cluster is not None and cluster.room.is_disk_full,
+            hubs=len(self._service.flush.hubs()) if self._service.flush is not None else 0,
         )
 
     def unreached(self) -> Sequence[str]:
@@ -227,12 +228,14 @@ class Replication:
         if founding.is_clustered and not self._has_joined:
             self._has_joined = True
             self._service.join(self.meta)
+            assert self._service.cluster is not None
             self._operations = MetaOperations(
                 founding,
                 self._access,
                 self._service.domain,
                 time.time_ns,
                 self._peers.is_addressed,
+                self._service.cluster.arrivals.answers_operator,
                 strict=self._state.options.jetstream.strict,
             )
         self._changed()

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import Final
 
-__all__ = ["LEVEL", "LEVEL_1", "LEVEL_2", "LEVEL_3", "LEVEL_4", "LEVEL_5"]
+__all__ = ["LEVEL", "LEVEL_1", "LEVEL_2", "LEVEL_3", "LEVEL_4", "LEVEL_5", "LEVEL_6"]
 
 #: The releases that announce no level.
 LEVEL_1: Final = 1
@@ -39,5 +39,8 @@ LEVEL_4: Final = 4
 #: Own consumers store the filters that their user has requested, and follow its grants.
 #: Consumers record the exhausted messages for which they still owe dead letters.
 LEVEL_5: Final = 5
+#: Only a leader takes a change from a hub, or from a server without JetStream.
+#: In a planned handover, its successor buffers such changes.
+LEVEL_6: Final = 6
 #: That of this release.
-LEVEL: Final = LEVEL_5
+LEVEL: Final = LEVEL_6

@@ -60,7 +60,7 @@ class AccountPurge:
         # nats-server imports the whole API into each account, and describes the requester
         if get_header(message.headers, b"Nats-Request-Info") is not None:
             return
-        if self.cluster is not None and not self.cluster.answers_operator():
+        if self.cluster is not None and not self.cluster.answers_operator(message.subject):
             return
         name = message.subject.rpartition(b".")[2].decode(errors="replace")
         done: Deferred[Any] = maybeDeferred(self._purge, name)

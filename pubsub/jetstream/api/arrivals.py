@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Hashable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
@@ -10,16 +10,20 @@ from pubsub.gojson import InvalidJson, decode_object, go_json
 from pubsub.interfaces import PeerKind
 from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import describe_client
+from pubsub.jetstream.api.change_handover import Arrival
 from pubsub.jetstream.api.dispatcher import find_row
 from pubsub.jetstream.api.requests import REQUEST_TIMEOUT
 from pubsub.jetstream.api.routed_request import RoutedRequest
+from pubsub.jetstream.api.takers import FENCED, ChangeTakers
 from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.interfaces import META
 from pubsub.jetstream.replicas.health import NO_QUORUM
 from pubsub.values.jetstream import API_SUBJECTS
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
     from pubsub.interfaces import ILinkHandler, InternalMessage, IServerAccess
+    from pubsub.jetstream.api.requests import Row
     from pubsub.jetstream.api.routing import RequestRouter
     from pubsub.jetstream.replicas.assignments import Assignments
 
@@ -48,6 +52,7 @@ class RequestArrivals:
         self,
         server: IServerAccess,
         router: RequestRouter,
+        takers: ChangeTakers,
         homes: Assignments,
         queue: bytes,
         is_addressed: Callable[[object], bool],
@@ -58,16 +63,25 @@ class RequestArrivals:
         #: By connection id and account, the logins and descriptions of this second's clients.
         self._described: dict[tuple[int, str], tuple[object, bytes]] = {}
         self._described_at = 0
-        self._sids: list[bytes] = []
+        self._takers = takers
+        #: Those of the subscriptions in the system account, by queue group.
+        self._sids: dict[bytes, list[bytes]] = {}
 
-    def take_imported(self, takes: bool) -> None:
-        """Join the queue group for the requests in the system account, or leave it."""
-        if takes == bool(self._sids) or self._router.is_closed:
-            return
-        while self._sids:
-            self._client.unsubscribe(self._sids.pop())
-        for subject in API_SUBJECTS if takes else ():
-            self._sids.append(self._client.subscribe(subject.encode(), self._imported, self._queue))
+    def take_imported(self, *, is_member: bool, is_in_queue: bool) -> None:
+        """Subscribe to the requests in the system account, or unsubscribe.
+
+        :param is_member: whether to get all changes that have a taker.
+        :param is_in_queue: whether to get a share of the other requests.
+        """
+        for queue, takes in (b"", is_member), (self._queue, is_in_queue):
+            if not takes:
+                for sid in self._sids.pop(queue, ()):
+                    self._client.unsubscribe(sid)
+            elif queue not in self._sids and not self._router.is_closed:
+                received = partial(self._imported, not queue)
+                self._sids[queue] = [
+                    self._client.subscribe(each.encode(), received, queue) for each in API_SUBJECTS
+                ]
 
     def received(
         self, account: str, is_addressed: Callable[[bytes], bool], message: InternalMessage
@@ -81,7 +95,9 @@ class RequestArrivals:
             routed = RoutedRequest(account, message, client, self._meta.cluster, deadline)
             link = getattr(requester, "link", None)
             is_from_hub = link is not None and link.kind == PeerKind.LEAF and link.peer.spoke
-            if not (is_from_hub and self._passes_for_hub(routed)):
+            if is_from_hub and self._takers.applies(message.subject):
+                self._takers.offer(Arrival(routed, requester, requester))
+            elif not (is_from_hub and self._passes_for_hub(routed)):
                 self._router.route(routed, requester)
 
     def _describe(self, requester: Any, headers: bytes, account: str) -> bytes:
@@ -104,13 +120,19 @@ class RequestArrivals:
         first = min(online, key=router.targets.is_avoided, default=meta.server)
         return first != meta.server and router.forwarding.send(routed, first)
 
-    def _imported(self, message: InternalMessage) -> None:
-        """Take a request that a server without JetStream has imported into the system account. The
-        queue group gives it to one server."""
+    def _imported(self, is_shared: bool, message: InternalMessage) -> None:
+        """Take a request that a server without JetStream has imported into the system account.
+
+        :param is_shared: whether all servers get it. The queue group gives it to one.
+        """
+        self._takers.handovers.has_importers = True
+        found = find_row(message.subject)
+        if found is None or is_shared != self._takers.applies(message.subject):
+            return
         requester = self._server.router.requester()
         described = get_header(message.headers, b"Nats-Request-Info")
         if described is None:
-            self._of_operator(message, requester)
+            self._of_operator(found, message, requester)
             return
         try:
             client = decode_object(described)
@@ -125,12 +147,22 @@ class RequestArrivals:
             encode = partial(go_json, shown)
             routed = RoutedRequest(account, message, encode, cluster, deadline, is_imported=True)
             # The import has replaced the client's inbox.
-            self._router.route(routed, (str(client.get("server")), str(client.get("id"))))
+            self._route(routed, requester, (str(client.get("server")), str(client.get("id"))))
 
-    def _of_operator(self, message: InternalMessage, requester: ILinkHandler | None) -> None:
+    def _route(self, routed: RoutedRequest, requester: object, sender: Hashable) -> None:
+        if self._takers.applies(routed.message.subject):
+            self._takers.offer(Arrival(routed, requester, sender))
+        else:
+            self._router.route(routed, sender, admit=sender is not None)
+
+    def _of_operator(
+        self,
+        found: tuple[Row, Sequence[str]],
+        message: InternalMessage,
+        requester: ILinkHandler | None,
+    ) -> None:
         """Take a request of the system account itself, if it names the account of its stream."""
-        found = find_row(message.subject)
-        if found is None or not found[0].names_account or not self._is_addressed(requester):
+        if not found[0].names_account or not self._is_addressed(requester):
             return
         server, account = self._server, found[1][1]
         if account in self._router.dispatchers or account in self._meta.catalog.accounts:
@@ -139,8 +171,8 @@ class RequestArrivals:
             encode = partial(go_json, client)
             routed = RoutedRequest(account, message, encode, "", deadline, is_imported=True)
             # An operator may have to act just when an account is overloaded.
-            self._router.route(routed, admit=False)
-        elif message.reply:
+            self._route(routed, requester, None)
+        elif message.reply and (self._meta.leads or not self._takers.applies(message.subject)):
             is_known = server.accounts.find(account) is not None
             error = ApiError(errors.STREAM_NOT_FOUND if is_known else errors.NO_ACCOUNT)
             answer = {"type": found[0].full_type, "error": error.to_json()}
@@ -156,9 +188,13 @@ class RequestArrivals:
             return False
         return all(name != server.name for server in self._meta.catalog.servers.values())
 
-    def answers_operator(self) -> bool:
+    def answers_operator(self, subject: bytes) -> bool:
         """Whether this server answers the current request in the system account, which all servers
         get: the meta leader does, and without one the server at which it has entered."""
-        if self._meta.leaderless < NO_QUORUM:
-            return self._meta.leads
-        return _has_entered(self._server.router.requester())
+        requester = self._server.router.requester()
+        if self._meta.leaderless >= NO_QUORUM:
+            return _has_entered(requester)
+        is_fenced = self._takers.is_fenced(META, requester)
+        if is_fenced and self._meta.leads:
+            self._router.log_drop(self._server.system_account, subject, FENCED)
+        return not is_fenced

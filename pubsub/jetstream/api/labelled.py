@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
     from pubsub.steps import Steps
 
-__all__ = ["RELAY", "find_relay", "report", "restrict"]
+__all__ = ["RELAY", "find_relay", "is_change", "report", "restrict"]
 
 #: The type of the row for relayed messages.
 RELAY = "relay"
@@ -40,6 +40,11 @@ _DENIED = errors.Problem(ERR_CODE, CODE, "{}")
 _INTEREST = 0.1
 
 _log = Logger()
+
+
+def is_change(row: Row) -> bool:
+    """Whether a request could destroy something if it were repeated."""
+    return not row.is_reading and row.type != RELAY
 
 
 def restrict(request: ApiRequest) -> None:

@@ -117,6 +117,12 @@ class Row(NamedTuple):
         return self.type.endswith(("_info", "_names", "_list", "_get"))
 
     @property
+    def is_of_meta(self) -> bool:
+        """Whether the meta leader takes it from a hub, or from a server without JetStream."""
+        is_new = self.type in ("stream_create", "stream_restore")
+        return is_new or self.is_of_catalog or self.names_account
+
+    @property
     def full_type(self) -> str:
         """The field ``type`` of the answer."""
         return f"io.nats.jetstream.api.v1.{self.type}_response"

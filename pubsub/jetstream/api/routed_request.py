@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.jetstream.lifecycle.interfaces import CreationState
 
@@ -13,7 +13,19 @@ if TYPE_CHECKING:
     from pubsub.jetstream.api.entry import EnteredRequest
     from pubsub.jetstream.api.requests import Row
 
-__all__ = ["RoutedRequest"]
+__all__ = ["NO_MANDATE", "Mandate", "RoutedRequest"]
+
+
+class Mandate(NamedTuple):
+    """Why this server may run a remote change: see :mod:`pubsub.jetstream.api.takers`."""
+
+    #: Whether it still may. Otherwise the change can only be refused.
+    holds: Callable[[], bool]
+    #: Whether that is known only after a read of the catalog.
+    needs_read: bool
+
+
+NO_MANDATE = Mandate(bool, needs_read=False)
 
 
 class RoutedRequest(CreationState):
@@ -46,6 +58,8 @@ class RoutedRequest(CreationState):
     is_refreshing = False
     #: The server that has received it from a hub, until duplicates are ruled out.
     hub = 0
+    #: Only a remote change has one, at its entry server.
+    mandate: Mandate | None = None
 
     def __init__(
         self,
@@ -59,6 +73,11 @@ class RoutedRequest(CreationState):
         self.account, self.message, self.encode_client = account, message, encode_client
         self.cluster, self.is_imported = cluster, is_imported
         self.deadline = self.horizon = deadline
+
+    @property
+    def size(self) -> int:
+        """About the bytes that it takes while it waits."""
+        return len(self.message.payload) + len(self.message.headers) + 1024
 
     def describe(self) -> Mapping[str, Any]:
         """Return the decoded ``ClientInfo``."""

@@ -14,7 +14,8 @@ A request that is given up gets no answer, as in nats-server, and is logged.
 A creation begins before its server is chosen, so the time of that work does not count. One that
 finds its stream is no change any more: whichever server has it takes it to the stream, even late.
 
-:mod:`~pubsub.jetstream.api.targets` chooses the server.
+:mod:`~pubsub.jetstream.api.targets` chooses the server. :mod:`~pubsub.jetstream.api.takers` chooses
+the entry server of a change that several servers get.
 """
 
 from __future__ import annotations
@@ -36,12 +37,15 @@ from pubsub.jetstream.api.copies import HubDuplicates
 from pubsub.jetstream.api.dispatcher import find_row
 from pubsub.jetstream.api.entry import EnteredRequest, refusal, send_answer
 from pubsub.jetstream.api.forwarding import Forwarding
+from pubsub.jetstream.api.labelled import is_change
 from pubsub.jetstream.api.ordering import LifecycleBarriers
 from pubsub.jetstream.api.requests import ApiRequest
-from pubsub.jetstream.api.targets import HOLD, REFRESH, RequestTargets
+from pubsub.jetstream.api.routed_request import NO_MANDATE, Mandate
+from pubsub.jetstream.api.targets import DROP, HOLD, REFRESH, RequestTargets
 from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError, MayBeStale, Misdirected, OutcomeUnknown
 from pubsub.jetstream.replicas.health import NO_QUORUM
+from pubsub.values.levels import LEVEL_6
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
@@ -58,18 +62,15 @@ __all__ = ["RequestRouter"]
 
 #: Seconds between two attempts at the held requests.
 _POLL_INTERVAL = 0.01
-#: The bytes of held requests above which further ones are dropped; each counts as 1 KiB more.
+#: The bytes of held requests above which further ones are dropped.
 _MAX_HELD_BYTES = 64 * 1024 * 1024
 #: The further seconds that a creation may take in a burst.
 _CREATION_GRACE = 60.0
 #: Seconds of an attempt after which a creation might return to its entry server too late.
 _SLOW_ATTEMPT = 1.0
 _TIMEOUT = "timeout while waiting for a leader"
+_NO_MANDATE = "another server takes such requests now, and it has had no effect here"
 _UNCERTAIN = "the change may or may not take effect"
-
-
-def _size(routed: RoutedRequest) -> int:
-    return len(routed.message.payload) + len(routed.message.headers) + 1024
 
 
 class _ClusterRequest(ApiRequest):
@@ -155,6 +156,10 @@ class RequestRouter:
             return
         routed.row, routed.names = found
         routed.key = routed.account, found[1][0] if found[1] else self.targets.lookup(routed)
+        is_remote = (routed.hub or routed.is_imported) and not routed.entry
+        if is_remote and routed.mandate is None and is_change(routed.row):
+            # Other servers may know of level 6 already, and one of them is then its taker.
+            routed.mandate = Mandate(lambda: self._meta.level < LEVEL_6, needs_read=True)
         routed.hub = 0
         if routed.entry or not admit:
             self._proceed(routed)
@@ -225,6 +230,8 @@ class RequestRouter:
             self._fetch(routed.account)
             return is_late and self._drop(routed, "the account has no JetStream on this server")
         target = self.targets.choose(routed, dispatcher.account)
+        if target == DROP:
+            return self._decline(routed)
         if not isinstance(target, int):
             if not self.forwarding.would_overtake(routed, self._meta.server):
                 self._begin(routed, target, dispatcher)
@@ -275,6 +282,12 @@ class RequestRouter:
         self.forwarding.give_back(routed, 0)
         return True
 
+    def _decline(self, routed: RoutedRequest) -> bool:
+        if routed.mandate is not NO_MANDATE:
+            return self._drop(routed, _NO_MANDATE)
+        self.forwarding.end(routed)
+        return True
+
     def _drop(self, routed: RoutedRequest, reason: str) -> bool:
         self.forwarding.end(routed)
         self.log_drop(routed.account, routed.message.subject, reason)
@@ -299,7 +312,7 @@ class RequestRouter:
         if self._held_bytes >= _MAX_HELD_BYTES or self.is_closed:
             self._drop(routed, "too many requests are waiting")
             return
-        self._held_bytes += _size(routed)
+        self._held_bytes += routed.size
         insort(self._held.setdefault(routed.key, []), routed, key=attrgetter("number"))
         self._poll()
 
@@ -320,7 +333,7 @@ class RequestRouter:
             if waiting[0] is not routed or not self._try(routed):
                 return
             waiting.remove(routed)
-            self._held_bytes -= _size(routed)
+            self._held_bytes -= routed.size
         if not waiting:
             self._held.pop(key, None)
 

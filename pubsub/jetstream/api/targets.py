@@ -43,10 +43,10 @@ if TYPE_CHECKING:
     from pubsub.jetstream.replicas.replica import Replica
     from pubsub.steps import Steps
 
-__all__ = ["HOLD", "REFRESH", "RequestTargets"]
+__all__ = ["DROP", "HOLD", "REFRESH", "RequestTargets"]
 
-#: Instead of a server's key: the request waits, or it waits for a read of the catalog.
-HOLD, REFRESH = 0, -1
+#: Instead of a server's key: the request waits, it waits for a read of the catalog, or it ends.
+HOLD, REFRESH, DROP = 0, -1, -2
 #: The number of streams whose leaders are remembered.
 _MAX_HINTS = 65536
 _NO_GRANTS = errors.CLUSTER_NOT_AVAIL._replace(
@@ -74,7 +74,7 @@ class RequestTargets:
         if server not in (0, self._meta.server):
             self._hints[key] = server
 
-    def _has_meta_quorum(self) -> bool:
+    def has_meta_quorum(self) -> bool:
         """A meta leader can outlast its majority by several seconds."""
         meta = self._meta
         return bool(meta.leader) and 2 * len(meta.reports) > len(meta.catalog.servers)
@@ -83,7 +83,7 @@ class RequestTargets:
         """The stream whose leader can answer a lookup by subject for a meta group that cannot;
         ``""`` for other requests."""
         payload, account = routed.message.payload, self._homes.accounts.get(routed.account)
-        if routed.row.type != "stream_names" or self._has_meta_quorum() or len(payload) > LONG:
+        if routed.row.type != "stream_names" or self.has_meta_quorum() or len(payload) > LONG:
             return ""
         try:
             subject = decode_object(payload).get("subject")
@@ -115,15 +115,20 @@ class RequestTargets:
         return bool(replica and replica.created == created and replica.added <= routed.horizon)
 
     def choose(self, routed: RoutedRequest, account: JetStreamAccount) -> Row | int:
-        """Return the row that answers a request here, the key of another server, ``HOLD`` or
-        ``REFRESH``."""
+        """Return the row that answers a request here, the key of another server, ``HOLD``,
+        ``REFRESH`` or ``DROP``."""
+        if (mandate := routed.mandate) is not None:
+            if not mandate.holds():
+                return self._without_mandate(routed, account)
+            if mandate.needs_read and self._meta.leader and not routed.is_refreshed:
+                return REFRESH
         meta, row, name = self._meta, routed.row, routed.key[1]
         if routed.founder not in (0, meta.server):
             if meta.is_in_reach(routed.founder):
                 return routed.founder
             routed.founder = 0
         if name and not routed.names:
-            name = "" if self._has_meta_quorum() else name
+            name = "" if self.has_meta_quorum() else name
             row = row._replace(answer=partial(confirm_lookup, name)) if name else row
         target = self._choose(routed, row, name, account)
         is_labelled = routed.message.subject.startswith(LABELLED)
@@ -137,6 +142,21 @@ class RequestTargets:
             # Another request has created the stream.
             routed.founder = 0
         return target
+
+    def _without_mandate(self, routed: RoutedRequest, account: JetStreamAccount) -> Row | int:
+        """Refuse a change that no server can run at present. Any other may have run elsewhere."""
+        meta, row = self._meta, routed.row
+        if row.is_of_meta:
+            is_refused = meta.leaderless >= NO_QUORUM and not self.compares(routed)
+            return _refusing(row, errors.CLUSTER_NOT_AVAIL) if is_refused else DROP
+        target, record = (
+            self._choose(routed, row, routed.key[1], account),
+            meta.catalog.find(*routed.key),
+        )
+        if target == REFRESH or (target is not row and not isinstance(target, int)):
+            return target
+        is_missing = record is None or record.founding
+        return _refusing(row, errors.STREAM_NOT_FOUND) if is_missing and target != HOLD else DROP
 
     def _choose(
         self, routed: RoutedRequest, row: Row, name: str, account: JetStreamAccount

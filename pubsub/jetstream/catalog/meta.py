@@ -18,6 +18,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Coroutine, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from twisted.internet.defer import (
@@ -52,6 +53,7 @@ from pubsub.jetstream.catalog.snapshot import CatalogSnapshot
 from pubsub.jetstream.catalog.state import Catalog, Conflict, Load, count_load
 from pubsub.jetstream.catalog.writes import PATIENCE, CatalogEntry, Unavailable, Writes
 from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.interfaces import CHANGE_HANDOVER, META
 from pubsub.jetstream.streams.config import MEMORY
 from pubsub.jetstream.usage import UNLIMITED
 from pubsub.steps import Slices, complete, for_each
@@ -65,6 +67,7 @@ if TYPE_CHECKING:
     from pubsub.consensus.log import RaftLog
     from pubsub.jetstream.catalog.records import Change, ServerRecord
     from pubsub.jetstream.catalog.snapshot import MetaFiles, MetaMembership
+    from pubsub.jetstream.interfaces import ChangeHandover
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.steps import Steps
 
@@ -104,6 +107,8 @@ class Report(NamedTuple):
     balances: bool = False
     #: whether its disk is full, so that it refuses messages for streams in files
     is_full: bool = False
+    #: the number of its connections to hubs
+    hubs: int = 0
 
 
 class ClockToken(NamedTuple):
@@ -168,6 +173,9 @@ class MetaGroup:
         self.domains: dict[int, str] = {}
         self._stream_listeners: list[Callable[[str, str], object]] = []
         self._listeners: list[Callable[[], object]] = []
+        #: Set when this server takes API requests.
+        self.changes: ChangeHandover | None = None
+        self._transfers = 0
         self.problem = ""
         self.was_forked = False
         self._contacts: Collection[int] = ()
@@ -555,11 +563,33 @@ class MetaGroup:
 
     def retire(self) -> Deferred[bool]:
         """Lead no more; the result tells whether another server has taken over."""
-        if self.group is None:
+        if (group := self.group) is None:
             return succeed(False)
-        handed: Deferred[bool] = self.group.transfer() if self.leads else succeed(False)
-        self.group.decline(True)
-        return handed
+
+        def transfer() -> Deferred[bool]:
+            handed: Deferred[bool] = group.transfer() if group.leads else succeed(False)
+            group.decline(True)
+            return handed
+
+        return self._hand_over(group, transfer)
+
+    def transfer(self, server: int = 0) -> Deferred[bool]:
+        """Hand the leadership to a server, by default the best; the result tells if it leads."""
+        if (group := self.group) is None:
+            return succeed(False)
+        return self._hand_over(group, partial(group.transfer, server))
+
+    def _hand_over(self, group: IGroup, transfer: Callable[[], Deferred[bool]]) -> Deferred[bool]:
+        if self.changes is None or not group.leads:
+            return transfer()
+
+        def ended(result: _T) -> _T:
+            self._transfers -= 1
+            return result
+
+        self._transfers += 1
+        able = [server_of(it.replica) for it in group.followers() if it.is_voter and it.is_current]
+        return self.changes.hand_over(META, group, able, transfer).addBoth(ended)
 
     def report(self, problem: str) -> None:
         """Log that the disk has failed, unless that is known; the next snapshot clears it."""
@@ -660,8 +690,8 @@ class MetaGroup:
 
     def resign(self) -> bool:
         """Hand the leadership over, as this server is not wanted any more."""
-        if self.group is not None:
-            self.group.transfer()
+        if not self._transfers:
+            self.transfer()
         return False
 
     def follow(self) -> None:
@@ -755,6 +785,8 @@ class MetaGroup:
 
     def answer(self, replica: int, request: bytes) -> Deferred[bytes]:
         """Propose the entry of another member, or give it a piece of a snapshot."""
+        if request.startswith(CHANGE_HANDOVER) and self.changes and self.group is not None:
+            return self.changes.answer(META, self.group, server_of(replica), request)
         kind, rest = request[:1], request[1:]
         # Being elected is enough for a snapshot, which has only committed entries: the leader's
         # first commit may need the member that fetches it.

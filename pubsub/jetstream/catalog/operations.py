@@ -100,6 +100,7 @@ class MetaOperations:
     """Answers the requests, if this server leads; a rescue is answered by each server.
 
     :param is_addressed: whether a request from a link's handler is for this server's domain.
+    :param is_taker: whether no earlier leader can have run the current request, with this subject.
     :param strict: refuse requests with unknown fields.
     """
 
@@ -112,13 +113,14 @@ class MetaOperations:
         domain: str,
         now: Callable[[], int],
         is_addressed: Callable[[object], bool],
+        is_taker: Callable[[bytes], bool],
         *,
         strict: bool,
     ) -> None:
         self._founding, self._meta = founding, founding.meta
         self._server = server
         self._now = now
-        self._is_addressed = is_addressed
+        self._is_addressed, self._is_taker = is_addressed, is_taker
         self._strict = strict
         self._client = server.internal_client(server.system_account)
         self._advisories = Advisories(self._client, domain, now)
@@ -166,6 +168,8 @@ class MetaOperations:
         if is_foreign or not self._is_addressed(self._server.router.requester()):
             return
         if kind == "meta_leader_stepdown" and not self._take_step_down(message.reply):
+            return
+        if kind.startswith("meta_server_") and not self._is_taker(message.subject):
             return
         if self._meta.leads or (kind == "meta_rescue" and self._meta.membership is not None):
             answering = ensureDeferred(self._answer(kind, operation, message))
@@ -227,12 +231,11 @@ class MetaOperations:
             raise ApiError(errors.INVALID_JSON, error) from None
 
     async def _step_down(self, text: bytes) -> dict[str, Any]:
-        meta, group = self._meta, self._meta.group
-        assert group is not None, "this server leads"
+        meta = self._meta
         placement = self._read(_StepDown, text).placement if text[:1] in (b"{", b"[") else None
         # transfer() refuses at once if the server is not current
         for server in [0] if placement is None else successors(meta, voters(meta), placement):
-            if await group.transfer(server):
+            if await meta.transfer(server):
                 return {"success": True}
         raise ApiError(errors.CLUSTER_NO_PEERS, "no replacement peer connected")
 
@@ -280,8 +283,8 @@ class MetaOperations:
             await meta.write(Evacuate(key))
         except Conflict:
             raise ApiError(errors.CLUSTER_SERVER_NOT_MEMBER) from None
-        if key == meta.server and meta.group is not None:
-            meta.group.transfer()
+        if key == meta.server:
+            meta.transfer()
         return {"success": True}
 
     async def _rescue(self, text: bytes) -> dict[str, Any]:

@@ -80,7 +80,8 @@ class Hello(NamedTuple):
     @property
     def essence(self) -> Hello:
         """The same without what changes all the time, and can wait for the next second."""
-        report = Report(is_leaving=self.report.is_leaving, is_full=self.report.is_full)
+        own = self.report
+        report = Report(is_leaving=own.is_leaving, is_full=own.is_full, hubs=own.hubs)
         return self._replace(report=report, progress=(0, 0), token=-1.0)
 
     def encode(self) -> bytes:

@@ -64,6 +64,7 @@ if TYPE_CHECKING:
     from pubsub.interfaces import IInternalClient, ILinkHandler, IRouter, IStreamHook
     from pubsub.jetstream.clock_watch import ClockWatch
     from pubsub.jetstream.interfaces import IAdvisories, IStreamService
+    from pubsub.jetstream.lifecycle.fence import Fence
     from pubsub.jetstream.lifecycle.interfaces import IStreamHomes
     from pubsub.jetstream.limits import ServerLimits
     from pubsub.steps import Slices, Steps
@@ -157,6 +158,8 @@ class JetStreamAccount:
         self.interest = InterestObservers(slices)
         self.blocked_origins = BlockedOrigins()
         self.create_service: CreateService = lambda account, hosted: None
+        #: Returns the fence for an unreplicated stream that starts, if JetStream is clustered.
+        self.fence: Callable[[str], Fence | None] = lambda stream: None
         self.reserved: FindReserved = lambda account, stream, is_protected: {}
         #: the streams that have had a service
         self.serviced: set[str] = set()
@@ -395,6 +398,7 @@ class JetStreamAccount:
         :raises ApiError: the configuration of the stream or of a consumer cannot be read.
         """
         hosted = self.recover(store)
+        hosted.fence = self.fence(hosted.stream.name)
         complete(self.subjects.add(hosted.stream.name, hosted.stream.config.subjects))
         return hosted.start(self.consumers.resume(hosted))
 

@@ -115,6 +115,8 @@ class HostedStream:
         #: by consumer: the subject of each sid
         self._sids: dict[str, dict[bytes, bytes]] = {}
         self.fence: Fence | None = None
+        #: See :mod:`pubsub.jetstream.api.takers`.
+        self.releases = 0
         self.take_over: Steps[None] | None = None
         self.is_handed_over = False
         self.on_listening: Callable[[Sequence[Entrance]], object] = len

@@ -195,7 +195,19 @@ class Handover:
 
     def step_down(self, server: int, may_begin: Callable[[], bool] | None) -> Deferred[bool]:
         """See :meth:`Replica.step_down <pubsub.jetstream.replicas.replica.Replica.step_down>`."""
-        return self._lock.run(lambda: ensureDeferred(self._step_down(server, may_begin)))
+        replica = self._replica
+
+        def transfer() -> Deferred[bool]:
+            return ensureDeferred(self._step_down(server, may_begin))
+
+        def hand_over() -> Deferred[bool]:
+            if replica.group is None:
+                return transfer()
+            key, able = (replica.account_name, replica.name), replica.able_followers()
+            servers = [server] if server else able
+            return self._site.handovers.changes.hand_over(key, replica.group, servers, transfer)
+
+        return self._lock.run(hand_over)
 
     def resign(self) -> bool:
         """Step down, unless that has begun; return whether a handover is in progress."""
@@ -434,11 +446,8 @@ class Handover:
             answer += b" %d %d" % (has_markers, len(self._site.handovers.links.hubs()))
         return answer
 
-    def promoted(self, hosted: HostedStream, *, is_first: bool) -> None:
-        """Fence a stream that is about to start, and let it go on from the record, if it can.
-
-        :param is_first: whether the stream has had no leader before.
-        """
+    def promoted(self, hosted: HostedStream) -> None:
+        """Fence a stream that is about to start, and let it go on from the record, if it can."""
         buffer, found = self.buffer, OwnRecord.HANDOVER.get(hosted.stream.store)
         record: dict[str, Any] = {}
         if found is not None:
@@ -453,8 +462,7 @@ class Handover:
             hosted.take_over = urgently(self._site.clock, self._take_over(hosted, buffer, record))
             hosted.on_listening = partial(self._finish, buffer)
             return
-        if not is_first:
-            hosted.fence = self._fence(is_far=True)
+        hosted.fence = self._fence(is_far=True)
         if buffer is not None:
             self.end("the previous leader has not completed it")
         elif found is not None:

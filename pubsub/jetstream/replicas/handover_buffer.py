@@ -44,13 +44,13 @@ from pubsub.wire.traces import DEST, disable_trace
 
 if TYPE_CHECKING:
     from pubsub.interfaces import InternalMessage, IRouter
-    from pubsub.jetstream.interfaces import LinkFlush
+    from pubsub.jetstream.interfaces import ChangeHandover, LinkFlush
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.jetstream.lifecycle.fence import Fence
     from pubsub.router.internal import Entrance
     from pubsub.steps import Steps
 
-__all__ = ["HandoverBuffer", "HandoverSite", "Interest"]
+__all__ = ["GATEWAY_PREFIX", "HandoverBuffer", "HandoverSite", "Interest"]
 
 #: a subject and a queue group
 Interest = tuple[bytes, bytes]
@@ -73,7 +73,7 @@ _CHANGED_HEADERS = (
     b"Pubsub-Client-Id:",
 )
 #: The same in a reply subject: the prefix of a gateway, and the subject that an import has chosen.
-_GATEWAY_PREFIX, _IMPORTED = re.compile(rb"^_GR_\.[^.]*\.[^.]*\."), b"_R_."
+GATEWAY_PREFIX, _IMPORTED = re.compile(rb"^_GR_\.[^.]*\.[^.]*\."), b"_R_."
 _TRACED = f"\r\n{DEST}:".encode()
 _NO_RESPONDERS = b"NATS/1.0 503\r\n\r\n"
 
@@ -87,6 +87,7 @@ class HandoverSite:
     links: LinkFlush
     #: whether the server with a key is in another cluster
     is_far: Callable[[int], bool]
+    changes: ChangeHandover = field(init=False)
     #: the bytes in all buffers
     size: int = 0
     retiring: DeferredSemaphore = field(default_factory=lambda: DeferredSemaphore(_MAX_RETIRING))
@@ -220,7 +221,7 @@ class HandoverBuffer:
     def _common_reply(self, path: _Path, reply: bytes) -> bytes:
         """The part of a reply subject that both buffers get. Without a marker it has to tell equal
         messages apart, so that of an import is left out only if this server has chosen it."""
-        reply, connection = _GATEWAY_PREFIX.sub(b"", reply), path.connection
+        reply, connection = GATEWAY_PREFIX.sub(b"", reply), path.connection
         is_own = getattr(connection, "spoke", False) and connection.account != self.account.name
         return b"" if reply.startswith(_IMPORTED) and (is_own or path in self._markers) else reply
 

@@ -43,6 +43,7 @@ from pubsub.consensus.interfaces import FORKED, IStateMachine, NotLeader, server
 from pubsub.gojson import InvalidJson
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
 from pubsub.jetstream.fields import InvalidField
+from pubsub.jetstream.interfaces import CHANGE_HANDOVER
 from pubsub.jetstream.replicas import info
 from pubsub.jetstream.replicas.catchup import Recovery
 from pubsub.jetstream.replicas.following import Following
@@ -511,6 +512,9 @@ class Replica:
         """Answer a replica that catches up, or hands over."""
         if request.startswith(INVITATION):
             return ensureDeferred(self._handover.invited(server_of(replica), request))
+        if request.startswith(CHANGE_HANDOVER) and self.group is not None:
+            key, changes = (self.account_name, self.name), self.site.handovers.changes
+            return changes.answer(key, self.group, server_of(replica), request)
         return self.recovery.answer(replica, request)
 
     def ended(self, reason: str) -> None:
@@ -698,8 +702,9 @@ class Replica:
                     self._log.failure("Stream {name} has failed to start", failure, name=self.name)
                 self._not_started(failure.getErrorMessage())
 
-        # A group can also be founded again, from a store that has survived.
-        self._handover.promoted(hosted, is_first=is_founder and not store.last_seq)
+        self._handover.promoted(hosted)
+        if self.group is not None:
+            self.site.handovers.changes.promoted((self.account_name, self.name), self.group)
         # for what the recovery has changed
         hosted.stream.context.commits.touched()
         leadership.start(notes).addCallbacks(self._started, failed)

@@ -127,7 +127,7 @@ GENERAL = MetricGroup(
         ),
         Metric(
             "pubsub_fenced_messages_total",
-            "Late messages that a new stream leader dropped, as they may be stored already.",
+            "Late messages and API requests that a new leader dropped, as they may be repeats.",
             lambda values: values.get("fenced_msgs", 0),
             COUNTER,
         ),

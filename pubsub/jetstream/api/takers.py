@@ -1,0 +1,253 @@
+"""Invariant: of the servers that get a remote change, at most one runs it.
+
+A *remote* request comes from a hub, or from a server without JetStream. It has no entry server: all
+members get it, and none knows its age. Repeating a read destroys nothing, so any member may take
+one. From cluster level 6 on, a change has one *taker*, which then routes it as its entry server:
+
+=========================================  =====================================================
+the change                                 taker
+=========================================  =====================================================
+adds or deletes a stream, or needs only    the meta leader
+the catalog, or names an account
+any other one for a stream that runs       the leader of that stream
+any other one for a missing stream         the meta leader, as the stream may be about to exist
+=========================================  =====================================================
+
+So a retry follows its first attempt over the same connection. Three rules cover a change of taker:
+
+* **The next one fences its connections** (:mod:`pubsub.jetstream.lifecycle.fence`), and takes only
+  what was sent after it began. It begins with its leadership, with level 6, and for missing streams
+  with the last deletion.
+* **The last one loses its mandate,** and drops what it has not begun. A deposed leader of a stream
+  cannot commit. A meta leader passes its changes on, so a quorum confirms it first.
+* **A planned handover keeps the mandate,** and leaves no gap:
+  :mod:`~pubsub.jetstream.api.change_handover`.
+
+Where there is no taker, one server without a mandate may still refuse the change.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Protocol
+
+from twisted.internet.defer import ensureDeferred
+
+from pubsub.jetstream.api.change_handover import Arrival, ChangeHandovers
+from pubsub.jetstream.api.dispatcher import find_row
+from pubsub.jetstream.api.labelled import is_change
+from pubsub.jetstream.api.routed_request import NO_MANDATE, Mandate
+from pubsub.jetstream.catalog.writes import Unavailable
+from pubsub.jetstream.interfaces import META
+from pubsub.jetstream.lifecycle.fence import Fence
+from pubsub.jetstream.replicas.health import NO_QUORUM
+from pubsub.values.levels import LEVEL_6
+
+if TYPE_CHECKING:
+    from pubsub.jetstream.api.routed_request import RoutedRequest
+    from pubsub.jetstream.api.routing import RequestRouter
+    from pubsub.jetstream.catalog.records import StreamRecord
+    from pubsub.jetstream.interfaces import LinkFlush
+    from pubsub.jetstream.replicas.assignments import Assignments
+
+__all__ = ["FENCED", "ChangeTakers"]
+
+FENCED = "it was sent before this server began to take such requests, and another may have run it"
+_UNREACHABLE = "its leader, {}, has fewer connections to hubs than this server"
+#: The changes for missing streams that may wait for a read of the catalog.
+_MAX_UNREAD = 10_000
+
+
+def _is_missing(record: StreamRecord | None) -> bool:
+    return record is None or bool(record.founding)
+
+
+class _Tenure(Protocol):
+    """One period in which this server leads a stream, or the meta group."""
+
+    fence: Fence | None
+    #: The number of planned handovers that have confirmed it.
+    releases: int
+
+
+@dataclass(eq=False)
+class _MetaTenure:
+    group: object
+    term: int
+    fence: Fence | None
+    releases: int = 0
+
+
+class ChangeTakers:
+    """Decides which remote changes this server takes."""
+
+    def __init__(self, router: RequestRouter, homes: Assignments, links: LinkFlush) -> None:
+        self._router, self._homes, self._meta, self._links = router, homes, homes.meta, links
+        self._of_meta: _MetaTenure | None = None
+        #: The fences since the cluster has level 6, and since the meta leader's last deletion.
+        self._level_fence: Fence | None = None
+        self._deletion_fence: Fence | None = None
+        self._unread = 0
+        self.handovers = ChangeHandovers(self, homes.meta, homes.clock, links)
+        homes.meta.watch(self._meta_changed)
+        homes.meta.listen(self._record_changed)
+        self._meta_changed()
+
+    # fences
+
+    def fence(self, *, is_far: bool = True) -> Fence:
+        """Return a new fence, whose user reports its drops."""
+        return Fence(self._homes.clock, self._links.sources(is_far=is_far), id, bool)
+
+    def _meta_changed(self) -> None:
+        meta, tenure = self._meta, self._of_meta
+        if self._level_fence is None and meta.level >= LEVEL_6:
+            self._level_fence = self.fence()
+        if meta.group is None or not meta.leads:
+            self._of_meta = None
+        elif tenure is None or (tenure.group, tenure.term) != (meta.group, meta.group.term):
+            self._of_meta = _MetaTenure(meta.group, meta.group.term, self.fence())
+            self.handovers.promoted(META, meta.group)
+
+    def _record_changed(self, account: str, name: str) -> None:
+        if self._meta.catalog.find(account, name) is None:
+            self.handovers.forget((account, name))
+            self._deletion_fence = self.fence() if self._meta.leads else None
+
+    def tenure(self, key: tuple[str, str]) -> _Tenure | None:
+        """That of a stream or of ``META``, if this server leads it."""
+        if key == META:
+            return self._of_meta if self._meta.leads else None
+        account = self._homes.accounts.get(key[0])
+        hosted = account.streams.get(key[1]) if account is not None else None
+        is_same = hosted is not None and hosted.stream.store.created == self._homes.incarnation(
+            *key
+        )
+        return hosted if is_same else None
+
+    def is_fenced(self, key: tuple[str, str], connection: object) -> bool:
+        """Whether this server does not lead, or what a connection delivers now may be older."""
+        tenure = self.tenure(key)
+        return tenure is None or connection in (tenure.fence or ())
+
+    # requests
+
+    def applies(self, subject: bytes) -> bool:
+        """Whether a remote request has a taker."""
+        found = find_row(subject) if self._meta.level >= LEVEL_6 else None
+        return found is not None and is_change(found[0])
+
+    def offer(self, arrival: Arrival) -> None:
+        """Take a change to which the rule :meth:`applies`, or leave it to another server."""
+        routed, connection, _ = arrival
+        found = find_row(routed.message.subject)
+        assert found is not None, "the rule applies"
+        routed.row, routed.key = found[0], (routed.account, found[1][0])
+        record = self._meta.catalog.find(*routed.key)
+        key = META if routed.row.is_of_meta or _is_missing(record) else routed.key
+        if self._level_fence is None or connection in self._level_fence:
+            self._report_fenced(key, routed)
+        elif self._stands_in(key, arrival, record) or self.handovers.buffers(key, arrival):
+            return
+        elif self.is_fenced(key, connection):
+            self._report_fenced(key, routed)
+        else:
+            self.handovers.note(key, arrival)
+            self.take(
+                key, arrival, follows_deletions=connection not in (self._deletion_fence or ())
+            )
+
+    def take(self, key: tuple[str, str], arrival: Arrival, *, follows_deletions: bool) -> None:
+        """Route a change as the leader of a stream or of ``META``.
+
+        :param follows_deletions: whether it was sent after the last deletion of a stream.
+        """
+        mandate = self._mandate(key)
+        if key != META or arrival.routed.row.is_of_meta:
+            self._route(arrival, mandate)
+        elif self._unread < _MAX_UNREAD:
+            self._unread += 1
+            ensureDeferred(self._take_early(arrival, mandate if follows_deletions else NO_MANDATE))
+        else:
+            self.report(arrival.routed, "too many requests are waiting")
+
+    async def _take_early(self, arrival: Arrival, mandate: Mandate) -> None:
+        """Take a change unless its stream has started, which this catalog may not show yet."""
+        try:
+            await self._meta.refresh()
+        except Unavailable:
+            self.report(arrival.routed, "timeout while waiting for the meta group")
+            return
+        finally:
+            self._unread -= 1
+        if _is_missing(self._meta.catalog.find(*arrival.routed.key)):
+            self._route(arrival, mandate)
+
+    def _mandate(self, key: tuple[str, str]) -> Mandate:
+        if (tenure := self.tenure(key)) is None:
+            return NO_MANDATE
+        return Mandate(partial(self._holds, key, tenure, tenure.releases), needs_read=key == META)
+
+    def _holds(self, key: tuple[str, str], tenure: _Tenure, releases: int) -> bool:
+        return tenure.releases > releases or self.tenure(key) is tenure
+
+    def _route(self, arrival: Arrival, mandate: Mandate) -> None:
+        arrival.routed.mandate = mandate
+        self._router.route(arrival.routed, arrival.sender, admit=arrival.sender is not None)
+
+    def _report_fenced(self, key: tuple[str, str], routed: RoutedRequest) -> None:
+        if self.tenure(key) is not None:
+            self.report(routed, FENCED)
+
+    def report(self, routed: RoutedRequest, reason: str) -> None:
+        """Show in the log and in ``/healthz`` that a change is dropped."""
+        self._router.log_drop(routed.account, routed.message.subject, reason)
+        if (account := self._homes.accounts.get(routed.account)) is not None:
+            account.late_drops.add(routed.key[1][:300])
+
+    # without a taker
+
+    def _stands_in(
+        self, key: tuple[str, str], arrival: Arrival, record: StreamRecord | None
+    ) -> bool:
+        """Answer for a taker that is out of reach, if that needs no effect; return whether so."""
+        routed, meta = arrival.routed, self._meta
+        leader = self._leader(routed, record)
+        lacks_hubs = not routed.is_imported and self._lacks_hubs(leader)
+        if routed.row.type == "stream_create" and self.tenure(routed.key) is not None:
+            if is_needed := lacks_hubs or not self._router.targets.has_meta_quorum():
+                # While the stream runs here, its creation only compares the configurations.
+                self._route(arrival, self._mandate(routed.key))
+            return is_needed
+        if self.tenure(key) is None and self._refuser(routed, record) == meta.server:
+            self._route(arrival, NO_MANDATE)
+            return True
+        if lacks_hubs and (record is None or routed.row.type != "stream_create"):
+            reason = _UNREACHABLE.format(meta.name_of(leader))
+            self._router.log_drop(routed.account, routed.message.subject, reason, "may be lost")
+        return False
+
+    def _lacks_hubs(self, server: int) -> bool:
+        reports, own = self._meta.reports, self._meta.server
+        return server in reports and own in reports and reports[server].hubs < reports[own].hubs
+
+    def _leader(self, routed: RoutedRequest, record: StreamRecord | None) -> int:
+        """The taker of a change; 0 if this server does not know it."""
+        if record is None or record.founding or routed.row.is_of_meta:
+            return self._meta.leader
+        replica = self._homes.replica(*routed.key)
+        return replica.leader if replica else 0 if record.group else record.present[0]
+
+    def _refuser(self, routed: RoutedRequest, record: StreamRecord | None) -> int:
+        """The server that tells why a change has no taker; 0 if it may have one."""
+        meta, home = self._meta, self._homes.find(*routed.key)
+        first = min(filter(meta.is_online, record.servers if record else ()), default=0)
+        if first and record and not record.offline:
+            if not routed.row.is_of_meta:
+                replica = home.replica if home is not None else None
+                is_leaderless = replica is not None and replica.health.leaderless >= NO_QUORUM
+                return first if is_leaderless or (home is not None and home.offline) else 0
+        elif record and meta.leader and not routed.row.is_of_meta:
+            return meta.leader
+        return min(meta.reports, default=0) if meta.leaderless >= NO_QUORUM else 0
