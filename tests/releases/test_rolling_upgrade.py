@@ -15,11 +15,14 @@ import shutil
 import subprocess
 import time
 import warnings
+from collections import Counter
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, nullcontext
 from functools import partial
 from itertools import count
 from pathlib import Path
+from threading import Event
 from urllib.request import urlopen
 
 import pytest
@@ -28,6 +31,7 @@ from pubsub.testing.child import OWN_COMMAND, ServerFailed
 from pubsub.testing.cluster import ChildCluster, ClusterServer
 from pubsub.values.levels import LEVEL, LEVEL_1, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5
 from tests.consensus.kit import needs_engine
+from tests.jetstream.processes.edge import WAYS, Edge
 from tests.mqtt.device import Device
 from tests.mqtt.fleet import Fleet
 from tests.patience import PATIENCE, wait_for
@@ -312,6 +316,63 @@ def test_nothing_is_lost_or_repeated(upgrade: Upgrade, previous: Sequence[str], 
     else:
         _roll_back(upgrade, previous)
     upgrade.check()
+
+
+@pytest.mark.parametrize(("release", "level"), [RELEASES[-1][1:]], ids=[RELEASES[-1][0]])
+def test_no_change_from_elsewhere_runs_twice(tmp_path, previous, level):
+    """Its clients never retry. Once the level has risen, a restart loses none of their changes."""
+    with ExitStack() as stack:
+        edge, numbers = Edge(tmp_path, stack).begin(OWN_COMMAND, previous), count()
+        assert edge.client("a", "n1").create(num_replicas=3) == 0
+        assert level_of(edge.members[0]) == level
+        # The links of the other ways end with a member.
+        clients = {way: edge.client(*WAYS[way][1::-1]) for way in ("second hub", "plain member")}
+        sent, stop = [], Event()
+
+        def send():
+            while not stop.wait(0.02):
+                for way, client in clients.items():
+                    name = f"c{(number := next(numbers))}"
+                    api = f"CONSUMER.DELETE.S.{name}" if number % 4 > 1 else f"STREAM.DELETE.{name}"
+                    client.send(f"PUB {WAYS[way][2]}.{api} {way[0]}.{name} 0", "")
+                    sent.append((api, f"{way[0]}.{name}"))
+
+        def restart(servers):
+            """Return how often each change of that time has run, and been answered."""
+            stop.clear()
+            with ThreadPoolExecutor(1) as pool:
+                sending = pool.submit(send)
+                try:
+                    for server in servers:
+                        server.stop()
+                        server._command, server._foreign = OWN_COMMAND, False
+                        server.start()
+                        edge.settle()
+                    wait_for(lambda: {*map(level_of, edge.members)} == {LEVEL}, "the next level")
+                    goal = len(sent) + 20
+                    wait_for(lambda: sending.done() or len(sent) > goal, "further changes")
+                finally:
+                    stop.set()
+                sending.result()
+
+            def have_last_answers():
+                for client in clients.values():
+                    client.send()
+                answers.update(to for each in clients.values() for to, _ in each.messages)
+                for client in clients.values():
+                    client.messages.clear()
+                runs.update(edge.runs())
+                return all(answers[inbox] and runs[api] for api, inbox in sent[-4:])
+
+            wait_for(have_last_answers, "the last answers")
+            return {(runs[api], answers[inbox]) for api, inbox in sent}
+
+        runs, answers = Counter(), Counter()
+        for way, client in clients.items():
+            client.send(f"SUB {way[0]}.* 1")
+        assert max(map(max, restart(edge.members))) == 1
+        sent.clear()
+        assert restart(edge.members) == {(1, 1)}
 
 
 def test_the_same_holds_while_a_cluster_gets_a_domain(tmp_path: Path) -> None:

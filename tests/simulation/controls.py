@@ -20,6 +20,8 @@ from pubsub.consensus.group import RaftGroup
 from pubsub.consensus.host import RaftHost
 from pubsub.consensus.interfaces import server_of
 from pubsub.consensus.peers import RaftPeer
+from pubsub.jetstream.api.takers import ChangeTakers
+from pubsub.jetstream.catalog import founding
 from pubsub.jetstream.catalog.meta import MetaGroup
 from pubsub.jetstream.lifecycle.fence import Fence
 from pubsub.jetstream.replicas.leadership import Leadership
@@ -27,6 +29,7 @@ from pubsub.jetstream.store.commit_queue import Commit
 from pubsub.jetstream.store.files.committers import ReplicaCommitter
 from pubsub.jetstream.streams.commits import Commits
 from pubsub.store_interfaces import StoreFailed
+from pubsub.values.levels import LEVEL_5
 
 if TYPE_CHECKING:
     from tests.simulation.hooks import Hooks
@@ -150,14 +153,39 @@ def take_a_full_route_for_a_silent_one(simulation: Simulation) -> None:
 def store_late_copies(simulation: Simulation) -> None:
     hooks, late = only(simulation, "step_down"), simulation.late
     late.is_chosen, late.kinds, late.changes = True, [late.one_way_stall], []
+    late.has_origins = False
     hooks.around(Fence, "protect", lambda *_: None)
 
 
 def apply_late_requests(simulation: Simulation) -> None:
     """Without tokens, the time of a forwarded request stands still while it is on its way."""
     hooks, late = only(simulation, "step_down"), simulation.late
-    late.is_chosen, late.kinds = True, [late.frozen_server]
+    late.is_chosen, late.kinds, late.has_origins = True, [late.frozen_server], False
     hooks.around(MetaGroup, "note_token", lambda *_: None)
+
+
+def _from_origin(simulation: Simulation, place: str) -> Hooks:
+    hooks, late = only(simulation, "step_down"), simulation.late
+    late.is_chosen, late.has_origins, late.places, late.kinds = True, True, [place], []
+    return hooks
+
+
+def let_any_server_take_changes_from_hubs(simulation: Simulation) -> None:
+    """As a cluster below level 6 does."""
+    _from_origin(simulation, "hub")
+    simulation.cluster.patch.setattr(founding, "LEVEL", LEVEL_5)
+
+
+def let_any_server_take_imported_changes(simulation: Simulation) -> None:
+    _from_origin(simulation, "plain")
+    simulation.late.kinds = [simulation.late.frozen_server] * 6
+    simulation.cluster.patch.setattr(founding, "LEVEL", LEVEL_5)
+
+
+def take_changes_without_a_fence(simulation: Simulation) -> None:
+    hooks, late = _from_origin(simulation, "hub"), simulation.late
+    late.remote_kinds, late.changes = [late.delayed_origin], ["purge", "limit", "consumer"]
+    hooks.around(ChangeTakers, "is_fenced", lambda _, takers, key, __: not takers.tenure(key))
 
 
 CONTROLS: dict[str, Callable[[Simulation], None]] = {
@@ -176,5 +204,8 @@ CONTROLS: dict[str, Callable[[Simulation], None]] = {
         take_a_full_route_for_a_silent_one,
         store_late_copies,
         apply_late_requests,
+        let_any_server_take_changes_from_hubs,
+        let_any_server_take_imported_changes,
+        take_changes_without_a_fence,
     )
 }

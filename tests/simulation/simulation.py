@@ -19,7 +19,7 @@
 No server may log an exception either. ``workloads`` and ``model`` check what clients see, and
 ``watch`` what happens inside the servers; ``trials`` has 17 and 18, and ``routine`` 19.
 ``mqtt.simulation`` has the invariants 10 to 16, for devices, ``fleet.simulation`` 20 to 24, and
-``jobs`` 25 to 27, for retries and dead letters. ``late_arrivals`` has 28 and 29.
+``jobs`` 25 to 27, for retries and dead letters. ``late_arrivals`` has 28 to 30.
 """
 
 from __future__ import annotations
@@ -105,6 +105,7 @@ class Simulation:
         )
         names = [each.name for each in self.workloads]
         self.late = LateArrivals(self, seed, self.cluster.machines, names)
+        self.late.start = self.faults.start
         self._watchers = [each for each in self.cluster if self.late.chance.random() < 0.3]
         self._connections: dict[tuple[Process, str], Connection] = {}
         self._subscriptions: dict[str, Callable[[Received], object]] = {}
@@ -152,6 +153,7 @@ class Simulation:
                 use_small_segments(cluster.patch, self._has_python_router)
             self.watch.install(*use_small_sizes(cluster.patch, self.chance))
             prepare(self)
+            self.late.configure()
             for machine in cluster:
                 self.faults.start(machine)
             self.wait(cluster.is_settled, "the cluster is founded")

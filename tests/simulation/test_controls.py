@@ -59,6 +59,9 @@ def _seeds(workload: str = "") -> list[int]:
         ("take-a-full-route-for-a-silent-one", "", "an election without a fault"),
         ("store-late-copies", "", "invariant 28"),
         ("apply-late-requests", "", "invariant 29"),
+        ("let-any-server-take-changes-from-hubs", "", "invariant 30"),
+        ("let-any-server-take-imported-changes", "", "invariant 30"),
+        ("take-changes-without-a-fence", "", "invariant 30"),
     ],
 )
 def test_random_faults_expose_a_control(control: str, workload: str, finding: str) -> None:

@@ -27,6 +27,7 @@ _PATHS = (
     *("promotions", "changes of members", "catch-ups completed", "catalogs fetched"),
     *("files of Raft logs recycled", "segments joined", "frames lost"),
     *("acks without an id or a retry", "retries of administrators", "checks of administrators"),
+    *("requests from the top server", "requests from the plain server"),
 )
 
 

@@ -10,7 +10,7 @@
     each connection. It carries no message of another site, and no local acknowledgement.
 24. Without a fault no link closes, however large a message or narrow the link is.
 
-``late_arrivals`` adds 28 and 29 at the hub. No server may log an exception either.
+``late_arrivals`` adds 28 to 30 at the hub. No server may log an exception either.
 """
 
 from __future__ import annotations
@@ -159,6 +159,8 @@ class FleetSimulation:
         for machine in self.hub:
             machine.config = machine.config.partition("system_account")[0] + self._common(*sites)
             machine.config += f"leafnodes {{ host: {machine.address}, port: 7422, {isolate} }}"
+        self.late.configure()
+        for machine in self.hub:
             machine.start()
         self.cluster.settle()
         for name, config in (DOWN | {each: template.collector(each, ()) for each in UP}).items():

@@ -1,0 +1,253 @@
+"""Each fence of a server that begins to take changes or messages, with its negative control."""
+
+import pytest
+
+from pubsub.jetstream.api import routing
+from pubsub.jetstream.api.routed_request import Mandate
+from pubsub.jetstream.api.takers import ChangeTakers
+from pubsub.jetstream.catalog.meta import MetaGroup
+from pubsub.jetstream.lifecycle.fence import Fence
+from pubsub.jetstream.replicas.handover import Handover
+from pubsub.values.levels import LEVEL_5, LEVEL_6
+from tests.jetstream.clustered.looking import clustered, config, messages
+from tests.jetstream.clustered.test_remote_changes import step_down
+from tests.jetstream.clustered.ways_in import WAYS
+from tests.monitor.clustered.pages import get
+
+fenced = pytest.mark.parametrize("is_fenced", [True, False])
+both_ways = pytest.mark.parametrize("way", ["hub", "plain member"])
+
+
+def no_fence(cluster):
+    return Fence(cluster.scheduler, (), id, bool)
+
+
+def remove_stream_fences(cluster):
+    cluster.patch.setattr(Handover, "_fence", lambda *_, **__: no_fence(cluster))
+    for each in cluster.machines[:3]:
+        each.server.jetstream.accounts["A"].fence = lambda _: None
+
+
+def create_at(remote, machine, replicas):
+    """Create S with one message, so that a certain server is its first leader."""
+    with pytest.MonkeyPatch.context() as patch:
+        place = MetaGroup.place
+        patch.setattr(
+            MetaGroup, "place", lambda meta, it, *_, **__: place(meta, it, keep=[meta.server])
+        )
+        patch.setattr(clustered(machine).homes, "first", lambda servers, _: servers[0])
+        client = remote.cluster.client(machine)
+        client.stream(num_replicas=replicas)
+    assert remote.cluster.leader_of() is machine
+    client.publish("S.a")
+    return client
+
+
+def catch_up(remote):
+    remote.cluster.heal()
+    remote.cluster.advance(2)
+
+
+def is_reported(remote):
+    is_logged = any("before this server began to take" in line for line in remote.cluster.log)
+    pages = [get(each, "/healthz")[1] for each in remote.members if each.is_up]
+    return is_logged and "dropped 1 late message" in str(pages)
+
+
+@fenced
+@both_ways
+@pytest.mark.parametrize("is_planned", [True, False])
+def test_next_leader_of_a_stream(way, is_planned, is_fenced):
+    with WAYS[way]() as remote:
+        cluster, (near, old, new) = remote.cluster, remote.members
+        create_at(remote, old, 3)
+        remote.stall(near, new)
+        assert remote.ask("STREAM.PURGE.S") == 0
+        if not is_fenced:
+            remove_stream_fences(cluster)
+        remote.near.patience = 30
+        step_down(remote) if is_planned else old.crash()
+        cluster.until(lambda: cluster.serving() not in ([], [old]))
+        cluster.advance(3)
+        remote.near.publish("S.a")
+        catch_up(remote)
+        assert (messages(remote.near), is_reported(remote)) == (is_fenced, is_fenced)
+
+
+@fenced
+@both_ways
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_first_leader_of_a_recreated_stream(way, replicas, is_fenced):
+    with WAYS[way]() as remote:
+        old, new = remote.cluster.others(remote.meta_leader)[:2]
+        create_at(remote, old, replicas)
+        remote.stall(new)
+        assert remote.ask("STREAM.PURGE.S") == 0
+        remote.near.request("STREAM.DELETE.S")
+        if not is_fenced:
+            remove_stream_fences(remote.cluster)
+        client = create_at(remote, new, replicas)
+        catch_up(remote)
+        assert messages(client) == is_fenced
+
+
+@fenced
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_first_leader_stores_no_message_of_the_deleted_stream(replicas, is_fenced):
+    with WAYS["plain member"]() as remote:
+        old, new = remote.cluster.others(remote.meta_leader)[:2]
+        create_at(remote, old, replicas)
+        watched = remote.cluster.client(new).listen("S.old")
+        remote.stall(new)
+        remote.client.publish("S.old")
+        remote.near.request("STREAM.DELETE.S")
+        if not is_fenced:
+            remove_stream_fences(remote.cluster)
+        client = create_at(remote, new, replicas)
+        catch_up(remote)
+        assert (len(watched), messages(client)) == (1, 1 + (not is_fenced))
+        remote.cluster.advance(1)
+        assert any("> S: dropped 1 late message" in it for it in remote.cluster.log) == is_fenced
+
+
+@fenced
+@both_ways
+@pytest.mark.parametrize("end", ["stop", "crash"])
+def test_next_meta_leader(way, end, is_fenced):
+    with WAYS[way]() as remote:
+        cluster, old = remote.cluster, remote.meta_leader
+        others = cluster.others(old)[:2]
+        create_at(remote, old, 3)
+        remote.stall(*others)
+        assert remote.ask("STREAM.DELETE.S") == 0
+        client = create_at(remote, others[0], 3)
+        if not is_fenced:
+            cluster.patch.setattr(ChangeTakers, "fence", lambda *_, **__: no_fence(cluster))
+        getattr(old, end)()
+        cluster.until(lambda: not old.is_up and any(each.meta.leads for each in others))
+        catch_up(remote)
+        assert client.request("STREAM.NAMES")["total"] == is_fenced
+
+
+@fenced
+def test_next_meta_leader_does_not_purge_an_account_again(is_fenced):
+    with WAYS["plain member"]() as remote:
+        cluster, old = remote.cluster, remote.meta_leader
+        others = cluster.others(old)[:2]
+        remote.stall(*others)
+        assert cluster.client(remote.machine, "SYS").request("ACCOUNT.PURGE.A")["initiated"]
+        client = create_at(remote, others[0], 3)
+        if not is_fenced:
+            cluster.patch.setattr(ChangeTakers, "fence", lambda *_, **__: no_fence(cluster))
+        old.crash()
+        cluster.until(lambda: any(each.meta.leads for each in others))
+        catch_up(remote)
+        assert client.request("STREAM.NAMES")["total"] == is_fenced
+
+
+@fenced
+def test_meta_leader_after_a_deletion(is_fenced):
+    """It would keep the purge for the stream that is being created."""
+    with WAYS["hub"]() as remote:
+        cluster, leader = remote.cluster, remote.meta_leader
+        client = create_at(remote, cluster.others(leader)[0], 3)
+        remote.stall(leader)
+        assert remote.ask("STREAM.PURGE.S") == 0
+        if not is_fenced:
+            cluster.patch.setattr(ChangeTakers, "fence", lambda *_, **__: no_fence(cluster))
+        client.request("STREAM.DELETE.S")
+        audits = client.listen("$JS.EVENT.ADVISORY.API")
+        client.begin("$JS.API.STREAM.CREATE.S", b'{"name": "S", "num_replicas": 3}')
+        cluster.until(lambda: leader.meta.catalog.find("A", "S"))
+        catch_up(remote)
+        answers = [it.json["response"] for it in audits if "PURGE" in it.json["subject"]]
+        assert any('"success":true' in each for each in answers) != is_fenced
+
+
+@fenced
+@both_ways
+def test_meta_leader_that_wakes_has_lost_its_mandate(way, is_fenced):
+    with WAYS[way]() as remote:
+        cluster, old = remote.cluster, remote.meta_leader
+        other = cluster.others(old)[0]
+        create_at(remote, other, 3)
+        if not is_fenced:
+            cluster.patch.setattr(ChangeTakers, "_mandate", lambda *_: Mandate(lambda: True, False))
+        old.pause()
+        cluster.block(cluster.others(old)[:2], [old])
+        assert remote.ask("STREAM.DELETE.S") is None
+        assert remote.ask("STREAM.DELETE.S") == 0
+        cluster.advance(6)
+        client = create_at(remote, other, 3)
+        old.pause(False)
+        cluster.advance(0.1)
+        catch_up(remote)
+        cluster.advance(5)
+        assert client.request("STREAM.NAMES")["total"] == is_fenced
+
+
+@pytest.mark.parametrize(("replicas", "is_fenced"), [(1, True), (3, True), (3, False)])
+def test_leader_that_wakes_has_lost_its_mandate(replicas, is_fenced):
+    with WAYS["hub"]() as remote:
+        cluster = remote.cluster
+        old, new = cluster.others(remote.meta_leader)[:2]
+        create_at(remote, old, replicas)
+        if not is_fenced:
+            cluster.patch.setattr(ChangeTakers, "_holds", lambda *_: True)
+        old.pause()
+        cluster.block(cluster.others(old)[:2], [old])
+        assert remote.ask("STREAM.UPDATE.S", config(num_replicas=replicas, max_msgs=1)) is None
+        cluster.advance(2)
+        assert remote.ask("STREAM.DELETE.S") == 0
+        client = create_at(remote, new, replicas)
+        client.publish("S.a")
+        old.pause(False)
+        cluster.advance(0.1)
+        catch_up(remote)
+        cluster.advance(5)
+        assert messages(client) == 1 + is_fenced
+
+
+def upgrade(*machines):
+    for each in machines:
+        each.server.part("jetstream").replication.founding._level = LEVEL_6
+
+
+@fenced
+def test_taker_at_the_rise_of_the_level(monkeypatch, is_fenced):
+    """Its copy of a change that has run by the earlier rule arrives later."""
+    monkeypatch.setattr("pubsub.jetstream.catalog.founding.LEVEL", LEVEL_5)
+    with WAYS["hub"]() as remote:
+        cluster, leader = remote.cluster, remote.members[1]
+        create_at(remote, leader, 3)
+        if not is_fenced:
+            cluster.patch.setattr(ChangeTakers, "fence", lambda *_, **__: no_fence(cluster))
+        remote.stall(leader)
+        assert remote.ask("STREAM.PURGE.S") == 0
+        upgrade(*remote.members)
+        cluster.until(lambda: leader.meta.level == LEVEL_6)
+        catch_up(remote)
+        assert remote.runs()["STREAM.PURGE.S"] == 2 - is_fenced
+
+
+@fenced
+def test_server_that_has_missed_the_rise_of_the_level(monkeypatch, is_fenced):
+    monkeypatch.setattr("pubsub.jetstream.catalog.founding.LEVEL", LEVEL_5)
+    with WAYS["hub"]() as remote:
+        cluster = remote.cluster
+        # This one drops the duplicates below level 6.
+        late, leader, third = sorted(remote.members, key=lambda each: each.meta.server)
+        create_at(remote, leader, 3)
+        step_down(remote, "", placement={"preferred": leader.name})
+        if not is_fenced:
+            cluster.patch.setattr(routing, "LEVEL_6", LEVEL_6 + 1)
+        upgrade(late, third)
+        cluster.advance(1.5)
+        upgrade(leader)
+        cluster.until(lambda: leader.meta.catalog.level == LEVEL_6 or leader.meta.pending)
+        cluster.block([leader, third], [late])
+        cluster.advance(0.1)
+        assert (late.meta.level, leader.meta.level) == (LEVEL_5, LEVEL_6)
+        assert remote.ask("STREAM.PURGE.S") == 0
+        catch_up(remote)
+        assert remote.runs()["STREAM.PURGE.S"] == 2 - is_fenced

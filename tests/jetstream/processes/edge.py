@@ -1,0 +1,99 @@
+"""A cluster of three processes in the domain ``edge``, and the servers of its remote clients."""
+
+import json
+from collections import Counter
+
+from pubsub.testing.child import OWN_COMMAND, ChildServer
+from tests.cluster.processes import free_port
+from tests.jetstream.processes.clients import Site
+from tests.patience import wait_for
+
+_ACCOUNTS = """
+accounts {
+  A { users: [{user: a, password: p}], jetstream: true, exports: [{service: "API"}] }
+  B { users: [{user: b, password: p}]
+      imports: [{service: {account: A, subject: "API"}, to: "a.>"}] }
+  SYS { users: [{user: sys, password: p}] }
+}
+system_account: SYS
+"""
+_DOMAIN = "$JS.edge.API"
+#: The server, the user and the prefix of each way.
+WAYS = {
+    "hub": ("hub1", "a", _DOMAIN),
+    "second hub": ("hub2", "a", _DOMAIN),
+    "import at a hub": ("hub1", "b", "a"),
+    "plain member": ("plain", "a", "$JS.API"),
+    "import at a plain member": ("plain", "b", "a"),
+    "gateway": ("far", "a", "$JS.API"),
+    "leaf node": ("leaf", "a", _DOMAIN),
+}
+
+
+class Edge(Site):
+    """:ivar members: those with JetStream."""
+
+    def begin(self, others, command=OWN_COMMAND):
+        """:param others: the command of the servers without JetStream."""
+        names = "n1", "n2", "n3", "plain", "hub1", "hub2"
+        routes = {name: free_port() for name in names}
+        gateways = {name: free_port() for name in (*names[:4], "far")}
+        leafs = {name: free_port() for name in ("hub1", "hub2", "n1")}
+
+        def cluster(name, own, members):
+            urls = json.dumps([f"nats://127.0.0.1:{routes[each]}" for each in members])
+            return (
+                f'cluster {{ name: {own}, listen: "127.0.0.1:{routes[name]}", routes: {urls} }}\n'
+            )
+
+        def gateway(name, own, other, member):
+            remote = f'{{name: {other}, url: "nats://127.0.0.1:{gateways[member]}"}}'
+            listen = f'listen: "127.0.0.1:{gateways[name]}"'
+            return f"gateway {{ name: {own}, {listen}, gateways: [{remote}] }}\n"
+
+        def leafnodes(name, hub=""):
+            listen = (
+                f'listen: "127.0.0.1:{leafs[name]}", no_advertise: true' if name in leafs else ""
+            )
+            remote = hub and f'{{url: "nats://a:p@127.0.0.1:{leafs[hub]}", account: A}}'
+            return f"leafnodes {{ {listen}\n remotes: [{remote}] }}\n"
+
+        def add(name, program, config, api="$JS.API.>"):
+            (directory := self.directory / name).mkdir()
+            config += f"server_name: {name}\nhttp: '127.0.0.1:-1'{_ACCOUNTS.replace('API', api)}"
+            self.servers[name] = server = ChildServer(directory, config, (), program)
+            self._stack.callback(server.kill)
+            server._begin_start()
+
+        for name in "hub1", "hub2":
+            add(name, others, cluster(name, "H", names[4:]) + leafnodes(name), f"{_DOMAIN}.>")
+        add("far", others, gateway("far", "F", "E", "n1"))
+        add("leaf", others, leafnodes("leaf", "n1"))
+        for name, hub in zip(names, ("hub1", "hub2", "hub1", ""), strict=False):
+            config = cluster(name, "E", names[:4]) + gateway(name, "E", "F", "far")
+            config += self.jetstream(name, "domain: edge") + leafnodes(name, hub) if hub else ""
+            add(name, command if hub else others, config)
+        for server in self.servers.values():
+            server._await_start()
+        self.members = [self.servers[name] for name in names[:3]]
+        self.settle()
+        self._watcher = self.client("a", "plain")
+        self._watcher.send("SUB $JS.EVENT.ADVISORY.API 1")
+        return self
+
+    def settle(self):
+        """Wait until the members are healthy, and have all their links."""
+
+        def is_linked(name):
+            leafs = self.page(name, "leafz")["leafs"] or ()
+            has_gateway = self.page(name, "gatewayz").get("outbound_gateways")
+            return has_gateway and len(leafs) == 1 + (name == "n1") and len(self.peers(name)) == 3
+
+        for name in "n1", "n2", "n3":
+            wait_for(lambda name=name: not self.health(name) and is_linked(name), name)
+
+    def runs(self):
+        """By API subject, how often a server has answered since the last call."""
+        self._watcher.send()
+        messages, self._watcher.messages = self._watcher.messages, []
+        return Counter(json.loads(each)["subject"].removeprefix("$JS.API.") for _, each in messages)
