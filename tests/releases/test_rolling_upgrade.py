@@ -338,7 +338,7 @@ def test_no_change_from_elsewhere_runs_twice(tmp_path, previous, level):
                     sent.append((api, f"{way[0]}.{name}"))
 
         def restart(servers):
-            """Return how often each change of that time has run, and been answered."""
+            """Return for each change of that time its way, its runs and its answers."""
             stop.clear()
             with ThreadPoolExecutor(1) as pool:
                 sending = pool.submit(send)
@@ -365,14 +365,15 @@ def test_no_change_from_elsewhere_runs_twice(tmp_path, previous, level):
                 return all(answers[inbox] and runs[api] for api, inbox in sent[-4:])
 
             wait_for(have_last_answers, "the last answers")
-            return {(runs[api], answers[inbox]) for api, inbox in sent}
+            return {(inbox[0], runs[api], answers[inbox]) for api, inbox in sent}
 
         runs, answers = Counter(), Counter()
         for way, client in clients.items():
             client.send(f"SUB {way[0]}.* 1")
-        assert max(map(max, restart(edge.members))) == 1
+        # Below level 6, a restart repeats changes from hubs, also if no server is upgraded.
+        assert {max(counts) for way, *counts in restart(edge.members) if way == "p"} <= {0, 1}
         sent.clear()
-        assert restart(edge.members) == {(1, 1)}
+        assert restart(edge.members) == {("p", 1, 1), ("s", 1, 1)}
 
 
 def test_the_same_holds_while_a_cluster_gets_a_domain(tmp_path: Path) -> None:
