@@ -158,13 +158,14 @@ class Replication:
         disk, cluster = self._service.disk, self._service.cluster
         # the balance would bring back the streams that have migrated
         migrates = self._migration is not None and self._migration.accounts
+        hubs = self._service.flush.hubs() if self._service.flush is not None else ()
         return record, report._replace(
             is_slow=disk.is_slow,
             sync_micros=round(disk.pace * 1e6),
             leaders=len(cluster.homes.balance) if cluster is not None else 0,
             balances=options.jetstream.balance_leaders and not migrates,
             is_full=cluster is not None and cluster.room.is_disk_full,
-            hubs=len(self._service.flush.hubs()) if self._service.flush is not None else 0,
+            hubs="\n".join(sorted({getattr(each, "account", "") for each in hubs})),
         )
 
     def unreached(self) -> Sequence[str]:

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.api.entry import EnteredRequest
     from pubsub.jetstream.api.requests import Row
 
-__all__ = ["NO_MANDATE", "Mandate", "RoutedRequest"]
+__all__ = ["NO_MANDATE", "TOO_EARLY", "Mandate", "RoutedRequest"]
 
 
 class Mandate(NamedTuple):
@@ -26,6 +26,8 @@ class Mandate(NamedTuple):
 
 
 NO_MANDATE = Mandate(bool, needs_read=False)
+#: The change was sent before its stream started, so it does not find that stream.
+TOO_EARLY = Mandate(lambda: False, needs_read=False)
 
 
 class RoutedRequest(CreationState):

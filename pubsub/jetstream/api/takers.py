@@ -10,7 +10,7 @@ the change                                 taker
 adds or deletes a stream, or needs only    the meta leader
 the catalog, or names an account
 any other one for a stream that runs       the leader of that stream
-any other one for a missing stream         the meta leader, as the stream may be about to exist
+any other one for a missing stream         nobody; a new consumer waits at the meta leader
 =========================================  =====================================================
 
 So a retry follows its first attempt over the same connection. Three rules cover a change of taker:
@@ -23,7 +23,8 @@ So a retry follows its first attempt over the same connection. Three rules cover
 * **A planned handover keeps the mandate,** and leaves no gap:
   :mod:`~pubsub.jetstream.api.change_handover`.
 
-Where there is no taker, one server without a mandate may still refuse the change.
+Where there is no taker, one server without a mandate may still refuse the change. Around the start
+of a stream, both the meta leader and its founder may say "not found", so that at least one does.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ from twisted.internet.defer import ensureDeferred
 from pubsub.jetstream.api.change_handover import Arrival, ChangeHandovers
 from pubsub.jetstream.api.dispatcher import find_row
 from pubsub.jetstream.api.labelled import is_change
-from pubsub.jetstream.api.routed_request import NO_MANDATE, Mandate
+from pubsub.jetstream.api.routed_request import NO_MANDATE, TOO_EARLY, Mandate
 from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.interfaces import META
 from pubsub.jetstream.lifecycle.fence import Fence
@@ -49,18 +50,24 @@ if TYPE_CHECKING:
     from pubsub.jetstream.api.routing import RequestRouter
     from pubsub.jetstream.catalog.records import StreamRecord
     from pubsub.jetstream.interfaces import LinkFlush
+    from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.jetstream.replicas.assignments import Assignments
 
 __all__ = ["FENCED", "ChangeTakers"]
 
 FENCED = "it was sent before this server began to take such requests, and another may have run it"
-_UNREACHABLE = "its leader, {}, has fewer connections to hubs than this server"
+_UNREACHABLE = "its leader, {}, has no connection to the hub"
 #: The changes for missing streams that may wait for a read of the catalog.
 _MAX_UNREAD = 10_000
 
 
 def _is_missing(record: StreamRecord | None) -> bool:
     return record is None or bool(record.founding)
+
+
+def _waits_for_stream(routed: RoutedRequest) -> bool:
+    """A client may create a consumer without waiting for the creation of its stream."""
+    return routed.row.type == "consumer_create"
 
 
 class _Tenure(Protocol):
@@ -119,6 +126,9 @@ class ChangeTakers:
         """That of a stream or of ``META``, if this server leads it."""
         if key == META:
             return self._of_meta if self._meta.leads else None
+        return self._hosted(key)
+
+    def _hosted(self, key: tuple[str, str]) -> HostedStream | None:
         account = self._homes.accounts.get(key[0])
         hosted = account.streams.get(key[1]) if account is not None else None
         is_same = hosted is not None and hosted.stream.store.created == self._homes.incarnation(
@@ -168,20 +178,24 @@ class ChangeTakers:
             self._route(arrival, mandate)
         elif self._unread < _MAX_UNREAD:
             self._unread += 1
-            ensureDeferred(self._take_early(arrival, mandate if follows_deletions else NO_MANDATE))
+            waits = follows_deletions and _waits_for_stream(arrival.routed)
+            ensureDeferred(self._take_early(arrival, mandate if waits else TOO_EARLY))
         else:
             self.report(arrival.routed, "too many requests are waiting")
 
     async def _take_early(self, arrival: Arrival, mandate: Mandate) -> None:
         """Take a change unless its stream has started, which this catalog may not show yet."""
+        meta, key, tenure = self._meta, arrival.routed.key, self.tenure(META)
+        is_current = tenure is not None and meta.has_applied_all
+        is_certain = is_current and _is_missing(meta.catalog.find(*key))
         try:
-            await self._meta.refresh()
+            await meta.refresh()
         except Unavailable:
             self.report(arrival.routed, "timeout while waiting for the meta group")
             return
         finally:
             self._unread -= 1
-        if _is_missing(self._meta.catalog.find(*arrival.routed.key)):
+        if _is_missing(meta.catalog.find(*key)) or (is_certain and self.tenure(META) is tenure):
             self._route(arrival, mandate)
 
     def _mandate(self, key: tuple[str, str]) -> Mandate:
@@ -213,8 +227,11 @@ class ChangeTakers:
     ) -> bool:
         """Answer for a taker that is out of reach, if that needs no effect; return whether so."""
         routed, meta = arrival.routed, self._meta
+        if record is not None and self._precedes_stream(arrival, record):
+            self._route(arrival, TOO_EARLY)
+            return True
         leader = self._leader(routed, record)
-        lacks_hubs = not routed.is_imported and self._lacks_hubs(leader)
+        lacks_hubs = not routed.is_imported and self._lacks_hub(leader, arrival.connection)
         if routed.row.type == "stream_create" and self.tenure(routed.key) is not None:
             if is_needed := lacks_hubs or not self._router.targets.has_meta_quorum():
                 # While the stream runs here, its creation only compares the configurations.
@@ -228,9 +245,21 @@ class ChangeTakers:
             self._router.log_drop(routed.account, routed.message.subject, reason, "may be lost")
         return False
 
-    def _lacks_hubs(self, server: int) -> bool:
-        reports, own = self._meta.reports, self._meta.server
-        return server in reports and own in reports and reports[server].hubs < reports[own].hubs
+    def _precedes_stream(self, arrival: Arrival, record: StreamRecord) -> bool:
+        """Whether this server founds the stream of a change that was sent before its start."""
+        routed, home = arrival.routed, self._homes.find(*arrival.routed.key)
+        if home is None or routed.row.is_of_meta or _waits_for_stream(routed):
+            return False
+        hosted = self._hosted(routed.key)
+        is_first = home.creating == record.created or (hosted is not None and hosted.is_first)
+        return is_first and self.is_fenced(routed.key, arrival.connection)
+
+    def _lacks_hub(self, server: int, connection: object) -> bool:
+        """Whether another server has no connection to a hub in the account of this one."""
+        report, account = self._meta.reports.get(server), getattr(connection, "account", "")
+        if report is None or server == self._meta.server:
+            return False
+        return account not in report.hubs.split("\n")
 
     def _leader(self, routed: RoutedRequest, record: StreamRecord | None) -> int:
         """The taker of a change; 0 if this server does not know it."""

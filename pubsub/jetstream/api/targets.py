@@ -26,6 +26,7 @@ from pubsub.gojson import InvalidJson, decode_object
 from pubsub.grants.labels import LABELLED
 from pubsub.jetstream import errors
 from pubsub.jetstream.api.requests import NO_PAGE
+from pubsub.jetstream.api.routed_request import TOO_EARLY
 from pubsub.jetstream.api.streams import confirm_lookup, stores_all, with_versions
 from pubsub.jetstream.catalog.writes import PATIENCE
 from pubsub.jetstream.errors import ApiError, Misdirected
@@ -146,9 +147,12 @@ class RequestTargets:
     def _without_mandate(self, routed: RoutedRequest, account: JetStreamAccount) -> Row | int:
         """Refuse a change that no server can run at present. Any other may have run elsewhere."""
         meta, row = self._meta, routed.row
-        if row.is_of_meta:
-            is_refused = meta.leaderless >= NO_QUORUM and not self.compares(routed)
-            return _refusing(row, errors.CLUSTER_NOT_AVAIL) if is_refused else DROP
+        if routed.mandate is TOO_EARLY:
+            return _refusing(row, errors.STREAM_NOT_FOUND)
+        if row.is_of_meta and meta.leaderless < NO_QUORUM:
+            return DROP
+        if row.is_of_meta and not self.compares(routed):
+            return _refusing(row, errors.CLUSTER_NOT_AVAIL)
         target, record = (
             self._choose(routed, row, routed.key[1], account),
             meta.catalog.find(*routed.key),

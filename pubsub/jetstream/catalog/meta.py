@@ -107,8 +107,8 @@ class Report(NamedTuple):
     balances: bool = False
     #: whether its disk is full, so that it refuses messages for streams in files
     is_full: bool = False
-    #: the number of its connections to hubs
-    hubs: int = 0
+    #: the accounts in which it has a connection to a hub, one on each line
+    hubs: str = ""
 
 
 class ClockToken(NamedTuple):
@@ -215,6 +215,13 @@ class MetaGroup:
         """Whether there is a leader, and the catalog has been up to date since this server has
         become a member. Before that, a missing record means nothing."""
         return self._has_read and bool(self.leader)
+
+    @property
+    def has_applied_all(self) -> bool:
+        """Whether the catalog has each entry of this server's log. No follower is then ahead of
+        a leader."""
+        group, position = self.group, self.position
+        return group is not None and position is not None and position.index >= group.log_range[1]
 
     @property
     def level(self) -> int:

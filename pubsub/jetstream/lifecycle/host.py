@@ -117,6 +117,8 @@ class HostedStream:
         self.fence: Fence | None = None
         #: See :mod:`pubsub.jetstream.api.takers`.
         self.releases = 0
+        #: Whether it has run here since its creation in a cluster.
+        self.is_first = False
         self.take_over: Steps[None] | None = None
         self.is_handed_over = False
         self.on_listening: Callable[[Sequence[Entrance]], object] = len

@@ -67,6 +67,16 @@ class StreamCreation:
         return self._home.locked(lambda: self._add(lambda: self._restore(store)))
 
     async def _add(self, add: Callable[[], Coroutine[Deferred[Any], Any, None]]) -> None:
+        home, account = self._home, self._homes.accounts.get(self._home.account)
+        home.creating = self._record.created
+        try:
+            await self._attempt(add)
+        finally:
+            home.creating = 0
+        if account is not None and home.name in account.streams:
+            account.streams[home.name].is_first = True
+
+    async def _attempt(self, add: Callable[[], Coroutine[Deferred[Any], Any, None]]) -> None:
         home = self._home
         try:
             # an earlier stream of this name has to be gone

@@ -136,6 +136,8 @@ class Home:
         self.is_released = self.is_lost = False
         self.trouble = self.leftover = ""
         self.former_group = 0
+        #: The incarnation that this server is creating; 0 if none.
+        self.creating = 0
         #: that of the last replica in this process
         self._last_group = 0
         self.durables = DurableConsumers(self, homes.meta, homes.clock, homes.slices)

@@ -102,7 +102,7 @@ def test_with_remotes_on_some_members_a_change_runs_at_most_once():
             )
             cluster.advance(1)
             assert {*remote.runs().values()} == {1}
-        assert any("its leader, n3, has fewer connections to hubs" in it for it in cluster.log)
+        assert any("its leader, n3, has no connection to the hub" in it for it in cluster.log)
 
 
 def work_during(remote, operation):
@@ -225,6 +225,40 @@ def test_a_consumer_can_follow_the_creation_of_its_stream_at_once():
         assert {*map(code, sent)} == {0}
 
 
+@pytest.mark.parametrize("replicas", [1, 3])
+@pytest.mark.parametrize("way", ["hub", "plain member"])
+def test_updates_that_overlap_the_creation_of_their_stream_are_answered(way, replicas):
+    with WAYS[way]() as remote:
+        # The two copies of a request have to arrive closer together than a creation takes.
+        for each in remote.members:
+            each.slow_syncs(0.02)
+        for name in "STU":
+            stream, sent = config(name, num_replicas=replicas), []
+            remote.send(f"STREAM.CREATE.{name}", stream)
+            for _ in range(50):
+                sent.append(remote.send(f"STREAM.UPDATE.{name}", stream))
+                remote.cluster.advance(0.011)
+            remote.cluster.advance(1)
+            codes = {tuple(code([it]) for it in each) for each in sent}
+            assert codes - {(_NOT_FOUND,) * 2} == {(_NOT_FOUND,), (0,)}
+
+
+def test_a_remote_of_another_account_does_not_count():
+    def edit(cluster):
+        other = f'{{url: "nats://B:secret@{cluster["n4"].address}:7422", account: B}}'
+        _edit(cluster["n2"], r"remotes: \[", f"remotes: [{other}, ")
+
+    with WAYS["hub"](edit=edit) as remote:
+        stream = remote.near.stream()["config"]
+        step_down(remote, placement={"preferred": "n2"})
+        step_down(remote, "", placement={"preferred": "n1"})
+        remote.cluster.advance(1)
+        answers = remote.send("STREAM.CREATE.S", stream)
+        remote.cluster.advance(1)
+        assert code(answers) == 0
+        assert not any("may be lost" in line for line in remote.cluster.log)
+
+
 @pytest.mark.parametrize("way", ["hub", "plain member"])
 def test_a_change_without_a_taker_gets_one_error(way):
     with WAYS[way]() as remote:
@@ -240,6 +274,7 @@ def test_a_change_without_a_taker_gets_one_error(way):
         assert [*map(code, answers)] == [_OFFLINE, _UNAVAILABLE]
         assert remote.ask("STREAM.DELETE.TWO") == 0
         remote.near.stream("OWN", num_replicas=1)
+        remote.near.stream("ALL")
         (survivor,) = cluster.serving("OWN")
         next(each for each in remote.members if each not in (victim, survivor)).crash()
         cluster.advance(15)
@@ -249,9 +284,10 @@ def test_a_change_without_a_taker_gets_one_error(way):
                 ("STREAM.CREATE.NEW", config("NEW")),
                 ("STREAM.DELETE.OWN", None),
                 ("STREAM.PURGE.NONE", None),
+                ("STREAM.CREATE.ALL", config("ALL")),
                 ("STREAM.PURGE.OWN", None),
                 ("STREAM.CREATE.OWN", config("OWN", num_replicas=1)),
             )
         ]
         cluster.advance(1)
-        assert [*map(code, answers)] == [_UNAVAILABLE] * 3 + [0, 0]
+        assert [*map(code, answers)] == [_UNAVAILABLE] * 4 + [0, 0]

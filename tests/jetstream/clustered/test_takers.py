@@ -10,7 +10,7 @@ from pubsub.jetstream.lifecycle.fence import Fence
 from pubsub.jetstream.replicas.handover import Handover
 from pubsub.values.levels import LEVEL_5, LEVEL_6
 from tests.jetstream.clustered.looking import clustered, config, messages
-from tests.jetstream.clustered.test_remote_changes import step_down
+from tests.jetstream.clustered.test_remote_changes import consumer, step_down
 from tests.jetstream.clustered.ways_in import WAYS
 from tests.monitor.clustered.pages import get
 
@@ -147,21 +147,19 @@ def test_next_meta_leader_does_not_purge_an_account_again(is_fenced):
 
 @fenced
 def test_meta_leader_after_a_deletion(is_fenced):
-    """It would keep the purge for the stream that is being created."""
+    """It would keep the consumer for the stream that is being created."""
     with WAYS["hub"]() as remote:
         cluster, leader = remote.cluster, remote.meta_leader
         client = create_at(remote, cluster.others(leader)[0], 3)
         remote.stall(leader)
-        assert remote.ask("STREAM.PURGE.S") == 0
+        assert remote.ask("CONSUMER.CREATE.S.c", consumer()) == 0
         if not is_fenced:
             cluster.patch.setattr(ChangeTakers, "fence", lambda *_, **__: no_fence(cluster))
         client.request("STREAM.DELETE.S")
-        audits = client.listen("$JS.EVENT.ADVISORY.API")
         client.begin("$JS.API.STREAM.CREATE.S", b'{"name": "S", "num_replicas": 3}')
         cluster.until(lambda: leader.meta.catalog.find("A", "S"))
         catch_up(remote)
-        answers = [it.json["response"] for it in audits if "PURGE" in it.json["subject"]]
-        assert any('"success":true' in each for each in answers) != is_fenced
+        assert client.request("CONSUMER.NAMES.S")["total"] == 1 - is_fenced
 
 
 @fenced
