@@ -21,6 +21,8 @@ OPERATIONS = ("step_down", "scaling", "lame_duck", "sigterm")
 
 _CONFIG = {"name": "R", "subjects": ["R.a.*", "R.b.*"], "allow_direct": True, "allow_batched": True}
 _HOUR = 3600 * 10**9
+#: The quick actions of one handover. On a slow disk, their backlog would prolong it without end.
+_MAX_QUICK = 1000
 
 
 class User:
@@ -137,15 +139,16 @@ class Routine:
         self.users.append(User(str(len(self.users)), client, prefix))
         return self.users[-1]
 
-    def _act(self, phase):
+    def _act(self, phase, quick=0):
         if phase is self._phase:
             self._chance.choice(self.users).act(self._chance)
             services = (each.server.jetstream for each in self._cluster if each.is_ready)
             accounts = (each.accounts.get(self._account) for each in services if each)
             # several in each round trip while it matters, and few otherwise
             is_moving = any(each and "R" in each.in_handover for each in accounts)
-            pause = self._cluster.network.latency / 3 if is_moving else 0.03
-            self._cluster.scheduler.after(self._chance.expovariate(1 / pause), self._act, phase)
+            pause = self._cluster.network.latency / 3 if is_moving and quick < _MAX_QUICK else 0.03
+            pause = self._chance.expovariate(1 / pause)
+            self._cluster.scheduler.after(pause, self._act, phase, quick + is_moving)
 
     def _begin_phase(self):
         self._phase = object()
