@@ -132,6 +132,8 @@ class ClusteredJetStream:
             self.announce,
             service.entry.admission,
         )
+        # The queue group has to give up the changes before a taker's fence.
+        meta.watch(self._meta_changed)
         self.takers = ChangeTakers(self.router, self.homes, site.handovers.links)
         site.handovers.changes = meta.changes = self.takers.handovers
         self.arrivals = RequestArrivals(
@@ -142,7 +144,6 @@ class ClusteredJetStream:
             self._prefix(meta.server),
             lambda requester: service.is_addressed(requester),
         )
-        meta.watch(self._meta_changed)
 
     def _prefix(self, server: int) -> bytes:
         return f"$NRG.API.{self.meta.domains.get(server, self._service.domain) or '_'}".encode()

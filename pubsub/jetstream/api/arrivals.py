@@ -7,11 +7,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
 from pubsub.gojson import InvalidJson, decode_object, go_json
+from pubsub.grants.labels import LABELLED
 from pubsub.interfaces import PeerKind
 from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import describe_client
 from pubsub.jetstream.api.change_handover import Arrival
-from pubsub.jetstream.api.dispatcher import find_row
+from pubsub.jetstream.api.dispatcher import ROWS, find_row
 from pubsub.jetstream.api.requests import REQUEST_TIMEOUT
 from pubsub.jetstream.api.routed_request import RoutedRequest
 from pubsub.jetstream.api.takers import FENCED, ChangeTakers
@@ -19,6 +20,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.interfaces import META
 from pubsub.jetstream.replicas.health import NO_QUORUM
 from pubsub.values.jetstream import API_SUBJECTS
+from pubsub.values.levels import LEVEL_6
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
@@ -30,6 +32,15 @@ if TYPE_CHECKING:
 __all__ = ["RequestArrivals"]
 
 _BETWEEN_SERVERS = (PeerKind.ROUTE, PeerKind.GATEWAY)
+_ALL = tuple(each.encode() for each in API_SUBJECTS)
+_READS = tuple(f"API.{row.subject}".encode() for row in ROWS if row.is_reading)
+_RELAYED = b"API.DIRECT.GET.>", b"API.CONSUMER.MSG.NEXT.>", b"ACK.>", b"FC.>"
+#: A server that has just left a queue group passes its messages to another member, whose plain
+#: subscriptions then get them twice. So the group must not get a change that has a taker.
+_WITHOUT_TAKER = (
+    *(b"$JS." + each for each in _READS),
+    *(LABELLED + each for each in (*_READS, *_RELAYED)),
+)
 
 
 def _has_entered(requester: object) -> bool:
@@ -64,8 +75,8 @@ class RequestArrivals:
         self._described: dict[tuple[int, str], tuple[object, bytes]] = {}
         self._described_at = 0
         self._takers = takers
-        #: Those of the subscriptions in the system account, by queue group.
-        self._sids: dict[bytes, list[bytes]] = {}
+        #: Those of the subscriptions in the system account, by subject and queue group.
+        self._sids: dict[tuple[bytes, bytes], bytes] = {}
 
     def take_imported(self, *, is_member: bool, is_in_queue: bool) -> None:
         """Subscribe to the requests in the system account, or unsubscribe.
@@ -73,15 +84,17 @@ class RequestArrivals:
         :param is_member: whether to get all changes that have a taker.
         :param is_in_queue: whether to get a share of the other requests.
         """
-        for queue, takes in (b"", is_member), (self._queue, is_in_queue):
-            if not takes:
-                for sid in self._sids.pop(queue, ()):
-                    self._client.unsubscribe(sid)
-            elif queue not in self._sids and not self._router.is_closed:
+        shared = _WITHOUT_TAKER if self._meta.level >= LEVEL_6 else _ALL
+        wanted = [(each, b"") for each in _ALL * is_member]
+        wanted += [(each, self._queue) for each in shared * is_in_queue]
+        if self._router.is_closed:
+            return
+        for subject, queue in wanted:
+            if (subject, queue) not in self._sids:
                 received = partial(self._imported, not queue)
-                self._sids[queue] = [
-                    self._client.subscribe(each.encode(), received, queue) for each in API_SUBJECTS
-                ]
+                self._sids[subject, queue] = self._client.subscribe(subject, received, queue)
+        for key in [each for each in self._sids if each not in wanted]:
+            self._client.unsubscribe(self._sids.pop(key))
 
     def received(
         self, account: str, is_addressed: Callable[[bytes], bool], message: InternalMessage

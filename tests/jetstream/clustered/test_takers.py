@@ -2,7 +2,7 @@
 
 import pytest
 
-from pubsub.jetstream.api import routing
+from pubsub.jetstream.api import arrivals, routing
 from pubsub.jetstream.api.routed_request import Mandate
 from pubsub.jetstream.api.takers import ChangeTakers
 from pubsub.jetstream.catalog.meta import MetaGroup
@@ -204,6 +204,24 @@ def test_leader_that_wakes_has_lost_its_mandate(replicas, is_fenced):
         catch_up(remote)
         cluster.advance(5)
         assert messages(client) == 1 + is_fenced
+
+
+@fenced
+def test_server_that_leaves_the_queue_group_passes_no_change_on(monkeypatch, is_fenced):
+    if not is_fenced:
+        monkeypatch.setattr(arrivals, "_WITHOUT_TAKER", arrivals._ALL)
+    with WAYS["plain member"]() as remote:
+        cluster, (near, *others) = remote.cluster, remote.members
+        assert near is remote.meta_leader
+        remote.stall(*others)
+        for number in range(20):
+            remote.send(f"STREAM.DELETE.T{number}")
+        for each in others:
+            with each.process.entered():
+                clustered(each).arrivals.take_imported(is_member=True, is_in_queue=False)
+        cluster.advance(0.1)
+        catch_up(remote)
+        assert max(remote.runs().values()) == 2 - is_fenced
 
 
 def upgrade(*machines):
