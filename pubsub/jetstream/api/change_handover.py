@@ -36,7 +36,7 @@ from twisted.internet.defer import Deferred, ensureDeferred, gatherResults
 from twisted.internet.defer import TimeoutError as TimedOut
 
 from pubsub.consensus.interfaces import ConsensusError, server_of
-from pubsub.jetstream.interfaces import CHANGE_HANDOVER, META
+from pubsub.jetstream.interfaces import CHANGE_HANDOVER
 from pubsub.jetstream.replicas.handover_buffer import GATEWAY_PREFIX
 from pubsub.steps import wait_until
 from pubsub.values.levels import LEVEL_6
@@ -188,7 +188,7 @@ class ChangeHandovers:
         """Prepare the servers that may lead next, and call ``transfer``; return its result."""
 
         async def steps() -> bool:
-            handover = await self._cut(key, group, servers) if self._is_needed(key) else None
+            handover = await self._cut(key, group, servers) if self._is_needed() else None
             try:
                 return await transfer()
             finally:
@@ -197,17 +197,13 @@ class ChangeHandovers:
 
         return ensureDeferred(steps())
 
-    def _is_needed(self, key: tuple[str, str]) -> bool:
+    def _is_needed(self) -> bool:
         host, names = self._meta.host, {each.name for each in self._meta.catalog.servers.values()}
         if self._meta.level < LEVEL_6 or host is None or (host.is_slow and host.is_hung):
             return False
         sources = self._links.sources(is_far=True)
-        # The meta leader also takes the changes of operators.
-        return (
-            key == META
-            or self.has_importers
-            or any(getattr(each, "remote_name", "") not in names for each in sources)
-        )
+        has_others = any(getattr(each, "remote_name", "") not in names for each in sources)
+        return has_others or self.has_importers
 
     def _is_far(self, server: int) -> bool:
         record = self._meta.catalog.servers.get(server)
