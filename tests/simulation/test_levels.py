@@ -64,6 +64,8 @@ def written(monkeypatch: pytest.MonkeyPatch) -> set[str]:
 @pytest.mark.parametrize("seed", range(3, rounds(5, 100)))
 def test_a_random_history_stays_within_its_level(written: set[str], seed: int) -> None:
     simulation = Simulation(seed)
+    # Below level 6, their changes can run twice.
+    simulation.late.has_origins = False
     if simulation.trial in OPERATIONS:
         # these trials expect the handover of level 3
         simulation.trial = ""
