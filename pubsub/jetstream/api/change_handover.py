@@ -36,7 +36,7 @@ from twisted.internet.defer import Deferred, ensureDeferred, gatherResults
 from twisted.internet.defer import TimeoutError as TimedOut
 
 from pubsub.consensus.interfaces import ConsensusError, server_of
-from pubsub.jetstream.interfaces import CHANGE_HANDOVER
+from pubsub.jetstream.interfaces import CHANGE_HANDOVER, META
 from pubsub.jetstream.replicas.handover_buffer import GATEWAY_PREFIX
 from pubsub.steps import wait_until
 from pubsub.values.levels import LEVEL_6
@@ -298,7 +298,8 @@ class ChangeHandovers:
     async def _collect(self, key: tuple[str, str], handover: _Handover, group: IGroup) -> None:
         answer, term = b"", group.term
         if group is handover.group and term == handover.term + 1:
-            flushed = self._links.everywhere(is_far=handover.is_far)
+            # The buffer has to outlast the fence, and a meta leader's includes the gateways.
+            flushed = self._links.everywhere(is_far=handover.is_far or key == META)
             if self._meta.is_in_reach(handover.server):
                 answer = await _ask(group, handover.server, b"%b %b" % (_COLLECT, handover.token))
             await flushed
