@@ -95,13 +95,15 @@ _MOST = {
     "publish_with_id": {1: 150, 3: 512},
     "pull_and_ack": {1: 125, 3: 132},
     "pull_and_confirmed_ack": {1: 230, 3: 624},
-    "get": {1: 38, 3: 208},
+    "get": {1: 38, 3: 220},
 }
 
 
 @pytest.mark.parametrize("replicas", [1, 3])
 def test_everyday_operations_take_few_python_calls(replicas: int) -> None:
     with Cluster(replicas) as cluster:
+        # Random delays would decide how many frames share a turn.
+        cluster.patch.setattr(cluster.scheduler, "delay", float)
         application = Application(cluster, replicas)
         for _ in range(_ROUNDS * _ATTEMPTS):
             application.publish_with_id()

@@ -130,6 +130,8 @@ def test_an_import_and_a_trace_change_each_copy_in_another_way(has_markers, hash
             ignore_signals(hub)
         if hashes_all:
             cluster.patch.setattr(handover_buffer, "_CHANGED_HEADERS", ())
+            # A random delay of the hub could leave both handovers without a message.
+            cluster.patch.setattr(cluster.scheduler, "delay", float)
         begin = cluster.client(hub).begin
         extra = surplus(cluster, lambda n: begin("R.a", b"%d" % n, ["Nats-Trace-Dest: t"]))
         assert extra >= 0
