@@ -123,19 +123,25 @@ class ClusteredJetStream:
         self.room = Room(self.homes, service.usage)
         self.lag = LagWatch(self.homes)
         service.entry.admission.distance = lambda: cast("LinkFlush", service.flush).distance()
+        self._start_routing(dispatchers, owners.fetch_once)
+
+    def _start_routing(
+        self, dispatchers: Mapping[str, Dispatcher], fetch: Callable[[str], object]
+    ) -> None:
+        service, server, meta = self._service, self._server, self.meta
         self.router = RequestRouter(
             server,
             self._prefix,
             self.homes,
             dispatchers,
-            owners.fetch_once,
+            fetch,
             self.announce,
             service.entry.admission,
         )
         # The queue group has to give up the changes before a taker's fence.
         meta.watch(self._meta_changed)
-        self.takers = ChangeTakers(self.router, self.homes, site.handovers.links)
-        site.handovers.changes = meta.changes = self.takers.handovers
+        self.takers = ChangeTakers(self.router, self.homes, self._handovers.links)
+        self._handovers.changes = meta.changes = self.takers.handovers
         self.arrivals = RequestArrivals(
             server,
             self.router,

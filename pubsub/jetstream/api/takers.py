@@ -31,7 +31,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, TypeAlias
 
 from twisted.internet.defer import ensureDeferred
 
@@ -70,20 +70,17 @@ def _waits_for_stream(routed: RoutedRequest) -> bool:
     return routed.row.type == "consumer_create"
 
 
-class _Tenure(Protocol):
-    """One period in which this server leads a stream, or the meta group."""
-
-    fence: Fence | None
-    #: The number of planned handovers that have confirmed it.
-    releases: int
-
-
 @dataclass(eq=False)
 class _MetaTenure:
     group: object
     term: int
     fence: Fence | None
+    #: The number of planned handovers that have confirmed it.
     releases: int = 0
+
+
+#: One period in which this server leads a stream, or the meta group.
+_Tenure: TypeAlias = "HostedStream | _MetaTenure"
 
 
 class ChangeTakers:

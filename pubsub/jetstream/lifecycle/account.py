@@ -118,9 +118,7 @@ class JetStreamAccount:
         clock_watch: ClockWatch,
         homes: Callable[[JetStreamAccount], IStreamHomes],
     ) -> None:
-        self.name = name
-        self.defer_to_thread = defer_to_thread
-        self.server_name = server_name
+        self.name, self.server_name, self.defer_to_thread = name, server_name, defer_to_thread
         #: the name of this server's cluster if JetStream is clustered; else ``None``
         self.cluster: str | None = None
         #: returns that name in any case; a leaf node without a cluster is one by itself
