@@ -117,13 +117,16 @@ class ChangeHandovers:
         self._takers, self._meta, self._clock, self._links = takers, meta, clock, links
         self._handovers: dict[tuple[str, str], _Handover] = {}
         self._size = 0
+        #: The ends without an answer, which would show that the digests have arrived.
+        self._ending = 0
         #: Whether a server without JetStream has sent a request, perhaps through other servers.
         self.has_importers = False
 
     @property
     def is_idle(self) -> bool:
         """Whether no successor may still need this server."""
-        return all(each.server != self._meta.server for each in self._handovers.values())
+        servers = {each.server for each in self._handovers.values()}
+        return not self._ending and self._meta.server not in servers
 
     def forget(self, key: tuple[str, str]) -> deque[tuple[Arrival, bool]]:
         """End a handover, if there is one; return its buffer."""
@@ -224,7 +227,7 @@ class ChangeHandovers:
         handover = _Handover(token, group, group.term, self._meta.server, is_far, tenure.fence)
         self._handovers[key] = handover
         invitation = b"%b %b %d" % (_INVITE, token, handover.term)
-        await gatherResults([ensureDeferred(_ask(group, each, invitation)) for each in servers])
+        await _ask_all(group, servers, invitation)
         await self._links.everywhere(is_far=is_far)
         handover.is_buffering = True
         with suppress(ConsensusError, TimedOut):
@@ -250,8 +253,9 @@ class ChangeHandovers:
             self.forget(key)
         else:
             self._replay(key, b"" if handover.has_same_term else None)
-        for each in servers:
-            ensureDeferred(_ask(handover.group, each, b"%b %b" % (_END, handover.token)))
+        self._ending += 1
+        await _ask_all(handover.group, servers, b"%b %b" % (_END, handover.token))
+        self._ending -= 1
 
     def answer(
         self, key: tuple[str, str], group: IGroup, server: int, request: bytes
@@ -308,6 +312,10 @@ class ChangeHandovers:
                 self._replay(key, answer[1:] if answer else None)
             else:
                 self.forget(key)
+
+
+async def _ask_all(group: IGroup, servers: Collection[int], request: bytes) -> None:
+    await gatherResults([ensureDeferred(_ask(group, each, request)) for each in servers])
 
 
 async def _ask(group: IGroup, server: int, request: bytes) -> bytes:
