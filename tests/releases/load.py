@@ -48,16 +48,22 @@ class Caller:
         self._client = None
 
     def attempt(
-        self, subject: str, body: object = b"", headers: str = ""
+        self, subject: str, body: object = b"", headers: str = "", *, once: bool = False
     ) -> tuple[str, Any] | None:
-        """Return the reply subject and the JSON of the answer; ``None`` for a status or silence."""
+        """Return the reply subject and the JSON of the answer; ``None`` for a status or silence.
+
+        :param once: ignore a second answer, which is otherwise taken for that of the next request.
+        """
         with suppress(OSError, ValueError, AssertionError):
             if self._client is None:
                 self._client, self._inbox = Nats(next(self._ports)), f"_INBOX.c.{next(_INBOXES)}"
                 self._client.socket.settimeout(_TIMEOUT)
                 self._client.subscribe(self._inbox)
             payload = body if isinstance(body, bytes) else json.dumps(body).encode()
-            self._client.publish(subject, payload, self._inbox, headers)
+            inbox = f"{self._inbox}.{next(_INBOXES)}" if once else self._inbox
+            if once:
+                self._client.socket.sendall(f"SUB {inbox} {inbox}\r\nUNSUB {inbox} 1\r\n".encode())
+            self._client.publish(subject, payload, inbox, headers)
             _, reply, head, payload = self._client.receive()
             if not head.startswith(b"NATS/1.0 "):
                 return reply, json.loads(payload or b"{}")
@@ -65,9 +71,11 @@ class Caller:
         time.sleep(0.05)
         return None
 
-    def ask(self, subject: str, body: object = b"", headers: str = "") -> Any:
+    def ask(
+        self, subject: str, body: object = b"", headers: str = "", *, once: bool = False
+    ) -> Any:
         deadline = time.monotonic() + PATIENCE
-        while (answer := self.attempt(subject, body, headers)) is None:
+        while (answer := self.attempt(subject, body, headers, once=once)) is None:
             assert time.monotonic() < deadline, f"{subject} has no answer"
         return answer[1]
 
@@ -114,6 +122,9 @@ class Load:
     :ivar done: by stream, the last acknowledged sequence; by consumer, the number of messages.
     :ivar busy: while it is cleared, a stream gets four messages a second, except in ``advance``.
     """
+
+    #: Whether a get may have two answers.
+    repeats_gets = False
 
     def __init__(self, ports: Sequence[int]) -> None:
         self.done = dict.fromkeys([*_STREAMS, "JOBS.c", "LOG.c"], 0)
@@ -173,7 +184,7 @@ class Load:
         is_repeated = answer.get("error", {}).get("description") == f"wrong last sequence: {seq}"
         assert answer["seq"] == seq or is_repeated, (seq, answer)
         if name == "KV_b":
-            assert caller.ask(f"$JS.API.DIRECT.GET.KV_b.{subject}") == seq
+            assert caller.ask(f"$JS.API.DIRECT.GET.KV_b.{subject}", once=self.repeats_gets) == seq
         self.done[name] = seq
 
     def _consume(self, caller: Caller, name: str) -> None:

@@ -379,6 +379,8 @@ def test_no_change_from_elsewhere_runs_twice(tmp_path, previous, level):
 def test_the_same_holds_while_a_cluster_gets_a_domain(tmp_path: Path) -> None:
     with ChildCluster(tmp_path, _CONFIG) as cluster, ExitStack() as stack:
         upgrade = Upgrade(cluster, stack)
+        # Each domain has its queue group for gets, and a handover between two joins both briefly.
+        upgrade.load.repeats_gets = True
         upgrade.load.use_level_4(upgrade.caller)
         upgrade.load.use_level_5(upgrade.caller)
         for server in cluster.servers:
