@@ -7,7 +7,7 @@ import sys
 from itertools import cycle
 from pathlib import Path
 
-from pubsub.jetstream.api.admission import RequestAdmission
+from pubsub.jetstream.admission import RequestAdmission
 
 
 class Overload:

@@ -8,8 +8,8 @@ import pytest
 from twisted.internet.task import Clock
 
 from pubsub import work_queue
-from pubsub.jetstream.api import admission
-from pubsub.jetstream.api.admission import RequestAdmission, RequestTicket
+from pubsub.jetstream import admission
+from pubsub.jetstream.admission import RequestAdmission, RequestTicket
 from pubsub.work_queue import Growth
 from tests.router.test_turns import Turns
 
@@ -330,7 +330,7 @@ RULES = {
     clients_take_turns_and_keep_their_order: ("RequestAdmission.submit", merging("client")),
     accounts_take_turns_however_many_clients_they_have: ("_PLACES", 10**6),
     stuck_streams_use_only_their_shares: ("_PLACES", 10**6),
-    lost_ends_block_nothing_for_good: ("_LEASE", 10**6),
+    lost_ends_block_nothing_for_good: ("GRACE", 10**6),
     urgent_requests_go_first_and_are_not_shed: ("_MAX_URGENT", 0),
     urgent_requests_overtake_only_those_for_other_consumers: ("_ClientQueue.precedes", nothing),
     full_queue_refuses_the_busiest_client: ("RequestAdmission._apply_bounds", nothing),
@@ -354,7 +354,7 @@ def test_rule_holds_and_fails_with_a_mistake(rule, monkeypatch):
 
 @pytest.mark.parametrize("seed", range(10))
 def test_each_request_has_one_outcome_and_nothing_remains(seed, monkeypatch):
-    for name, value in ("_PLACES", 8), ("_MAX_IN_FLIGHT", 9), ("_MAX_URGENT", 2), ("_LEASE", 1):
+    for name, value in ("_PLACES", 8), ("_MAX_IN_FLIGHT", 9), ("_MAX_URGENT", 2), ("GRACE", 1):
         monkeypatch.setattr(admission, name, value)
     server, random, withdrawn = Server((300, 40)), Random(seed), []
     choose = random.choice

@@ -23,9 +23,6 @@ from twisted.logger import Logger
 
 from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.jetstream.advisories import Advisories
-from pubsub.jetstream.api.arrivals import RequestArrivals
-from pubsub.jetstream.api.routing import RequestRouter
-from pubsub.jetstream.api.takers import ChangeTakers
 from pubsub.jetstream.lifecycle.fence import Fence
 from pubsub.jetstream.lifecycle.members import CatalogMembers
 from pubsub.jetstream.replicas.assignments import Assignments
@@ -34,6 +31,9 @@ from pubsub.jetstream.replicas.handover_buffer import HandoverSite
 from pubsub.jetstream.replicas.lag_watch import LagWatch
 from pubsub.jetstream.replicas.replica import ReplicaSite
 from pubsub.jetstream.replicas.room import Room
+from pubsub.jetstream.routing.arrivals import RequestArrivals
+from pubsub.jetstream.routing.router import RequestRouter
+from pubsub.jetstream.routing.takers import ChangeTakers
 from pubsub.steps import for_each, wait_until
 
 if TYPE_CHECKING:
@@ -131,7 +131,7 @@ class ClusteredJetStream:
         service, server, meta = self._service, self._server, self.meta
         self.router = RequestRouter(
             server,
-            self._prefix,
+            lambda server: b"%b.%d" % (self._prefix(server), server),
             self.homes,
             dispatchers,
             fetch,
@@ -146,7 +146,7 @@ class ClusteredJetStream:
             server,
             self.router,
             self.takers,
-            self.homes,
+            meta,
             self._prefix(meta.server),
             lambda requester: service.is_addressed(requester),
         )

@@ -139,7 +139,7 @@ class LinkFlush(Protocol):
 
 
 class ChangeHandover(Protocol):
-    """See :mod:`pubsub.jetstream.api.change_handover`. A key is that of a stream, or ``META``."""
+    """See :mod:`pubsub.jetstream.routing.change_handover`. A key is a stream's, or ``META``."""
 
     def hand_over(
         self,

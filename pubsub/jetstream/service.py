@@ -21,7 +21,7 @@ from pubsub.health import ACCOUNT_UNKNOWN
 from pubsub.interfaces import ISubscriptionListener
 from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import Advisories, describe_client
-from pubsub.jetstream.api.account_purge import AccountPurge
+from pubsub.jetstream.api.account_purge import AccountPurge, ClusterPurge
 from pubsub.jetstream.api.dispatcher import Dispatcher, Refusals, audit
 from pubsub.jetstream.api.entry import ApiEntry
 from pubsub.jetstream.clock_watch import ClockWatch
@@ -201,7 +201,7 @@ class JetStream:
 
     def _start(self, cluster: ClusteredJetStream) -> None:
         assert self._purge is not None, "a cluster has a system account"
-        self._purge.cluster = cluster.arrivals
+        self._purge.cluster = ClusterPurge(cluster.arrivals.answers_operator, cluster.homes.purge)
         self.account_changed(self._server.system_account)
         cluster.keep_silent(self._is_silent)
         cluster.homes.start()

@@ -9,7 +9,8 @@ from twisted.logger import capturedLogs, formatEvent
 
 from pubsub.client import login_notices
 from pubsub.config.build import configure
-from pubsub.jetstream.api import labelled, routing, targets
+from pubsub.jetstream.api import labelled
+from pubsub.jetstream.routing import earlier_levels, router
 from pubsub.values.levels import LEVEL
 from tests.consensus.kit import needs_engine
 from tests.jetstream.clustered.test_topologies import _edit, _link_by_gateways, _start, _turn_off
@@ -189,7 +190,7 @@ def test_leaf_node(domain):
 
 
 def test_cluster_with_an_earlier_release_rejects_labelled_requests(monkeypatch):
-    monkeypatch.setattr(targets, "LEVEL_4", LEVEL + 1)
+    monkeypatch.setattr(earlier_levels, "LEVEL_4", LEVEL + 1)
     with Cluster(2, start=False) as cluster, capturedLogs() as events:
         _begin(cluster, num_replicas=1)
         for each in [*cluster] * 2:
@@ -201,8 +202,8 @@ def test_cluster_with_an_earlier_release_rejects_labelled_requests(monkeypatch):
 @pytest.mark.parametrize("knows_grants", [True, False])
 def test_server_without_jetstream_probes_its_cluster(monkeypatch, knows_grants):
     if not knows_grants:
-        find = routing.find_row
-        monkeypatch.setattr(routing, "find_row", lambda s: None if b"GRANTED" in s else find(s))
+        find = router.find_row
+        monkeypatch.setattr(router, "find_row", lambda s: None if b"GRANTED" in s else find(s))
     with Cluster(3, start=False) as cluster:
         _turn_off(cluster["n3"])
         for each in cluster:

@@ -8,16 +8,16 @@ limit, add it here, and a row if none comes near it.
 #: The rows whose work reaches the limit, or is the most that ordinary work gets towards it.
 NEAR = {
     # requests to the JetStream API
-    "jetstream.api.admission: _PLACES _MAX_IN_FLIGHT _MAX_DELAY _MIN_WINDOW _GROWTH": (
+    "jetstream.admission: _PLACES _MAX_IN_FLIGHT _MAX_DELAY _MIN_WINDOW _GROWTH": (
         "tenants-slow-disk tenants-slow-disks lookups-overseas applications-haproxy"
     ),
-    "jetstream.api.admission: _MAX_ON_WIRE _NEAR": "lookups-overseas lookups-leaf watches-overseas",
+    "jetstream.admission: _MAX_ON_WIRE _NEAR": "lookups-overseas lookups-leaf watches-overseas",
     "work_queue: _STEP _REST": "tenants-slow-disk histories-member gets-slow-disk",
-    "jetstream.api.admission: _MAX_URGENT": "histories-member",
-    "jetstream.api.requests: REQUEST_TIMEOUT": "consumers-member tenants-slow-disks",
-    "jetstream.api.ordering: _MIN_TIME_LEFT": "consumers-member watches-overseas",
-    "jetstream.api.routing: _CREATION_GRACE _SLOW_ATTEMPT": "tenants-slow-disks",
-    "jetstream.api.copies: _COPY_TIMEOUT _INTEREST_TIMEOUT": "lookups-leaf applications-gateway",
+    "jetstream.admission: _MAX_URGENT": "histories-member",
+    "jetstream.timeouts: REQUEST_TIMEOUT": "consumers-member tenants-slow-disks",
+    "jetstream.timeouts: TRANSIT": "consumers-member watches-overseas",
+    "jetstream.timeouts: GRACE": "tenants-slow-disks",
+    "jetstream.timeouts: ORIGINAL_TIMEOUT INTEREST_TIMEOUT": "lookups-leaf applications-gateway",
     "jetstream.catalog.writes: PATIENCE": "tenants-slow-disks",
     "jetstream.catalog.meta: _BUSY": "tenants-slow-disks bulk-slow-disks",
     "jetstream.catalog.presence: OFFLINE": "bulk-member stored-feed-slow-member",
@@ -78,9 +78,9 @@ _NO_REFERENCE = "nats-server lacks the feature, so there is nothing to compare."
 
 #: Why no row comes near the others.
 OUT_OF_REACH = {
-    "jetstream.api.admission: _MAX_QUEUED_BYTES": _MEMORY,
-    "jetstream.api.routing: _MAX_HELD_BYTES": _MEMORY,
-    "jetstream.api.copies: _MAX_COPIES": _MEMORY,
+    "jetstream.admission: _MAX_QUEUED_BYTES": _MEMORY,
+    "jetstream.routing.router: _MAX_HELD_BYTES": _MEMORY,
+    "jetstream.routing.ordering: _MAX_ORIGINALS": _MEMORY,
     "jetstream.consumers.consumer: _MAX_CONFIRMATIONS": _MEMORY,
     "jetstream.streams.batches: _LARGEST _LARGEST_ALL": _MEMORY,
     "values.jetstream: MOST_HOLDS": _MEMORY,
@@ -88,7 +88,6 @@ OUT_OF_REACH = {
     "mqtt.clients.subscriptions: MAX_FILTERS": _MEMORY,
     "mqtt.pieces: _MOST _MOST_BYTES": _MEMORY,
     "transport.websocket: MAX_REQUESTS": _MEMORY,
-    "jetstream.api.admission: _LEASE": _FAULT,
     "jetstream.lifecycle.members: PATIENCE": _FAULT,
     "mqtt.channel: SILENCE": _FAULT,
     "cluster.leafnodes.protocol: OUTAGE_TIMEOUT": _FAULT,

@@ -20,11 +20,11 @@ from pubsub.consensus.group import RaftGroup
 from pubsub.consensus.host import RaftHost
 from pubsub.consensus.interfaces import server_of
 from pubsub.consensus.peers import RaftPeer
-from pubsub.jetstream.api.takers import ChangeTakers
 from pubsub.jetstream.catalog import founding
 from pubsub.jetstream.catalog.meta import MetaGroup
 from pubsub.jetstream.lifecycle.fence import Fence
 from pubsub.jetstream.replicas.leadership import Leadership
+from pubsub.jetstream.routing.takers import ChangeTakers
 from pubsub.jetstream.store.commit_queue import Commit
 from pubsub.jetstream.store.files.committers import ReplicaCommitter
 from pubsub.jetstream.streams.commits import Commits

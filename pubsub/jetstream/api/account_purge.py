@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from twisted.internet.defer import Deferred, FirstError, gatherResults, maybeDeferred
 from twisted.logger import Logger
@@ -20,13 +20,20 @@ if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
     from pubsub.interfaces import IInternalClient, InternalMessage
-    from pubsub.jetstream.api.arrivals import RequestArrivals
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.steps import Steps
 
-__all__ = ["AccountPurge"]
+__all__ = ["AccountPurge", "ClusterPurge"]
 
 _TYPE = "io.nats.jetstream.api.v1.account_purge_response"
+
+
+class ClusterPurge(NamedTuple):
+    """What a purge needs of a cluster."""
+
+    #: Whether this server answers the current request, which has this subject.
+    answers: Callable[[bytes], bool]
+    purge: Callable[[str], Deferred[Any]]
 
 
 class AccountPurge:
@@ -48,7 +55,7 @@ class AccountPurge:
         answers: Callable[[], bool] = lambda: True,
         purge_waiting: Callable[[str], Sequence[Deferred[None]]] = lambda name: (),
     ) -> None:
-        self.cluster: RequestArrivals | None = None
+        self.cluster: ClusterPurge | None = None
         self._client = client
         self._answers = answers
         self._purge_waiting = purge_waiting
@@ -60,7 +67,7 @@ class AccountPurge:
         # nats-server imports the whole API into each account, and describes the requester
         if get_header(message.headers, b"Nats-Request-Info") is not None:
             return
-        if self.cluster is not None and not self.cluster.answers_operator(message.subject):
+        if self.cluster is not None and not self.cluster.answers(message.subject):
             return
         name = message.subject.rpartition(b".")[2].decode(errors="replace")
         done: Deferred[Any] = maybeDeferred(self._purge, name)
@@ -77,7 +84,7 @@ class AccountPurge:
             return checked.addCallback(lambda _: self._delete_streams(account))
         self._log.info("The system account requests a purge of account {account}", account=name)
         if self.cluster is not None:
-            return self.cluster.homes.purge(name)
+            return self.cluster.purge(name)
         return gatherResults(self._purge_waiting(name), consumeErrors=True)
 
     def _delete_streams(self, account: JetStreamAccount) -> Deferred[Any]:

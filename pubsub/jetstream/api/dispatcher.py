@@ -23,10 +23,11 @@ from pubsub.jetstream.api import account as account_api
 from pubsub.jetstream.api import backups, cluster, consumers, streams
 from pubsub.jetstream.api.entry import ApiEntry, EnteredRequest, refusal, send_answer
 from pubsub.jetstream.api.labelled import RELAY, find_relay, report, restrict
-from pubsub.jetstream.api.requests import REQUEST_TIMEOUT, ApiRequest, Body, EncodedAnswer, Row
+from pubsub.jetstream.api.requests import ApiRequest, Body, EncodedAnswer, Row
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.service_rules import announce_change
 from pubsub.jetstream.streams.work import StreamWork
+from pubsub.jetstream.timeouts import REQUEST_TIMEOUT
 from pubsub.steps import NOTICEABLE, report_operation, result_of
 from pubsub.store_interfaces import StoreFailed
 from pubsub.values.jetstream import API_SUBJECTS
@@ -361,7 +362,9 @@ class Dispatcher:
 
     def _is_taken_back(self, error: object, request: ApiRequest) -> bool:
         """Whether a request that has failed gets no answer from here."""
-        is_taken = request.is_taken_back(error)
+        # One that has ended must not be routed again.
+        has_ended = request.routed is not None and request not in self._open
+        is_taken = has_ended or request.is_taken_back(error)
         if is_taken:
             self._open.pop(request, None)
         return is_taken

@@ -14,7 +14,7 @@ from pubsub.gojson import go_json
 from pubsub.health import API_OVERLOADED
 from pubsub.interfaces import PeerKind
 from pubsub.jetstream import errors
-from pubsub.jetstream.api.admission import RequestAdmission, RequestTicket
+from pubsub.jetstream.admission import RequestAdmission, RequestTicket
 from pubsub.jetstream.api.labelled import RELAY
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.status import status
@@ -111,7 +111,7 @@ class _Overload:
 class ApiEntry:
     """The entry of all accounts.
 
-    :param limits: see :class:`~pubsub.jetstream.api.admission.RequestAdmission`.
+    :param limits: see :class:`~pubsub.jetstream.admission.RequestAdmission`.
     """
 
     _log = Logger()

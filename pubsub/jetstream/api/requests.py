@@ -33,16 +33,15 @@ if TYPE_CHECKING:
 
     from pubsub.interfaces import ILinkHandler, InternalMessage
     from pubsub.jetstream.api.restriction import RequestRestriction
-    from pubsub.jetstream.api.routed_request import RoutedRequest
     from pubsub.jetstream.consumers.consumer import Consumer
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.jetstream.lifecycle.host import HostedStream
+    from pubsub.jetstream.lifecycle.interfaces import CreationState
     from pubsub.router_interfaces import IOutlet
     from pubsub.steps import Steps
 
 __all__ = [
     "NO_PAGE",
-    "REQUEST_TIMEOUT",
     "Answer",
     "ApiRequest",
     "Body",
@@ -55,9 +54,6 @@ __all__ = [
 
 
 _Fields = TypeVar("_Fields", bound=JsonFields)
-
-#: Seconds after which a client may have given up on a request. Client libraries wait five.
-REQUEST_TIMEOUT = 4.5
 
 
 def check_file_name(name: str, problem: errors.Problem) -> None:
@@ -158,7 +154,7 @@ class ApiRequest:
         self.message, self.headers, self.payload = message, message.headers, message.payload
         self.answer_headers = self.error_headers = b""
         self.requester: ILinkHandler | None = None
-        self.routed: RoutedRequest | None = None
+        self.routed: CreationState | None = None
         self.outlet: IOutlet = account.client
         #: whether the request has changed subscriptions to which the client will send
         self.has_subscribed = False

@@ -166,7 +166,7 @@ class MetaGroup:
         self.membership: MetaMembership | None = None
         self.group: IGroup | None = None
         self.reports: dict[int, Report] = {}
-        #: The latest of each server that sends any; see :mod:`pubsub.jetstream.api.forwarding`.
+        #: The latest of each server that sends any; see :mod:`pubsub.jetstream.routing.forwarding`.
         self.tokens: dict[int, ClockToken] = {}
         #: the servers that have announced their shutdown, and are gone
         self.stopped: set[int] = set()

@@ -115,7 +115,7 @@ class HostedStream:
         #: by consumer: the subject of each sid
         self._sids: dict[str, dict[bytes, bytes]] = {}
         self.fence: Fence | None = None
-        #: See :mod:`pubsub.jetstream.api.takers`.
+        #: See :mod:`pubsub.jetstream.routing.takers`.
         self.releases = 0
         #: Whether it has run here since its creation in a cluster.
         self.is_first = False

@@ -36,6 +36,8 @@ class CreationState:
     is_refreshed = False
     #: Whether the creation may be tried without that.
     may_be_stale = True
+    #: The seconds by which its attempts have postponed its deadline.
+    postponed = 0.0
 
     @property
     def preferred_cluster(self) -> str | None:

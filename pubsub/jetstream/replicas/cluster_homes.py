@@ -84,7 +84,7 @@ class ClusterHomes(SharedCatalog):
     def route(
         self, stream: str, request: InternalMessage, is_addressed: Callable[[bytes], bool]
     ) -> bool:
-        """Return False: :mod:`~pubsub.jetstream.api.routing` chooses the server."""
+        """Return False: :mod:`~pubsub.jetstream.routing.router` chooses the server."""
         return False
 
     def check_owner(self, stream: str) -> None:

@@ -146,7 +146,7 @@ def test_single_server_refuses_the_excess(world: World):
 @pytest.mark.parametrize("waited", [1, 5])
 def test_late_deletion_spares_a_stream_that_was_created_meanwhile(world, monkeypatch, waited):
     world.stream()
-    monkeypatch.setattr("pubsub.jetstream.api.admission._PLACES", 1)
+    monkeypatch.setattr("pubsub.jetstream.admission._PLACES", 1)
     busy = _occupy(world)
     steps = ("DELETE", b""), ("CREATE", b'{"name":"S"}'), ("DELETE", b"")
     answers = [world.begin(f"$JS.API.STREAM.{verb}.S", body) for verb, body in steps]

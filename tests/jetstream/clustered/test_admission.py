@@ -20,7 +20,7 @@ def admission_of(machine):
 
 @pytest.fixture(autouse=True)
 def _few_places(monkeypatch):
-    monkeypatch.setattr("pubsub.jetstream.api.admission._PLACES", 4)
+    monkeypatch.setattr("pubsub.jetstream.admission._PLACES", 4)
 
 
 def follower_of(cluster):
@@ -98,7 +98,7 @@ def test_upgraded_servers_are_protected_before_the_level_rises(monkeypatch, is_e
 
 
 def test_requests_at_a_failed_leader_do_not_delay_those_for_the_next(cluster, monkeypatch):
-    monkeypatch.setattr("pubsub.jetstream.api.arrivals.REQUEST_TIMEOUT", 100)
+    monkeypatch.setattr("pubsub.jetstream.routing.arrivals.REQUEST_TIMEOUT", 100)
     client = follower_of(cluster)
     cluster.leader_of().pause()
     answers = [ask(client, "STREAM.INFO.S") for _ in range(6)]
@@ -116,7 +116,7 @@ def test_operator_is_not_refused():
 
 
 def test_burst_that_outlasts_the_usual_timeout_creates_all_streams(cluster, monkeypatch):
-    monkeypatch.setattr("pubsub.jetstream.api.admission._MAX_IN_FLIGHT", 1)
+    monkeypatch.setattr("pubsub.jetstream.admission._MAX_IN_FLIGHT", 1)
     cluster.links(*cluster, delay=0.05)
     answers = [ask(cluster.client(), f"STREAM.CREATE.S{n}", config(f"S{n}")) for n in range(20)]
     cluster.advance(5)
@@ -143,7 +143,7 @@ def test_unchanged_update_writes_nothing_but_needs_the_quorum(cluster, monkeypat
 
 
 def test_equal_reads_share_an_answer_but_not_across_a_change(cluster, monkeypatch):
-    monkeypatch.setattr("pubsub.jetstream.api.admission._PLACES", 96)
+    monkeypatch.setattr("pubsub.jetstream.admission._PLACES", 96)
     client, infos = follower_of(cluster), []
     client.publish("S.a")
     monkeypatch.setattr(Stream, "info", lambda it, real=Stream.info: infos.append(it) or real(it))

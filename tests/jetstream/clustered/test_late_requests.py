@@ -4,8 +4,10 @@ from functools import partial
 
 import pytest
 
-from pubsub.jetstream.api.forwarding import Forwarding
 from pubsub.jetstream.catalog.meta import MetaGroup
+from pubsub.jetstream.routing.forwarding import Forwarding
+from pubsub.jetstream.routing.ordering import StreamQueues
+from pubsub.jetstream.routing.router import RequestRouter
 from tests.jetstream.clustered.looking import ask, clustered, code, config, messages
 from tests.simulation.cluster import Cluster
 
@@ -80,7 +82,7 @@ def test_time_in_transit_counts(cluster, api, is_fenced):
     leader, client, other = prepare(cluster)
     deliver = delay_batches(cluster, client.machine)
     if not is_fenced:
-        cluster.patch.setattr("pubsub.jetstream.api.arrivals.REQUEST_TIMEOUT", 100)
+        cluster.patch.setattr("pubsub.jetstream.routing.arrivals.REQUEST_TIMEOUT", 100)
     ask(client, api, CHANGES[api])
     cluster.advance(4.6)
     retry_and_rebuild(other, api)
@@ -92,7 +94,7 @@ def test_time_in_transit_counts(cluster, api, is_fenced):
 
 @fenced
 def test_lost_contact_ends_a_change_before_its_deadline(cluster, is_fenced):
-    cluster.patch.setattr("pubsub.jetstream.api.arrivals.REQUEST_TIMEOUT", 100)
+    cluster.patch.setattr("pubsub.jetstream.routing.arrivals.REQUEST_TIMEOUT", 100)
     if not is_fenced:
         cluster.patch.setattr(Forwarding, "_is_valid", lambda *_: True)
     leader, client, other = prepare(cluster)
@@ -108,9 +110,9 @@ def test_lost_contact_ends_a_change_before_its_deadline(cluster, is_fenced):
 
 @fenced
 def test_change_that_was_given_up_is_not_routed_again(cluster, is_fenced):
-    cluster.patch.setattr("pubsub.jetstream.api.arrivals.REQUEST_TIMEOUT", 100)
+    cluster.patch.setattr("pubsub.jetstream.routing.arrivals.REQUEST_TIMEOUT", 100)
     if not is_fenced:
-        cluster.patch.setattr(Forwarding, "_is_given_up", lambda *_: False)
+        cluster.patch.setattr(RequestRouter, "_is_given_up", lambda *_: False)
     leader, client, other = prepare(cluster)
     cluster.partition(leader)
     ask(client, "STREAM.PURGE.S")
@@ -124,7 +126,7 @@ def test_change_that_was_given_up_is_not_routed_again(cluster, is_fenced):
 @fenced
 def test_requests_keep_their_order_across_a_handover(cluster, is_fenced):
     if not is_fenced:
-        cluster.patch.setattr(Forwarding, "would_overtake", lambda *_: False)
+        cluster.patch.setattr(StreamQueues, "may_go", lambda *_: True)
     _, client, other = prepare(cluster)
     deliver = delay_batches(cluster, client.machine)
     first = ask(client, "STREAM.UPDATE.S", config(max_msgs=1))
@@ -204,11 +206,11 @@ def test_a_slow_request_that_is_answered_is_not_logged_as_lost(cluster):
 @pytest.mark.parametrize("expires", [True, False])
 def test_copies_of_requests_are_forgotten_with_age(cluster, expires):
     if not expires:
-        cluster.patch.setattr("pubsub.jetstream.api.copies._MAX_GENERATION_AGE", 1000)
+        cluster.patch.setattr("pubsub.jetstream.routing.ordering._MAX_GENERATION_AGE", 1000)
     leader, client, _ = prepare(cluster)
     for _ in range(20):
         cluster.advance(6)
         assert messages(client) == 0
-    barrier = clustered(leader).router.forwarding.copies
+    barrier = clustered(leader).router.messages
     assert len(barrier._older) >= 5 * expires
-    assert (len(barrier._copies | barrier._older) <= 10) == expires
+    assert (len(barrier._originals | barrier._older) <= 10) == expires

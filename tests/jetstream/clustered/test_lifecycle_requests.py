@@ -3,13 +3,16 @@
 import pytest
 from twisted.internet.task import deferLater
 
-from pubsub.jetstream.api.ordering import LifecycleBarriers
-from pubsub.jetstream.api.routing import RequestRouter
+from pubsub.jetstream.routing.ordering import LifecycleBarriers, StreamQueues
 from pubsub.steps import awaited
 from tests.jetstream.clustered.looking import ask, clustered, code, config
 
 controlled = pytest.mark.parametrize("is_enabled", [True, False])
-GRACE = "pubsub.jetstream.api.routing._CREATION_GRACE"
+
+
+def remove_grace(cluster):
+    for module in "attempts", "router":
+        cluster.patch.setattr(f"pubsub.jetstream.routing.{module}.GRACE", 0)
 
 
 def send(client, *verbs):
@@ -47,7 +50,7 @@ def test_slow_deletion_delays_only_its_client(cluster):
 @controlled
 def test_creation_is_placed_after_a_long_wait_in_its_queue(cluster, is_enabled):
     if not is_enabled:
-        cluster.patch.setattr(GRACE, 0)
+        remove_grace(cluster)
     entry, client = cluster["n1"], cluster.client("n1")
     clustered(entry).homes.first = lambda *_: cluster["n2"].meta.server
     with entry.process.entered():
@@ -61,7 +64,7 @@ def test_creation_is_placed_after_a_long_wait_in_its_queue(cluster, is_enabled):
 @controlled
 def test_clients_create_the_same_streams_on_slow_disks(cluster, is_enabled):
     if not is_enabled:
-        cluster.patch.setattr(GRACE, 0)
+        remove_grace(cluster)
     for machine in cluster:
         machine.slow_syncs(0.3)
     answers = [
@@ -94,7 +97,7 @@ def test_queued_deletion_tells_a_new_leader_from_a_new_stream(cluster, verbs, ri
 @controlled
 def test_requests_stay_behind_the_queue_of_a_stream_that_has_left(cluster, is_enabled):
     if not is_enabled:
-        cluster.patch.setattr(RequestRouter, "_may_leave", lambda *_: True)
+        cluster.patch.setattr(StreamQueues, "add_running", lambda *_: None)
     cluster.client().stream()
     old = cluster.leader_of()
     client, queued = cluster.client(old), []

@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 from twisted.internet.defer import succeed
 
-from pubsub.jetstream.api.change_handover import ChangeHandovers
+from pubsub.jetstream.routing.change_handover import ChangeHandovers
 from pubsub.values.levels import LEVEL_5
 from tests.jetstream.clustered.looking import code, config
 from tests.jetstream.clustered.test_topologies import _edit

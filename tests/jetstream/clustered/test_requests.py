@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from twisted.internet.defer import fail
 
-from pubsub.jetstream.api import copies
+from pubsub.jetstream.routing import ordering
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.clustered.looking import (
@@ -112,7 +112,7 @@ def test_a_request_does_not_overtake_messages(
     cluster: Cluster, waits: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if not waits:
-        monkeypatch.setattr(copies, "_COPY_TIMEOUT", 0)
+        monkeypatch.setattr(ordering, "ORIGINAL_TIMEOUT", 0)
     cluster.client().stream(num_replicas=1)
     home = cluster.leader_of()
     entry = cluster.others(home)[0]
@@ -129,7 +129,7 @@ def test_a_request_does_not_overtake_messages(
 @pytest.mark.parametrize("waits", [True, False])
 def test_an_answer_waits_for_a_subscription_on_a_route_that_lags(cluster, waits, monkeypatch):
     if not waits:
-        monkeypatch.setattr(copies, "_INTEREST_TIMEOUT", 0)
+        monkeypatch.setattr(ordering, "INTEREST_TIMEOUT", 0)
     cluster.client().stream(num_replicas=1)
     home = cluster.leader_of()
     entry = cluster.others(home)[0]
@@ -227,7 +227,7 @@ def test_a_request_stops_waiting_when_a_slow_meta_leader_becomes_unreachable(clu
 def test_a_late_request_spares_a_newer_stream(api, way, checks):
     with Cluster(3, more="server_tags: [{name}]") as cluster:
         if not checks:
-            cluster.patch.setattr("pubsub.jetstream.api.arrivals.REQUEST_TIMEOUT", 100)
+            cluster.patch.setattr("pubsub.jetstream.routing.arrivals.REQUEST_TIMEOUT", 100)
         place, other = {"num_replicas": 1, "placement": {"tags": ["n3"]}}, cluster.client("n3")
         body = config(max_msgs=1, **place) if api == "UPDATE" else None
         ask(_lag_behind_meta_leader(cluster, *way), f"STREAM.{api}.S", body)

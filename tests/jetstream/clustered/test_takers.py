@@ -2,12 +2,12 @@
 
 import pytest
 
-from pubsub.jetstream.api import arrivals, routing
-from pubsub.jetstream.api.routed_request import Mandate
-from pubsub.jetstream.api.takers import ChangeTakers
 from pubsub.jetstream.catalog.meta import MetaGroup
 from pubsub.jetstream.lifecycle.fence import Fence
 from pubsub.jetstream.replicas.handover import Handover
+from pubsub.jetstream.routing import arrivals, earlier_levels
+from pubsub.jetstream.routing.request import Mandate
+from pubsub.jetstream.routing.takers import ChangeTakers
 from pubsub.values.levels import LEVEL_5, LEVEL_6
 from tests.jetstream.clustered.looking import clustered, config, messages
 from tests.jetstream.clustered.test_remote_changes import consumer, step_down
@@ -256,7 +256,7 @@ def test_server_that_has_missed_the_rise_of_the_level(monkeypatch, is_fenced):
         create_at(remote, leader, 3)
         step_down(remote, "", placement={"preferred": leader.name})
         if not is_fenced:
-            cluster.patch.setattr(routing, "LEVEL_6", LEVEL_6 + 1)
+            cluster.patch.setattr(earlier_levels, "LEVEL_6", LEVEL_6 + 1)
         upgrade(late, third)
         cluster.advance(1.5)
         upgrade(leader)

@@ -35,7 +35,7 @@ _BOUNDS = {
     "connection.deadlines._SWEEP_AT": 4,
     "hooks.limits.MAX_METERS": 4,
     "hooks.limits._MAX_LAST_ERRORS": 4,
-    "jetstream.api.copies._MAX_COPIES": 4,
+    "jetstream.routing.ordering._MAX_ORIGINALS": 4,
     "jetstream.consumers.push._FIRST_WINDOW": 4096,
     "jetstream.consumers.push._LARGEST_WINDOW": 4096,
     "jetstream.lazy_heap._SLACK": 4,

@@ -1,6 +1,6 @@
 """Invariant: a planned change of leader loses no remote change, and runs none twice.
 
-It passes the place of a taker (:mod:`~pubsub.jetstream.api.takers`) on, for a stream or for the
+It passes the place of a taker (:mod:`~pubsub.jetstream.routing.takers`) on, for a stream or for the
 meta group. The first steps precede the handover of the stream, whose old leader can then finish
 the changes that it has taken.
 
@@ -38,6 +38,8 @@ from twisted.internet.defer import TimeoutError as TimedOut
 from pubsub.consensus.interfaces import ConsensusError, server_of
 from pubsub.jetstream.interfaces import CHANGE_HANDOVER, META
 from pubsub.jetstream.replicas.handover_buffer import GATEWAY_PREFIX
+from pubsub.jetstream.routing.request import BUFFERED
+from pubsub.jetstream.timeouts import CLIENT_TIMEOUT
 from pubsub.steps import wait_until
 from pubsub.values.levels import LEVEL_6
 
@@ -45,11 +47,11 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
     from pubsub.consensus.interfaces import IGroup
-    from pubsub.jetstream.api.routed_request import RoutedRequest
-    from pubsub.jetstream.api.takers import ChangeTakers
     from pubsub.jetstream.catalog.meta import MetaGroup
     from pubsub.jetstream.interfaces import LinkFlush
     from pubsub.jetstream.lifecycle.fence import Fence
+    from pubsub.jetstream.routing.request import RoutedRequest
+    from pubsub.jetstream.routing.takers import ChangeTakers
 
 __all__ = ["Arrival", "ChangeHandovers"]
 
@@ -57,8 +59,8 @@ _INVITE, _COLLECT, _END, _YES = b"invite", b"collect", b"end", b"+"
 _DIGEST_BYTES = 8
 #: The bytes in all buffers above which further changes are dropped.
 _MAX_BUFFERED_BYTES = 64 * 1024 * 1024
-#: Seconds to wait for a step that may need a sync of a slow disk.
-_STEP_TIMEOUT = 10.0
+#: The time to wait for a step that may need a sync of a slow disk.
+_STEP_TIMEOUT = 2 * CLIENT_TIMEOUT
 _FULL = "too many requests are waiting for the next leader"
 _FAILED = "the handover of its leader has failed, and another server may have run it"
 
@@ -159,6 +161,7 @@ class ChangeHandovers:
             if handover.group.leads:
                 self._takers.report(expired, _FAILED)
         if self._size < _MAX_BUFFERED_BYTES:
+            arrival.routed.enter(BUFFERED)
             self._size += arrival.routed.size
             buffer.append((arrival, not self._takers.is_fenced(key, arrival.connection)))
         else:

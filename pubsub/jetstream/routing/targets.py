@@ -20,28 +20,25 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from twisted.logger import Logger
-
 from pubsub.gojson import InvalidJson, decode_object
-from pubsub.grants.labels import LABELLED
 from pubsub.jetstream import errors
 from pubsub.jetstream.api.requests import NO_PAGE
-from pubsub.jetstream.api.routed_request import TOO_EARLY
 from pubsub.jetstream.api.streams import confirm_lookup, stores_all, with_versions
 from pubsub.jetstream.catalog.writes import PATIENCE
 from pubsub.jetstream.errors import ApiError, Misdirected
 from pubsub.jetstream.replicas.health import NO_QUORUM
+from pubsub.jetstream.routing.request import TOO_EARLY
 from pubsub.steps import result_of
-from pubsub.values.levels import LEVEL_4
 from pubsub.wire.long_json import LONG
 
 if TYPE_CHECKING:
     from pubsub.jetstream.api.requests import Answer, ApiRequest, Row
-    from pubsub.jetstream.api.routed_request import RoutedRequest
     from pubsub.jetstream.catalog.records import StreamRecord
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.jetstream.replicas.assignments import Assignments
     from pubsub.jetstream.replicas.replica import Replica
+    from pubsub.jetstream.routing.earlier_levels import EarlierLevels
+    from pubsub.jetstream.routing.request import RoutedRequest
     from pubsub.steps import Steps
 
 __all__ = ["DROP", "HOLD", "REFRESH", "RequestTargets"]
@@ -50,21 +47,15 @@ __all__ = ["DROP", "HOLD", "REFRESH", "RequestTargets"]
 HOLD, REFRESH, DROP = 0, -1, -2
 #: The number of streams whose leaders are remembered.
 _MAX_HINTS = 65536
-_NO_GRANTS = errors.CLUSTER_NOT_AVAIL._replace(
-    text=f"grants can not be used until all servers are upgraded (cluster level {LEVEL_4})"
-)
 
 
 class RequestTargets:
     """Knows where the streams of all accounts run."""
 
-    _log = Logger()
-
-    def __init__(self, homes: Assignments) -> None:
-        self._homes, self._meta = homes, homes.meta
+    def __init__(self, homes: Assignments, earlier: EarlierLevels) -> None:
+        self._homes, self._meta, self._earlier = homes, homes.meta, earlier
         #: By account and stream, the server that the last returned request was redirected to.
         self._hints: dict[tuple[str, str], int] = {}
-        self._has_refused_grants = False
         homes.meta.listen(lambda *key: self._hints.pop(key, None))
 
     def redirect(self, key: tuple[str, str], server: int) -> None:
@@ -132,13 +123,8 @@ class RequestTargets:
             name = "" if self.has_meta_quorum() else name
             row = row._replace(answer=partial(confirm_lookup, name)) if name else row
         target = self._choose(routed, row, name, account)
-        is_labelled = routed.message.subject.startswith(LABELLED)
-        if is_labelled and meta.level < LEVEL_4 and target not in (HOLD, REFRESH):
-            # An earlier release would drop the request, and would not protect an own consumer.
-            if not self._has_refused_grants:
-                self._has_refused_grants = True
-                self._log.warn("Requests fail: {reason}", reason=_NO_GRANTS.text)
-            return _refusing(row, _NO_GRANTS)
+        if target not in (HOLD, REFRESH) and (problem := self._earlier.refusal(routed)):
+            return _refusing(row, problem)
         if isinstance(target, int) and target > 0:
             # Another request has created the stream.
             routed.founder = 0

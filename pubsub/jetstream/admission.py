@@ -32,6 +32,7 @@ from math import inf
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from pubsub.end_of_turn import EndOfTurnCall
+from pubsub.jetstream.timeouts import GRACE, TRANSIT
 from pubsub.work_queue import BURST, SHORT_WAIT, Growth
 
 if TYPE_CHECKING:
@@ -44,7 +45,7 @@ _PLACES = 96
 #: The requests in flight of one account, however many streams they are for, and its urgent ones.
 _MAX_IN_FLIGHT, _MAX_URGENT = 256, 64
 #: The seconds that requests may wait in flight, and the smallest window that enforces this.
-_MAX_DELAY, _MIN_WINDOW = 1.0, 8
+_MAX_DELAY, _MIN_WINDOW = 2 * TRANSIT, 8
 #: The requests of one account that may be on the wire: over 10,000 a second at 150 ms.
 _MAX_ON_WIRE = 2048
 #: The seconds of a round trip up to which a server is near. A share then allows 4,800 a second.
@@ -54,10 +55,6 @@ _NEAR = 0.01
 _GROWTH = 1.1
 #: The bytes of all queues. An account may use as many as are still free.
 _MAX_QUEUED_BYTES = 64 * 1024 * 1024
-#: Seconds after which a request without an end gives up its place, as on a frozen disk.
-_LEASE = 60.0
-#: Seconds between two checks of the leases, while requests wait.
-_LEASE_INTERVAL = 1.0
 #: Requests that begin in one turn of the reactor, and that are refused. Each lot takes a few ms.
 _BEGUN_PER_TURN, _REFUSED_PER_TURN = 64, 512
 #: Those that begin beside unread input. They take about half as long as the router reads in a turn.
@@ -323,11 +320,12 @@ class RequestAdmission(Generic[_T]):
         self._on_begin(ticket)
 
     def _expire(self) -> None:
+        """Free the places of the requests that never end, as on a frozen disk."""
         now = self._clock.seconds()
-        self._timer = self._clock.callLater(_LEASE_INTERVAL, self._expire)
+        self._timer = self._clock.callLater(_MAX_DELAY, self._expire)
         for account in self._queued:
             for ticket in [*account.in_flight, *account.urgent, *account.on_wire]:
-                if ticket.started + _LEASE <= now:
+                if ticket.started + GRACE <= now:
                     self.end(ticket)
 
     # queues
@@ -336,7 +334,7 @@ class RequestAdmission(Generic[_T]):
         if (client := account.clients.get(ticket.client)) is None:
             client = account.clients[ticket.client] = _ClientQueue(now)
             if not self._queued:
-                self._timer = self._clock.callLater(_LEASE_INTERVAL, self._expire)
+                self._timer = self._clock.callLater(_MAX_DELAY, self._expire)
             self._queued[account] = None
         if (lane := client.lanes.get(ticket.stream)) is None:
             lane = client.lanes[ticket.stream] = deque()

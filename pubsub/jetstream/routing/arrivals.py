@@ -11,14 +11,14 @@ from pubsub.grants.labels import LABELLED
 from pubsub.interfaces import PeerKind
 from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import describe_client
-from pubsub.jetstream.api.change_handover import Arrival
 from pubsub.jetstream.api.dispatcher import ROWS, find_row
-from pubsub.jetstream.api.requests import REQUEST_TIMEOUT
-from pubsub.jetstream.api.routed_request import RoutedRequest
-from pubsub.jetstream.api.takers import FENCED, ChangeTakers
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.interfaces import META
 from pubsub.jetstream.replicas.health import NO_QUORUM
+from pubsub.jetstream.routing.change_handover import Arrival
+from pubsub.jetstream.routing.request import RoutedRequest
+from pubsub.jetstream.routing.takers import FENCED, ChangeTakers
+from pubsub.jetstream.timeouts import REQUEST_TIMEOUT
 from pubsub.values.jetstream import API_SUBJECTS
 from pubsub.values.levels import LEVEL_6
 from pubsub.wire.headers import get_header
@@ -26,8 +26,8 @@ from pubsub.wire.headers import get_header
 if TYPE_CHECKING:
     from pubsub.interfaces import ILinkHandler, InternalMessage, IServerAccess
     from pubsub.jetstream.api.requests import Row
-    from pubsub.jetstream.api.routing import RequestRouter
-    from pubsub.jetstream.replicas.assignments import Assignments
+    from pubsub.jetstream.catalog.meta import MetaGroup
+    from pubsub.jetstream.routing.router import RequestRouter
 
 __all__ = ["RequestArrivals"]
 
@@ -64,13 +64,13 @@ class RequestArrivals:
         server: IServerAccess,
         router: RequestRouter,
         takers: ChangeTakers,
-        homes: Assignments,
+        meta: MetaGroup,
         queue: bytes,
         is_addressed: Callable[[object], bool],
     ) -> None:
-        self._server, self._router, self.homes, self._meta = server, router, homes, homes.meta
+        self._server, self._router, self._meta = server, router, meta
         self._clock, self._client, self._queue = server.clock, router.client, queue
-        self._is_addressed, self._copies = is_addressed, router.forwarding.copies
+        self._is_addressed = is_addressed
         #: By connection id and account, the logins and descriptions of this second's clients.
         self._described: dict[tuple[int, str], tuple[object, bytes]] = {}
         self._described_at = 0
@@ -100,7 +100,7 @@ class RequestArrivals:
         self, account: str, is_addressed: Callable[[bytes], bool], message: InternalMessage
     ) -> None:
         """Take a request in an account, if it has entered here and is for this JetStream."""
-        self._copies.copy_received(account, message)
+        self._router.messages.original_received(account, message)
         requester = self._server.router.requester()
         if _has_entered(requester) and is_addressed(message.subject):
             client = partial(self._describe, requester, message.headers, account)
@@ -131,7 +131,7 @@ class RequestArrivals:
         routed.hub = meta.server
         online = filter(meta.is_online, sorted(meta.catalog.servers))
         first = min(online, key=router.targets.is_avoided, default=meta.server)
-        return first != meta.server and router.forwarding.send(routed, first)
+        return first != meta.server and router.forward(routed, first)
 
     def _imported(self, is_shared: bool, message: InternalMessage) -> None:
         """Take a request that a server without JetStream has imported into the system account.
@@ -156,15 +156,17 @@ class RequestArrivals:
             return
         if self._is_addressed(requester):
             shown = {name: value for name, value in client.items() if name not in ("jwt", "alts")}
-            deadline = self._clock.seconds() + REQUEST_TIMEOUT
-            encode = partial(go_json, shown)
-            routed = RoutedRequest(account, message, encode, cluster, deadline, is_imported=True)
             # The import has replaced the client's inbox.
-            self._route(routed, requester, (str(client.get("server")), str(client.get("id"))))
+            sender = str(client.get("server")), str(client.get("id"))
+            self._route_imported(account, message, shown, cluster, sender)
 
-    def _route(self, routed: RoutedRequest, requester: object, sender: Hashable) -> None:
-        if self._takers.applies(routed.message.subject):
-            self._takers.offer(Arrival(routed, requester, sender))
+    def _route_imported(
+        self, account: str, message: InternalMessage, client: object, cluster: str, sender: Hashable
+    ) -> None:
+        encode, deadline = partial(go_json, client), self._clock.seconds() + REQUEST_TIMEOUT
+        routed = RoutedRequest(account, message, encode, cluster, deadline, is_imported=True)
+        if self._takers.applies(message.subject):
+            self._takers.offer(Arrival(routed, self._server.router.requester(), sender))
         else:
             self._router.route(routed, sender, admit=sender is not None)
 
@@ -180,11 +182,8 @@ class RequestArrivals:
         server, account = self._server, found[1][1]
         if account in self._router.dispatchers or account in self._meta.catalog.accounts:
             client = describe_client(requester, b"", server.system_account, server.server_name)
-            deadline = self._clock.seconds() + REQUEST_TIMEOUT
-            encode = partial(go_json, client)
-            routed = RoutedRequest(account, message, encode, "", deadline, is_imported=True)
             # An operator may have to act just when an account is overloaded.
-            self._route(routed, requester, None)
+            self._route_imported(account, message, client, "", None)
         elif message.reply and (self._meta.leads or not self._takers.applies(message.subject)):
             is_known = server.accounts.find(account) is not None
             error = ApiError(errors.STREAM_NOT_FOUND if is_known else errors.NO_ACCOUNT)

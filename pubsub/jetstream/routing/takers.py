@@ -21,7 +21,7 @@ So a retry follows its first attempt over the same connection. Three rules cover
 * **The last one loses its mandate,** and drops what it has not begun. A deposed leader of a stream
   cannot commit. A meta leader passes its changes on, so a quorum confirms it first.
 * **A planned handover keeps the mandate,** and leaves no gap:
-  :mod:`~pubsub.jetstream.api.change_handover`.
+  :mod:`~pubsub.jetstream.routing.change_handover`.
 
 Where there is no taker, one server without a mandate may still refuse the change. Around the start
 of a stream, both the meta leader and its founder may say "not found", so that at least one does.
@@ -35,30 +35,30 @@ from typing import TYPE_CHECKING, TypeAlias
 
 from twisted.internet.defer import ensureDeferred
 
-from pubsub.jetstream.api.change_handover import Arrival, ChangeHandovers
 from pubsub.jetstream.api.dispatcher import find_row
 from pubsub.jetstream.api.labelled import is_change
-from pubsub.jetstream.api.routed_request import NO_MANDATE, TOO_EARLY, Mandate
 from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.interfaces import META
 from pubsub.jetstream.lifecycle.fence import Fence
 from pubsub.jetstream.replicas.health import NO_QUORUM
+from pubsub.jetstream.routing.change_handover import Arrival, ChangeHandovers
+from pubsub.jetstream.routing.request import EARLY, NO_MANDATE, TOO_EARLY, Mandate
 from pubsub.values.levels import LEVEL_6
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.api.routed_request import RoutedRequest
-    from pubsub.jetstream.api.routing import RequestRouter
     from pubsub.jetstream.catalog.records import StreamRecord
     from pubsub.jetstream.interfaces import LinkFlush
     from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.jetstream.replicas.assignments import Assignments
+    from pubsub.jetstream.routing.request import RoutedRequest
+    from pubsub.jetstream.routing.router import RequestRouter
 
 __all__ = ["FENCED", "ChangeTakers"]
 
 FENCED = "it was sent before this server began to take such requests, and another may have run it"
 _UNREACHABLE = "its leader, {}, has no connection to the hub"
 #: The changes for missing streams that may wait for a read of the catalog.
-_MAX_UNREAD = 10_000
+_MAX_EARLY = 10_000
 
 
 def _is_missing(record: StreamRecord | None) -> bool:
@@ -92,7 +92,8 @@ class ChangeTakers:
         #: The fences since the cluster has level 6, and since the meta leader's last deletion.
         self._level_fence: Fence | None = None
         self._deletion_fence: Fence | None = None
-        self._unread = 0
+        #: The changes for missing streams that wait for a read of the catalog.
+        self._early: set[RoutedRequest] = set()
         self.handovers = ChangeHandovers(self, homes.meta, homes.clock, links)
         homes.meta.watch(self._meta_changed)
         homes.meta.listen(self._record_changed)
@@ -173,8 +174,7 @@ class ChangeTakers:
         mandate = self._mandate(key)
         if key != META or arrival.routed.row.is_of_meta:
             self._route(arrival, mandate)
-        elif self._unread < _MAX_UNREAD:
-            self._unread += 1
+        elif len(self._early) < _MAX_EARLY:
             waits = follows_deletions and _waits_for_stream(arrival.routed)
             ensureDeferred(self._take_early(arrival, mandate if waits else TOO_EARLY))
         else:
@@ -183,6 +183,8 @@ class ChangeTakers:
     async def _take_early(self, arrival: Arrival, mandate: Mandate) -> None:
         """Take a change unless its stream has started, which this catalog may not show yet."""
         meta, key, tenure = self._meta, arrival.routed.key, self.tenure(META)
+        arrival.routed.enter(EARLY)
+        self._early.add(arrival.routed)
         is_current = tenure is not None and meta.has_applied_all
         is_certain = is_current and _is_missing(meta.catalog.find(*key))
         try:
@@ -191,7 +193,7 @@ class ChangeTakers:
             self.report(arrival.routed, "timeout while waiting for the meta group")
             return
         finally:
-            self._unread -= 1
+            self._early.remove(arrival.routed)
         if _is_missing(meta.catalog.find(*key)) or (is_certain and self.tenure(META) is tenure):
             self._route(arrival, mandate)
 

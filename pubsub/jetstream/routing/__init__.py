@@ -1,0 +1,22 @@
+"""Takes an API request to the one server of a cluster that answers it.
+
+Begin with :mod:`.request`, which has the invariant and the states.
+
+==================  ==========================================================================
+``arrivals``        finds the requests that enter the cluster at this server
+``takers``          chooses the entry server of a change that all members get from elsewhere
+``change_handover`` passes that place on to the next leader
+``duplicates``      drops the duplicates of other requests from hubs
+``router``          moves a request from state to state
+``targets``         chooses the server that answers
+``ordering``        keeps a request behind those that were sent before it
+``forwarding``      carries requests between servers, with their deadlines
+``attempts``        decides what follows when a request fails at its server
+``earlier_levels``  what only a cluster below level 6 needs
+==================  ==========================================================================
+
+A new kind of request needs no code here. Add a :class:`~pubsub.jetstream.api.requests.Row` to the
+module of its family in :mod:`pubsub.jetstream.api`. The first name in its subject is its stream,
+and the row's flags decide the rest. Servers of earlier releases drop a request that they do not
+know, so use it only from a new cluster level on.
+"""

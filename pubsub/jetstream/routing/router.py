@@ -1,0 +1,406 @@
+"""Moves an API request through the states of :mod:`.request`, from its entry to its end."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Hashable, Mapping
+from functools import partial
+from itertools import count
+from typing import TYPE_CHECKING, NamedTuple
+
+from twisted.logger import Logger
+
+from pubsub.connection.rate_limited_log import RateLimitedLog
+from pubsub.grants.labels import original_subject
+from pubsub.jetstream import errors
+from pubsub.jetstream.api.dispatcher import find_row
+from pubsub.jetstream.api.entry import EnteredRequest, refusal, send_answer
+from pubsub.jetstream.catalog.writes import Unavailable
+from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.routing.attempts import NO_LEADER, Attempt, CreationAttempt
+from pubsub.jetstream.routing.duplicates import HubDuplicates
+from pubsub.jetstream.routing.earlier_levels import EarlierLevels
+from pubsub.jetstream.routing.forwarding import Forwarding, Return
+from pubsub.jetstream.routing.ordering import HERE, LifecycleBarriers, MessageBarrier, StreamQueues
+from pubsub.jetstream.routing.request import (
+    ENDED,
+    FORWARDED,
+    HELD,
+    NO_MANDATE,
+    QUEUED,
+    REFRESHING,
+    RETURNED,
+)
+from pubsub.jetstream.routing.targets import DROP, HOLD, REFRESH, RequestTargets
+from pubsub.jetstream.timeouts import GRACE
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IDelayedCall
+    from twisted.python.failure import Failure
+
+    from pubsub.interfaces import IServerAccess
+    from pubsub.jetstream.admission import RequestAdmission
+    from pubsub.jetstream.api.dispatcher import Dispatcher
+    from pubsub.jetstream.api.requests import Row
+    from pubsub.jetstream.replicas.assignments import Assignments
+    from pubsub.jetstream.routing.request import RequestState, RoutedRequest
+
+__all__ = ["RequestRouter"]
+
+#: Seconds between two attempts at the held requests.
+_RETRY_INTERVAL = 0.01
+#: Seconds between two checks for forwarded requests to give up. There can be thousands.
+_EXPIRY_INTERVAL = 10 * _RETRY_INTERVAL
+#: The bytes of held requests above which further ones are dropped.
+_MAX_HELD_BYTES = 64 * 1024 * 1024
+_NO_MANDATE = "another server takes such requests now, and it has had no effect here"
+_UNFINISHED = "another server has not finished it in time, and its outcome is unknown"
+_SLOW = "another server still has it, and may answer after the client's timeout"
+_RETURNED_LATE = "it has reached no leader in time, and has had no effect"
+
+
+class _Forwarded(NamedTuple):
+    routed: RoutedRequest
+    server: int
+    sent: float
+
+
+class RequestRouter:
+    """Routes the API requests of all accounts.
+
+    :param subject: returns the subject on which a server receives requests from others.
+    :param dispatchers: those of the accounts that have JetStream here.
+    :param fetch: asks the resolver for an account.
+    :param announce: see :meth:`pubsub.jetstream.clustered.ClusteredJetStream.announce`.
+    """
+
+    _log = Logger()
+
+    def __init__(
+        self,
+        server: IServerAccess,
+        subject: Callable[[int], bytes],
+        homes: Assignments,
+        dispatchers: Mapping[str, Dispatcher],
+        fetch: Callable[[str], object],
+        announce: Callable[[str, str, Callable[[], object]], object],
+        admission: RequestAdmission[EnteredRequest],
+    ) -> None:
+        self.announce, self.dispatchers, self.is_closed = announce, dispatchers, False
+        self._admission, self._fetch = admission, fetch
+        self._clock, self.meta = clock, meta = server.clock, homes.meta
+        #: By their numbers, the requests from here that other servers have.
+        self._away: dict[int, _Forwarded] = {}
+        # A late return for an earlier process must not match a request of this one.
+        self._numbers = count(secrets.randbits(48))
+        self._retrying: IDelayedCall | None = None
+        self._expiring: IDelayedCall | None = None
+        self._drops = RateLimitedLog(clock.seconds, "dropped JetStream requests")
+        self._duplicates, self._queues = HubDuplicates(clock), StreamQueues(clock)
+        self.client = client = server.internal_client(server.system_account)
+        self.messages = MessageBarrier(server, client, dispatchers, self.route)
+        self._earlier = EarlierLevels(clock, client, subject, meta, self.messages.submit)
+        self.forwarding = Forwarding(
+            clock, client, subject, meta, self.messages.submit, self._ended_away, self._came_back
+        )
+        self.targets = RequestTargets(homes, self._earlier)
+        self._barriers = LifecycleBarriers(
+            clock, self.targets.adds_or_deletes, self._proceed, self._refuse
+        )
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether this server has no request."""
+        if self._queues.held or self._away or self._admission.waiting:
+            return False
+        is_routed = self.messages.is_idle and self._barriers.is_idle and self.forwarding.is_idle
+        return is_routed and all(each.is_idle for each in self.dispatchers.values())
+
+    def _move(self, routed: RoutedRequest, state: RequestState) -> None:
+        """Take a request out of its container. The caller puts it into the next one."""
+        if routed.state is FORWARDED:
+            del self._away[routed.number]
+        self._queues.remove(routed)
+        routed.enter(state)
+
+    # entering
+
+    def route(self, routed: RoutedRequest, sender: Hashable = None, *, admit: bool = True) -> None:
+        """Take a request that has entered here, or that its entry server has forwarded."""
+        found = find_row(routed.message.subject)
+        if found is None or self.is_closed or (routed.hub and self._duplicates.has(routed)):
+            return
+        routed.row, routed.names = found
+        routed.key = routed.account, found[1][0] if found[1] else self.targets.lookup(routed)
+        if (routed.hub or routed.is_imported) and not routed.entry:
+            routed.mandate, routed.hub = routed.mandate or self._earlier.mandate(routed), 0
+        if routed.entry or not admit:
+            self._proceed(routed)
+        else:
+            self._queue(routed, sender)
+
+    def _queue(self, routed: RoutedRequest, sender: Hashable) -> None:
+        routed.enter(QUEUED)
+        dispatcher = None if routed.is_imported else self.dispatchers.get(routed.account)
+        outlet = self.client if dispatcher is None else dispatcher.account.client
+        message, begin = routed.message, partial(self._admitted, routed)
+        if dispatcher is None and not routed.is_imported:
+            # A refusal would go to the wrong account.
+            message = message._replace(reply=b"")
+        found = routed.row, routed.names
+        self._admission.submit(
+            EnteredRequest(*routed.key, found, message, sender, outlet, routed.describe, begin)
+        )
+
+    def _admitted(self, routed: RoutedRequest, ticket: EnteredRequest) -> None:
+        routed.ticket = ticket
+        routed.deadline += self._clock.seconds() - ticket.arrived
+        if self.is_closed:
+            self.end(routed)
+        else:
+            self._barriers.submit(routed)
+
+    def _refuse(self, routed: RoutedRequest) -> None:
+        """Answer a request that has waited too long for its client's creation or deletion."""
+        if self.targets.compares(routed):
+            self._proceed(routed)
+            return
+        self.end(routed)
+        self._admission.refused += 1
+        if self._drops.admits(routed.account):
+            self._log.warn(
+                "A JetStream request for stream {stream!r} of account {account} is refused: its"
+                " client's creation or deletion of that stream has not ended",
+                stream=routed.key[1][:300],
+                account=routed.account,
+            )
+        if (ticket := routed.ticket) is not None and ticket.reply:
+            answer = refusal(routed.row, ApiError(errors.CLUSTER_NOT_AVAIL))
+            send_answer(ticket.outlet, routed.row, ticket.reply, answer)
+
+    # choosing the next state
+
+    def _proceed(self, routed: RoutedRequest) -> None:
+        routed.number = next(self._numbers)
+        if self.is_closed or routed.key in self._queues.held:
+            self.hold(routed)
+        else:
+            self._try(routed)
+
+    def _try(self, routed: RoutedRequest) -> None:
+        """Let a request begin, or leave this server; hold it if it can do neither yet."""
+        overdue = self._clock.seconds() - routed.deadline
+        is_late = overdue > 0
+        if 0 < overdue < GRACE and self.targets.compares(routed):
+            is_late = False
+            self.adopt(routed)
+        # A late read is harmless, so a busy cluster still answers it at the first attempt.
+        if is_late and (routed.retries or self.targets.would_change(routed)):
+            self._give_up(routed)
+        elif (dispatcher := self.dispatchers.get(routed.account)) is None:
+            self._fetch(routed.account)
+            if is_late:
+                self.drop(routed, "the account has no JetStream on this server")
+            else:
+                self.hold(routed)
+        elif not self._advance(routed, dispatcher):
+            if is_late:
+                self._give_up(routed)
+            else:
+                self.hold(routed)
+
+    def _advance(self, routed: RoutedRequest, dispatcher: Dispatcher) -> bool:
+        """Enter the state that the target of a request calls for; return False if none does."""
+        target = self.targets.choose(routed, dispatcher.account)
+        if not isinstance(target, int):
+            if not self._queues.may_go(routed, HERE):
+                return False
+            self._run(routed, target, dispatcher)
+        elif target == HOLD:
+            return False
+        elif target == REFRESH:
+            self._refresh(routed)
+        elif target == DROP and routed.mandate is NO_MANDATE:
+            self.end(routed)
+        elif target == DROP:
+            self.drop(routed, _NO_MANDATE)
+        elif routed.entry:
+            self._give_back(routed, target)
+        else:
+            return self._queues.may_go(routed, target) and self.forward(routed, target)
+        return True
+
+    # HELD and REFRESHING
+
+    def hold(self, routed: RoutedRequest) -> None:
+        """Keep a request in the queue of its stream, until it can go on."""
+        if routed.state in (HELD, REFRESHING):
+            routed.enter(HELD)
+            return
+        if self._queues.held_bytes >= _MAX_HELD_BYTES or self.is_closed:
+            self.drop(routed, "too many requests are waiting")
+            return
+        self._move(routed, HELD)
+        self._queues.add_held(routed)
+        self._retrying = self._retrying or self._clock.callLater(_RETRY_INTERVAL, self._retry_all)
+
+    def returned(self, routed: RoutedRequest) -> None:
+        """Route a request again that has had no effect. Only its first retry is immediate, since
+        the servers may disagree about the leader."""
+        routed.retries += 1
+        routed.is_refreshed = False
+        self.hold(routed)
+        if routed.retries == 1 and self._retrying is not None:
+            self._retrying.reset(0)
+
+    def _retry_all(self) -> None:
+        self._retrying = None
+        for key in [*self._queues.held]:
+            self._retry(key)
+        if self._queues.held and self._retrying is None:
+            self._retrying = self._clock.callLater(_RETRY_INTERVAL, self._retry_all)
+
+    def _retry(self, key: tuple[str, str]) -> None:
+        for routed in [*self._queues.held.get(key, ())]:
+            # The one before it may have stayed, or have come back from its handler at once.
+            if not self._queues.is_first(routed) or routed.state is REFRESHING:
+                return
+            self._try(routed)
+
+    def _refresh(self, routed: RoutedRequest) -> None:
+        """Bring the catalog up to date for a request, and for those that are behind it already."""
+        self.hold(routed)
+        if routed.state is ENDED:
+            return
+        routed.enter(REFRESHING)
+        covered = [*self._queues.held[routed.key]]
+
+        def ended(result: Failure | None) -> None:
+            self.hold(routed)
+            if result is not None:
+                result.trap(Unavailable)
+                routed.retries += 1
+                return
+            for each in covered:
+                each.is_refreshed = True
+            self._clock.callLater(0, self._retry, routed.key)
+
+        self.meta.refresh().addBoth(ended)
+
+    # RUNNING and CREATING
+
+    def _run(self, routed: RoutedRequest, row: Row, dispatcher: Dispatcher) -> None:
+        kind = CreationAttempt if row.type == "stream_create" else Attempt
+        self._move(routed, kind.state)
+        attempt = kind(row, dispatcher.account, routed.names, routed.message)
+        attempt.router, attempt.routed, attempt.horizon = self, routed, routed.horizon
+        attempt.ended = partial(self.end, routed)
+        if routed.is_imported:
+            attempt.outlet = self.client
+        self._queues.add_running(attempt)
+        dispatcher.answer(attempt)
+
+    def adopt(self, routed: RoutedRequest) -> None:
+        """Become the entry server of a request that the present one would not take back."""
+        if routed.entry:
+            self.forwarding.end(routed)
+            routed.entry = 0
+
+    # FORWARDED
+
+    def forward(self, routed: RoutedRequest, server: int) -> bool:
+        """Send a request to another server; return False if that is out of reach."""
+        assert not routed.entry, "only the entry server routes a request"
+        now, has_token = self._clock.seconds(), server in self.meta.tokens
+        send = self.forwarding.send if has_token else self._earlier.send
+        if self.forwarding.has_lost_contact(server, now) or not send(routed, server):
+            return False
+        if routed.hub or not has_token:
+            # The receiver becomes its entry server.
+            self.end(routed)
+            return True
+        self._move(routed, FORWARDED)
+        self._away[routed.number] = _Forwarded(routed, server, now)
+        self._queues.add_forwarded(routed, server)
+        self._expiring = self._expiring or self._clock.callLater(_EXPIRY_INTERVAL, self._expire)
+        return True
+
+    def _is_given_up(self, forwarded: _Forwarded) -> bool:
+        routed, server, sent = forwarded
+        is_late = self._clock.seconds() > routed.deadline
+        return is_late or self.forwarding.has_lost_contact(server, sent)
+
+    def _expire(self) -> None:
+        for routed, server, sent in [*filter(self._is_given_up, self._away.values())]:
+            if self.forwarding.has_lost_contact(server, sent):
+                self.drop(routed, _UNFINISHED)
+            else:
+                self.drop(routed, _SLOW, "is slow")
+        self._expiring = None
+        if self._away:
+            self._expiring = self._clock.callLater(_EXPIRY_INTERVAL, self._expire)
+
+    def _ended_away(self, number: int) -> None:
+        if number in self._away:
+            self.end(self._away[number].routed)
+
+    def _came_back(self, returned: Return) -> None:
+        forwarded = self._away.get(returned.number)
+        if forwarded is None or self._is_given_up(forwarded):
+            subject = str(returned.subject).encode(errors="replace")
+            self.log_drop(returned.account, subject, _RETURNED_LATE)
+            return
+        routed = forwarded.routed
+        routed.founder, routed.failed = int(returned.founder), (*map(int, returned.failed),)
+        self.targets.redirect(routed.key, 0 if routed.founder else int(returned.hint))
+        self.returned(routed)
+
+    # RETURNED and ENDED
+
+    def _give_back(self, routed: RoutedRequest, hint: int) -> None:
+        self._move(routed, RETURNED)
+        self.forwarding.give_back(routed, hint)
+
+    def _give_up(self, routed: RoutedRequest) -> None:
+        if routed.entry:
+            # The deadline here is only a lower bound of the one at the entry server.
+            self._give_back(routed, 0)
+        else:
+            self.drop(routed, NO_LEADER)
+
+    def end(self, routed: RoutedRequest) -> None:
+        """Free the place of a request at its entry server."""
+        self._move(routed, ENDED)
+        if routed.ticket is not None:
+            self._admission.end(routed.ticket)
+            self._barriers.end(routed)
+        elif routed.entry and not self.is_closed:
+            self.forwarding.end(routed)
+
+    def drop(self, routed: RoutedRequest, reason: str, fate: str = "gets no response") -> None:
+        """End a request without an answer from here."""
+        self.end(routed)
+        self.log_drop(routed.account, routed.message.subject, reason, fate)
+
+    def log_drop(
+        self, account: str, subject: bytes, reason: str, fate: str = "gets no response"
+    ) -> None:
+        """Log a request for which this server has stopped waiting."""
+        if not self.is_closed and self._drops.admits(account):
+            self._log.warn(
+                "JetStream request {subject!r} of account {account} {fate}: {reason}",
+                subject=original_subject(subject)[:300].decode(errors="replace"),
+                account=account,
+                fate=fate,
+                reason=reason,
+            )
+
+    def close(self) -> None:
+        """Take no more requests, and forget those that wait."""
+        self.is_closed = True
+        self._queues.held.clear()
+        for part in self._barriers, self.forwarding, self.messages, self.client:
+            part.close()
+        for timer in filter(None, (self._retrying, self._expiring)):
+            timer.cancel()
+        self._retrying = self._expiring = None
