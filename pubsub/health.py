@@ -10,10 +10,10 @@ problem of another server fails nothing here: it is a warning.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from enum import Enum
 from typing import NamedTuple
 
+from pubsub.expiring import RecentEvents
 from pubsub.store_interfaces import StoreProblem
 
 __all__ = [
@@ -24,11 +24,6 @@ __all__ = [
     "RecentProblems",
     "classified",
 ]
-
-#: Seconds for which a past event is shown. That must outlast a scrape interval.
-_EVENT_DURATION = 60.0
-#: The events that are kept. More would not help the reader of ``/healthz``.
-_MAX_EVENTS = 100
 
 
 class HealthCheck(Enum):
@@ -350,24 +345,13 @@ def classified(problem: StoreProblem, default: HealthCondition = STORE_FAULT) ->
     return (STREAM_UNOPENED if problem.unopened else default).problem(*problem)
 
 
-class RecentProblems:
-    """Shows past events for a minute.
-
-    :param seconds: returns the time in seconds.
-    """
-
-    def __init__(self, seconds: Callable[[], float]) -> None:
-        self._seconds = seconds
-        #: When each expires, the earliest first.
-        self._expiries: dict[HealthProblem, float] = {}
+class RecentProblems(RecentEvents[HealthProblem, None]):
+    """Shows past events for a minute."""
 
     def add(self, problem: HealthProblem) -> None:
         """Show an event, or extend the time of an equal one."""
-        self._expiries.pop(problem, None)
-        self._expiries[problem] = self._seconds() + _EVENT_DURATION
-        if len(self._expiries) > _MAX_EVENTS:
-            del self._expiries[next(iter(self._expiries))]
+        self.put(problem, None)
 
     def problems(self) -> list[HealthProblem]:
         """The warnings of ``/healthz``."""
-        return [each for each, until in self._expiries.items() if self._seconds() < until]
+        return [each for each, _ in self.items()]

@@ -11,6 +11,8 @@ from typing import Literal, NamedTuple, TypeAlias, get_args
 
 from twisted.logger import Logger
 
+from pubsub.expiring import RecentEvents
+
 __all__ = [
     "LOG_INTERVAL",
     "QUEUE_NAMES",
@@ -42,8 +44,6 @@ QUEUE_NAMES: tuple[QueueName, ...] = get_args(QueueName)
 
 #: Seconds between two log lines about one queue, and for which ``/healthz`` shows a refusal.
 LOG_INTERVAL, WARNING_DURATION = 10.0, 30.0
-#: The warnings that are kept. More would not help the reader of ``/healthz``.
-_MAX_WARNINGS = 100
 #: The queues that the log names in one interval as the cause of pauses.
 _MAX_LOGGED_CAUSES = 10
 #: Characters of a queue's name in a warning, since a client chooses its own.
@@ -97,8 +97,8 @@ class Overloads:
         self.counts: Counter[str] = Counter()
         self.identify: Callable[[str, object], str] = lambda account, sender: ""
         self._seconds = seconds
-        #: In the order in which they last happened.
-        self._events: dict[OverloadEvent, _Refusals] = {}
+        self._events: RecentEvents[OverloadEvent, _Refusals]
+        self._events = RecentEvents(seconds, WARNING_DURATION)
         #: The causes of pauses that were logged in this interval, and its end.
         self._logged: set[OverloadEvent] = set()
         self._interval_ends = -inf
@@ -123,10 +123,8 @@ class Overloads:
 
     def show(self, event: OverloadEvent, sender: object) -> None:
         """Show a refusal in ``/healthz``."""
-        refusals = self._events.pop(event) if event in self._events else _Refusals()
-        self._events[event] = refusals
-        if len(self._events) > _MAX_WARNINGS:
-            del self._events[next(iter(self._events))]
+        refusals = self._events.get(event) or _Refusals()
+        self._events.put(event, refusals)
         now, samples = self._seconds(), refusals.samples
         refusals.last = now
         refusals.calls += 1
@@ -135,7 +133,7 @@ class Overloads:
             samples.append((now, self.identify(event.account, sender)))
 
     def _busiest(self, event: OverloadEvent) -> str:
-        refusals = self._events[event]
+        refusals = self._events.get(event) or _Refusals()
         counts = Counter(it for at, it in refusals.samples if refusals.last - at <= LOG_INTERVAL)
         return max(counts, key=counts.__getitem__, default="")
 
@@ -148,14 +146,12 @@ class Overloads:
     def recent(self) -> list[OverloadEvent]:
         """The events that ``/healthz`` shows."""
         return [
-            event._replace(text=event.text + self.cause(event))
-            for event, refusals in self._events.items()
-            if self._seconds() - refusals.last < WARNING_DURATION
+            event._replace(text=event.text + self.cause(event)) for event, _ in self._events.items()
         ]
 
     def take(self) -> list[tuple[OverloadEvent, str]]:
         """Remove the events, and return them as arguments for :meth:`show` in another worker."""
-        taken = [(event, self._busiest(event)) for event in self._events]
+        taken = [(event, self._busiest(event)) for event, _ in self._events.items()]
         self._events.clear()
         return taken
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Literal, TypeAlias, get_args
 from twisted.logger import Logger
 
 from pubsub.connection.rate_limited_log import RateLimitedLog
+from pubsub.expiring import RecentEvents
 
 if TYPE_CHECKING:
     from pubsub.health import HealthProblem
@@ -32,12 +33,6 @@ LimitName: TypeAlias = Literal[
 ]
 LIMIT_NAMES: tuple[LimitName, ...] = get_args(LimitName)
 
-#: Seconds for which a warning lasts, and between two log lines about a limit of a stream: longer
-#: than the usual interval of a scrape.
-_REPORTED = 60.0
-#: Remembered log lines, and warnings. More would not help the reader of ``/healthz``.
-_REMEMBERED = 100
-
 #: limit, account and stream
 _Place: TypeAlias = tuple[str, str, str]
 
@@ -53,11 +48,9 @@ class LimitRejections:
 
     def __init__(self, seconds: Callable[[], float]) -> None:
         self.counts: Counter[str] = Counter()
-        self._seconds = seconds
         self._lines = RateLimitedLog(seconds, "limits")
-        # Both have a text and the time when it expires, the earliest first.
-        self._logged: dict[_Place, tuple[str, float]] = {}
-        self._warnings: dict[_Place, tuple[str, float]] = {}
+        self._logged: RecentEvents[_Place, bool] = RecentEvents(seconds)
+        self._warnings: RecentEvents[_Place, str] = RecentEvents(seconds)
 
     def report(
         self,
@@ -74,16 +67,15 @@ class LimitRejections:
         :param warns: the limit is one of JetStream that users share, so ``/healthz`` shows it.
         """
         self.counts[limit] += 1
-        place, now = (limit, account, stream), self._seconds()
+        place = limit, account, stream
         if warns:
-            _remember(self._warnings, place, text, now)
-        logged = self._logged.get(place)
-        if logged is not None and now < logged[1]:
+            self._warnings.put(place, text)
+        if self._logged.get(place):
             # A warning is logged once, however long it lasts.
             if warns:
-                _remember(self._logged, place, text, now)
+                self._logged.put(place, True)
         elif self._lines.admits(account):
-            _remember(self._logged, place, text, now)
+            self._logged.put(place, True)
             line = "Stream {account} > {stream}: {text}" if stream else "{text}"
             self._log.warn(line, text=text, limit=limit, account=account, stream=stream)
 
@@ -92,16 +84,7 @@ class LimitRejections:
         # imported here, because most servers start without the table
         from pubsub.health import LIMIT_REACHED
 
-        now = self._seconds()
         return [
             LIMIT_REACHED.problem(text, account, stream)
-            for (_, account, stream), (text, until) in self._warnings.items()
-            if now < until
+            for (_, account, stream), text in self._warnings.items()
         ]
-
-
-def _remember(table: dict[_Place, tuple[str, float]], place: _Place, text: str, now: float) -> None:
-    table.pop(place, None)
-    table[place] = text, now + _REPORTED
-    if len(table) > _REMEMBERED:
-        del table[next(iter(table))]

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger
 
+from pubsub.expiring import RecentEvents
 from pubsub.gojson import go_json
 from pubsub.health import API_OVERLOADED
 from pubsub.interfaces import PeerKind
@@ -97,7 +98,6 @@ class _Overload:
     """The recent refusals in one account."""
 
     count: int = 0
-    last_refused: float = -inf
     last_logged: float = -inf
     cause: str = ""
 
@@ -120,7 +120,9 @@ class ApiEntry:
         self._clock = clock
         is_behind = getattr(router, "has_input_backlog", bool)
         self.admission = RequestAdmission(clock, self._begin, self._refuse, limits, is_behind)
-        self._overloads: dict[str, _Overload] = {}
+        # An account that was evicted would be logged at each refusal.
+        self._overloads: RecentEvents[str, _Overload]
+        self._overloads = RecentEvents(clock.seconds, WARNING_DURATION, most=inf)
         #: The answers by the type of request and the error, since a refusal has to be cheap.
         self._answers: dict[tuple[str, int], bytes] = {}
 
@@ -132,8 +134,6 @@ class ApiEntry:
 
     def problems(self) -> list[HealthProblem]:
         """Return a warning for each account with a recent refusal."""
-        oldest = self._clock.seconds() - WARNING_DURATION
-        self._overloads = {k: v for k, v in self._overloads.items() if v.last_refused > oldest}
         return [API_OVERLOADED.problem(v.text(k), k) for k, v in self._overloads.items()]
 
     def _begin(self, request: EnteredRequest) -> None:
@@ -148,11 +148,9 @@ class ApiEntry:
 
     def _refuse(self, request: EnteredRequest, busiest: EnteredRequest) -> None:
         row, now = request.row, self._clock.seconds()
-        overload = self._overloads.get(request.account)
-        if overload is None or now - overload.last_refused >= WARNING_DURATION:
-            overload = self._overloads[request.account] = _Overload()
+        overload = self._overloads.get(request.account) or _Overload()
+        self._overloads.put(request.account, overload)
         overload.count += 1
-        overload.last_refused = now
         if now - overload.last_logged >= LOG_INTERVAL:
             overload.last_logged, overload.cause = now, _cause(busiest)
             self._log.warn("JetStream: {text}", text=overload.text(request.account))
