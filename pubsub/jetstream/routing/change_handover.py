@@ -92,7 +92,6 @@ class _Handover:
     buffer: deque[tuple[Arrival, bool]] = field(default_factory=deque)
     #: Only the old leader has these.
     digests: bytearray = field(default_factory=bytearray)
-    is_confirmed: bool = False
     is_collected: bool = False
 
     @property
@@ -236,7 +235,6 @@ class ChangeHandovers:
         with suppress(ConsensusError, TimedOut):
             await group.read().addTimeout(_STEP_TIMEOUT, self._clock)
             if handover.has_same_term and self._takers.tenure(key) is tenure:
-                handover.is_confirmed = True
                 tenure.releases += 1
         return handover
 
@@ -272,7 +270,7 @@ class ChangeHandovers:
         step, token, term = (*request.removeprefix(CHANGE_HANDOVER).split(), b"", b"", b"")[:3]
         handover = self._handovers.get(key)
         handover = handover if handover is not None and handover.token == token else None
-        if step == _COLLECT and handover is not None and handover.is_confirmed:
+        if step == _COLLECT and handover is not None:
             handover.is_collected = True
             return _YES + handover.digests
         if step == _END and handover is not None and not group.leads:
