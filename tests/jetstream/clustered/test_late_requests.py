@@ -1,6 +1,7 @@
 """A change that arrives after its retry has no effect. Each fence has its negative control."""
 
 from functools import partial
+from itertools import count
 
 import pytest
 
@@ -109,7 +110,57 @@ def test_lost_contact_ends_a_change_before_its_deadline(cluster, is_fenced):
 
 
 @fenced
-def test_change_that_was_given_up_is_not_routed_again(cluster, is_fenced):
+def test_token_from_before_a_reboot_is_void(cluster, is_fenced):
+    if not is_fenced:
+        cluster.patch.setattr(Forwarding, "_is_valid", lambda *_: True)
+    leader, client, other = prepare(cluster)
+    deliver, tokens = delay_batches(cluster, client.machine), client.machine.meta.tokens
+    token = tokens[leader.meta.server]
+    tokens[leader.meta.server] = token._replace(reading=token.reading + 1000)
+    ask(client, "STREAM.PURGE.S")
+    cluster.advance(5)
+    retry_and_rebuild(other, "STREAM.PURGE.S")
+    deliver()
+    assert is_intact(other) == is_fenced
+
+
+@fenced
+def test_return_for_an_earlier_process_matches_no_request(cluster, is_fenced):
+    if not is_fenced:
+        cluster.patch.setattr("pubsub.jetstream.routing.router.count", lambda _: count())
+    leader, client, other = prepare(cluster)
+    entry, targets = client.machine, clustered(leader).router.targets
+    deliver = delay_batches(cluster, leader)
+    targets.choose = lambda *_: other.machine.meta.server
+    for _ in range(2):
+        entry.restart()
+        cluster.settle()
+        answers = ask(cluster.client(entry), "STREAM.PURGE.S")
+        cluster.advance(0.5)
+        vars(targets).pop("choose", None)
+    deliver()
+    assert len(answers) == 2 - is_fenced
+
+
+def test_request_waits_for_a_server_that_is_out_of_contact(cluster):
+    """If it were sent, its token would be void."""
+    cluster.client().stream(num_replicas=1)
+    home = cluster.leader_of()
+    client = cluster.client(cluster.others(home)[0])
+    forwarding = clustered(client.machine).router.forwarding
+    cluster.block([client.machine], [home])
+    cluster.until(lambda: forwarding.has_lost_contact(home.meta.server, 1e9))
+    answers = ask(client, "STREAM.PURGE.S")
+    cluster.advance(0.2)
+    cluster.heal()
+    cluster.advance(3)
+    assert code(answers) == 0
+
+
+@fenced
+@pytest.mark.parametrize("interval", [0.1, 100], ids=["expired", "returned first"])
+def test_change_that_was_given_up_is_not_routed_again(cluster, interval, is_fenced):
+    cluster.patch.setattr("pubsub.jetstream.routing.router._EXPIRY_INTERVAL", interval)
     cluster.patch.setattr("pubsub.jetstream.routing.arrivals.REQUEST_TIMEOUT", 100)
     if not is_fenced:
         cluster.patch.setattr(RequestRouter, "_is_given_up", lambda *_: False)
@@ -124,13 +175,16 @@ def test_change_that_was_given_up_is_not_routed_again(cluster, is_fenced):
 
 
 @fenced
-def test_requests_keep_their_order_across_a_handover(cluster, is_fenced):
+@pytest.mark.parametrize("is_local", [True, False])
+def test_requests_keep_their_order_across_a_handover(cluster, is_local, is_fenced):
     if not is_fenced:
         cluster.patch.setattr(StreamQueues, "may_go", lambda *_: True)
     _, client, other = prepare(cluster)
     deliver = delay_batches(cluster, client.machine)
     first = ask(client, "STREAM.UPDATE.S", config(max_msgs=1))
-    other.request("STREAM.LEADER.STEPDOWN.S", {"placement": {"preferred": client.machine.name}})
+    successor = (client if is_local else other).machine
+    other.request("STREAM.LEADER.STEPDOWN.S", {"placement": {"preferred": successor.name}})
+    cluster.advance(0.1)
     second = ask(client, "STREAM.UPDATE.S", config(max_msgs=2))
     cluster.advance(0.5)
     deliver()

@@ -1,15 +1,21 @@
 """Each fence of a server that begins to take changes or messages, with its negative control."""
 
-import pytest
+from functools import partial
 
+import pytest
+from twisted.internet.defer import ensureDeferred, fail
+
+from pubsub.consensus.interfaces import NoAnswer
 from pubsub.jetstream.catalog.meta import MetaGroup
+from pubsub.jetstream.interfaces import META
 from pubsub.jetstream.lifecycle.fence import Fence
 from pubsub.jetstream.replicas.handover import Handover
-from pubsub.jetstream.routing import arrivals, earlier_levels
+from pubsub.jetstream.routing import arrivals, earlier_levels, takers
+from pubsub.jetstream.routing.forwarding import Forwarding
 from pubsub.jetstream.routing.request import Mandate
 from pubsub.jetstream.routing.takers import ChangeTakers
 from pubsub.values.levels import LEVEL_5, LEVEL_6
-from tests.jetstream.clustered.looking import clustered, config, messages
+from tests.jetstream.clustered.looking import ask, clustered, code, config, messages
 from tests.jetstream.clustered.test_remote_changes import consumer, step_down
 from tests.jetstream.clustered.ways_in import WAYS
 from tests.monitor.clustered.pages import get
@@ -182,6 +188,88 @@ def test_meta_leader_that_wakes_has_lost_its_mandate(way, is_fenced):
         catch_up(remote)
         cluster.advance(5)
         assert client.request("STREAM.NAMES")["total"] == is_fenced
+
+
+@fenced
+def test_meta_leader_passes_a_change_on_only_with_a_quorum(is_fenced):
+    """The loss of contact is a second fence, which would hide the lack of this one."""
+    with WAYS["hub"]() as remote:
+        cluster, old = remote.cluster, remote.meta_leader
+        other = cluster.others(old)[0]
+        create_at(remote, other, 3)
+        cluster.patch.setattr(Forwarding, "has_lost_contact", lambda *_: False)
+        old.meta.is_online = bool
+        if not is_fenced:
+            cluster.patch.setattr(takers, "Mandate", lambda holds, **_: Mandate(holds, False))
+        old.pause()
+        cluster.block(cluster.others(old)[:2], [old])
+        assert remote.ask("STREAM.DELETE.S") is None
+        assert remote.ask("STREAM.DELETE.S") == 0
+        client = create_at(remote, other, 3)
+        old.pause(False)
+        cluster.advance(1)
+        catch_up(remote)
+        assert client.request("STREAM.NAMES")["total"] == is_fenced
+
+
+def test_meta_leader_that_is_behind_leaves_a_change_to_the_new_stream():
+    with WAYS["hub"]() as remote:
+        cluster, leader = remote.cluster, remote.meta_leader
+        meta = leader.meta
+        create_at(remote, cluster.others(leader)[0], 3)
+        # Until its next read, its catalog lacks the stream.
+        meta.catalog.find, refresh = lambda *_: None, meta.refresh
+        meta.refresh = lambda: (vars(meta.catalog).pop("find", None), refresh())[1]
+        cluster.patch.setattr(MetaGroup, "has_applied_all", False)
+        answers = remote.send("STREAM.PURGE.S")
+        cluster.advance(1)
+        assert code(answers) == 0
+
+
+def changes_of(machine):
+    return clustered(machine).takers.handovers
+
+
+def test_buffer_of_a_successor_takes_no_older_change():
+    with WAYS["hub"]() as remote:
+        cluster, (_, old, new) = remote.cluster, remote.members
+        create_at(remote, old, 3)
+        remote.stall(new)
+        assert remote.ask("STREAM.PURGE.S") == 0
+        remote.near.publish("S.a")
+        ask(remote.near, "STREAM.LEADER.STEPDOWN.S", {"placement": {"preferred": new.name}})
+        cluster.until(lambda: any(it.is_buffering for it in changes_of(new)._handovers.values()))
+        catch_up(remote)
+        assert (cluster.leader_of(), messages(remote.near)) == (new, 1)
+
+
+@pytest.mark.parametrize("fault", ["no answer", "another leader"])
+def test_successor_without_all_digests_repeats_no_change(fault):
+    with WAYS["hub"]() as remote:
+        cluster, old = remote.cluster, remote.meta_leader
+        new, third = cluster.others(old)[:2]
+        cut = partial(changes_of(old)._cut, META, old.meta.group, [new.meta.server])
+
+        def transfer(machine, successor):
+            with machine.process.entered():
+                machine.meta.group.transfer(successor.meta.server)
+            cluster.until(lambda: successor.meta.leads)
+
+        # The old leader takes changes until its round trip to the hub has ended.
+        cluster.network.shape(old.address, remote.machine.address, 0.3, 0)
+        with old.process.entered():
+            done = ensureDeferred(cut())
+        cluster.until(lambda: any(it.is_buffering for it in changes_of(new)._handovers.values()))
+        if fault == "no answer":
+            cluster.patch.setattr(changes_of(old), "answer", lambda *_: fail(NoAnswer()))
+        else:
+            cluster.until(lambda: done.called)
+            transfer(old, old := third)
+            cluster.advance(0.2)
+        assert remote.ask("STREAM.DELETE.T") is not None
+        transfer(old, new)
+        cluster.advance(1)
+        assert remote.runs()["STREAM.DELETE.T"] == 1
 
 
 @pytest.mark.parametrize(("replicas", "is_fenced"), [(1, True), (3, True), (3, False)])
