@@ -7,7 +7,8 @@ joins the queue of its stream, where nothing overtakes it; it can still commit l
 
 The entry server gives up ``REQUEST_TIMEOUT`` after it has admitted a request, or when it loses
 contact with the server that has it. :mod:`.forwarding` fences both at that server. A request that
-is given up gets no answer, as in nats-server, and is logged.
+is given up gets no answer, as in nats-server, and is logged. So if a leader freezes before it has
+begun a deletion, the client's retry goes to the next leader, and the first attempt never runs.
 
 Each server has its own :class:`RoutedRequest` for a request, in one of these states:
 

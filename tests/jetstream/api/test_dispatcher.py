@@ -131,6 +131,23 @@ def test_first_delivery_does_not_wait_for_later_requests(world: World):
     later.callback(None)
 
 
+def test_request_joins_the_queue_of_a_stream_that_was_created_meanwhile(world: World):
+    work, busy = world.jetstream._dispatchers["A"]._work, Deferred()
+    work.run(lambda: awaited(busy))
+    world.begin("$JS.API.STREAM.CREATE.S", b'{"name":"S"}')
+    world.advance(0.1)
+    occupied = []
+    work.run(lambda: occupied.append(_occupy(world)))
+    answers = world.begin("$JS.API.STREAM.PURGE.S", b"")
+    world.advance(0.1)
+    busy.callback(None)
+    world.advance(0.1)
+    assert answers == []
+    occupied[0].callback(None)
+    world.advance(0.1)
+    assert answers[0].json["success"]
+
+
 def test_single_server_refuses_the_excess(world: World):
     world.stream()
     world.jetstream.entry.admission.limits = 5, 5
