@@ -201,10 +201,11 @@ class ApiRequest:
 
     def repeats(self, other: ApiRequest) -> bool:
         """Whether it has the same answer as another request. Grants are among the headers."""
+        ours, theirs = self.routed, other.routed
         return (
             self.message.subject == other.message.subject
             and (self.payload, self.headers, self.row) == (other.payload, other.headers, other.row)
-            and self.cluster == other.cluster
+            and (ours and ours.cluster) == (theirs and theirs.cluster)
         )
 
     def is_superseded(self) -> bool:

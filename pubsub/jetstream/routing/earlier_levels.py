@@ -23,7 +23,6 @@ from typing import TYPE_CHECKING
 from twisted.logger import Logger
 
 from pubsub.gojson import go_json
-from pubsub.grants.labels import LABELLED
 from pubsub.interfaces import InternalMessage
 from pubsub.jetstream import errors
 from pubsub.jetstream.api.labelled import is_change
@@ -61,9 +60,9 @@ class EarlierLevels:
         self._meta, self._received, self._has_refused_grants = meta, received, False
         client.subscribe(subject(meta.server), self._single_received)
 
-    def refusal(self, routed: RoutedRequest) -> errors.Problem | None:
-        """Why a request is refused at the present level, if it is."""
-        if not routed.message.subject.startswith(LABELLED) or self._meta.level >= LEVEL_4:
+    def refuse_grants(self) -> errors.Problem | None:
+        """The error for a request with grants, if the present level lacks them."""
+        if self._meta.level >= LEVEL_4:
             return None
         if not self._has_refused_grants:
             self._has_refused_grants = True

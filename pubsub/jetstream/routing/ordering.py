@@ -31,9 +31,9 @@ if TYPE_CHECKING:
 
     from pubsub.interfaces import IInternalClient, InternalMessage, IServerAccess
     from pubsub.jetstream.routing.attempts import Attempt
-    from pubsub.jetstream.routing.request import RoutedRequest
+    from pubsub.jetstream.routing.request import RequestState, RoutedRequest
 
-__all__ = ["HERE", "LifecycleBarriers", "MessageBarrier", "StreamQueues"]
+__all__ = ["HERE", "Forwarded", "LifecycleBarriers", "MessageBarrier", "StreamQueues"]
 
 #: Instead of a server's key.
 HERE = 0
@@ -44,15 +44,25 @@ _POLL_INTERVAL = 0.002
 _MAX_ORIGINALS, _MAX_GENERATION_AGE = 32768, GRACE / 2
 
 
+class Forwarded(NamedTuple):
+    """A request from here that another server has."""
+
+    routed: RoutedRequest
+    server: int
+    sent: float
+
+
 class StreamQueues:
     """For each account and stream, the requests that a later one must not overtake.
 
     :ivar held: those that wait here, sorted by their numbers. Only the first one is tried.
+    :ivar away: those that are forwarded, by their numbers.
     """
 
     def __init__(self, clock: IReactorTime) -> None:
         self._clock, self.held_bytes = clock, 0
         self.held: dict[tuple[str, str], list[RoutedRequest]] = {}
+        self.away: dict[int, Forwarded] = {}
         #: The one server that has changes from here, and their number.
         self._forwarded: dict[tuple[str, str], list[int]] = {}
         #: The last request from here in the queue of a local stream.
@@ -77,8 +87,10 @@ class StreamQueues:
         self.held_bytes += routed.size
         insort(self.held.setdefault(routed.key, []), routed, key=attrgetter("number"))
 
-    def add_forwarded(self, routed: RoutedRequest, server: int) -> None:
+    def add_forwarded(self, forwarded: Forwarded) -> None:
         """Note a request that has become ``FORWARDED``. A read may be overtaken."""
+        routed, server, _ = forwarded
+        self.away[routed.number] = forwarded
         if not routed.row.is_reading:
             self._forwarded.setdefault(routed.key, [server, 0])[1] += 1
 
@@ -88,20 +100,23 @@ class StreamQueues:
         if not routed.entry and routed.key[1] in attempt.account.streams:
             self._running[routed.key] = attempt
 
-    def remove(self, routed: RoutedRequest) -> None:
-        """Forget a request that is about to leave its state."""
+    def move(self, routed: RoutedRequest, state: RequestState) -> None:
+        """Take a request out of its container, and let it enter a state."""
         key = routed.key
         if routed.state is HELD:
             self.held_bytes -= routed.size
             self.held[key].remove(routed)
             if not self.held[key]:
                 del self.held[key]
-        elif routed.state is FORWARDED and not routed.row.is_reading:
-            self._forwarded[key][1] -= 1
-            if not self._forwarded[key][1]:
-                del self._forwarded[key]
+        elif routed.state is FORWARDED:
+            del self.away[routed.number]
+            if key in self._forwarded and not routed.row.is_reading:
+                self._forwarded[key][1] -= 1
+                if not self._forwarded[key][1]:
+                    del self._forwarded[key]
         elif key in self._running and self._running[key].routed is routed:
             del self._running[key]
+        routed.enter(state)
 
 
 class _Barrier(NamedTuple):

@@ -23,7 +23,7 @@ QUEUED            a place in flight                  RequestAdmission     Reques
 BEHIND_LIFECYCLE  its client's creation or deletion  LifecycleBarriers    LifecycleBarriers.submit
 HELD              a leader, or its turn              StreamQueues.held    RequestRouter.hold
 REFRESHING        a read of the catalog              StreamQueues.held    RequestRouter._refresh
-FORWARDED         the other server                   RequestRouter._away  RequestRouter.forward
+FORWARDED         the other server                   StreamQueues.away    RequestRouter.forward
 RUNNING           its handler                        Dispatcher._open     RequestRouter._run
 CREATING          the servers of a new stream        Dispatcher._open     RequestRouter._run
 RETURNED          nothing: it has gone back          none                 RequestRouter._give_back

@@ -6,7 +6,7 @@ import secrets
 from collections.abc import Callable, Hashable, Mapping
 from functools import partial
 from itertools import count
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
@@ -21,7 +21,13 @@ from pubsub.jetstream.routing.attempts import NO_LEADER, Attempt, CreationAttemp
 from pubsub.jetstream.routing.duplicates import HubDuplicates
 from pubsub.jetstream.routing.earlier_levels import EarlierLevels
 from pubsub.jetstream.routing.forwarding import Forwarding, Return
-from pubsub.jetstream.routing.ordering import HERE, LifecycleBarriers, MessageBarrier, StreamQueues
+from pubsub.jetstream.routing.ordering import (
+    HERE,
+    Forwarded,
+    LifecycleBarriers,
+    MessageBarrier,
+    StreamQueues,
+)
 from pubsub.jetstream.routing.request import (
     ENDED,
     FORWARDED,
@@ -43,7 +49,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.api.dispatcher import Dispatcher
     from pubsub.jetstream.api.requests import Row
     from pubsub.jetstream.replicas.assignments import Assignments
-    from pubsub.jetstream.routing.request import RequestState, RoutedRequest
+    from pubsub.jetstream.routing.request import RoutedRequest
 
 __all__ = ["RequestRouter"]
 
@@ -57,12 +63,6 @@ _NO_MANDATE = "another server takes such requests now, and it has had no effect 
 _UNFINISHED = "another server has not finished it in time, and its outcome is unknown"
 _SLOW = "another server still has it, and may answer after the client's timeout"
 _RETURNED_LATE = "it has reached no leader in time, and has had no effect"
-
-
-class _Forwarded(NamedTuple):
-    routed: RoutedRequest
-    server: int
-    sent: float
 
 
 class RequestRouter:
@@ -89,8 +89,6 @@ class RequestRouter:
         self.announce, self.dispatchers, self.is_closed = announce, dispatchers, False
         self._admission, self._fetch = admission, fetch
         self._clock, self.meta = clock, meta = server.clock, homes.meta
-        #: By their numbers, the requests from here that other servers have.
-        self._away: dict[int, _Forwarded] = {}
         # A late return for an earlier process must not match a request of this one.
         self._numbers = count(secrets.randbits(48))
         self._retrying: IDelayedCall | None = None
@@ -111,17 +109,10 @@ class RequestRouter:
     @property
     def is_idle(self) -> bool:
         """Whether this server has no request."""
-        if self._queues.held or self._away or self._admission.waiting:
+        if self._queues.held or self._queues.away or self._admission.waiting:
             return False
         is_routed = self.messages.is_idle and self._barriers.is_idle and self.forwarding.is_idle
         return is_routed and all(each.is_idle for each in self.dispatchers.values())
-
-    def _move(self, routed: RoutedRequest, state: RequestState) -> None:
-        """Take a request out of its container. The caller puts it into the next one."""
-        if routed.state is FORWARDED:
-            del self._away[routed.number]
-        self._queues.remove(routed)
-        routed.enter(state)
 
     # entering
 
@@ -240,7 +231,7 @@ class RequestRouter:
         if self._queues.held_bytes >= _MAX_HELD_BYTES or self.is_closed:
             self.drop(routed, "too many requests are waiting")
             return
-        self._move(routed, HELD)
+        self._queues.move(routed, HELD)
         self._queues.add_held(routed)
         self._retrying = self._retrying or self._clock.callLater(_RETRY_INTERVAL, self._retry_all)
 
@@ -291,7 +282,7 @@ class RequestRouter:
 
     def _run(self, routed: RoutedRequest, row: Row, dispatcher: Dispatcher) -> None:
         kind = CreationAttempt if row.type == "stream_create" else Attempt
-        self._move(routed, kind.state)
+        self._queues.move(routed, kind.state)
         attempt = kind(row, dispatcher.account, routed.names, routed.message)
         attempt.router, attempt.routed, attempt.horizon = self, routed, routed.horizon
         attempt.ended = partial(self.end, routed)
@@ -319,33 +310,32 @@ class RequestRouter:
             # The receiver becomes its entry server.
             self.end(routed)
             return True
-        self._move(routed, FORWARDED)
-        self._away[routed.number] = _Forwarded(routed, server, now)
-        self._queues.add_forwarded(routed, server)
+        self._queues.move(routed, FORWARDED)
+        self._queues.add_forwarded(Forwarded(routed, server, now))
         self._expiring = self._expiring or self._clock.callLater(_EXPIRY_INTERVAL, self._expire)
         return True
 
-    def _is_given_up(self, forwarded: _Forwarded) -> bool:
+    def _is_given_up(self, forwarded: Forwarded) -> bool:
         routed, server, sent = forwarded
         is_late = self._clock.seconds() > routed.deadline
         return is_late or self.forwarding.has_lost_contact(server, sent)
 
     def _expire(self) -> None:
-        for routed, server, sent in [*filter(self._is_given_up, self._away.values())]:
+        for routed, server, sent in [*filter(self._is_given_up, self._queues.away.values())]:
             if self.forwarding.has_lost_contact(server, sent):
                 self.drop(routed, _UNFINISHED)
             else:
                 self.drop(routed, _SLOW, "is slow")
         self._expiring = None
-        if self._away:
+        if self._queues.away:
             self._expiring = self._clock.callLater(_EXPIRY_INTERVAL, self._expire)
 
     def _ended_away(self, number: int) -> None:
-        if number in self._away:
-            self.end(self._away[number].routed)
+        if number in self._queues.away:
+            self.end(self._queues.away[number].routed)
 
     def _came_back(self, returned: Return) -> None:
-        forwarded = self._away.get(returned.number)
+        forwarded = self._queues.away.get(returned.number)
         if forwarded is None or self._is_given_up(forwarded):
             subject = str(returned.subject).encode(errors="replace")
             self.log_drop(returned.account, subject, _RETURNED_LATE)
@@ -358,7 +348,7 @@ class RequestRouter:
     # RETURNED and ENDED
 
     def _give_back(self, routed: RoutedRequest, hint: int) -> None:
-        self._move(routed, RETURNED)
+        self._queues.move(routed, RETURNED)
         self.forwarding.give_back(routed, hint)
 
     def _give_up(self, routed: RoutedRequest) -> None:
@@ -370,7 +360,7 @@ class RequestRouter:
 
     def end(self, routed: RoutedRequest) -> None:
         """Free the place of a request at its entry server."""
-        self._move(routed, ENDED)
+        self._queues.move(routed, ENDED)
         if routed.ticket is not None:
             self._admission.end(routed.ticket)
             self._barriers.end(routed)

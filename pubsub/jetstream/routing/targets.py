@@ -21,6 +21,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from pubsub.gojson import InvalidJson, decode_object
+from pubsub.grants.labels import LABELLED
 from pubsub.jetstream import errors
 from pubsub.jetstream.api.requests import NO_PAGE
 from pubsub.jetstream.api.streams import confirm_lookup, stores_all, with_versions
@@ -123,7 +124,8 @@ class RequestTargets:
             name = "" if self.has_meta_quorum() else name
             row = row._replace(answer=partial(confirm_lookup, name)) if name else row
         target = self._choose(routed, row, name, account)
-        if target not in (HOLD, REFRESH) and (problem := self._earlier.refusal(routed)):
+        needs_grants = routed.message.subject.startswith(LABELLED) and target not in (HOLD, REFRESH)
+        if needs_grants and (problem := self._earlier.refuse_grants()):
             return _refusing(row, problem)
         if isinstance(target, int) and target > 0:
             # Another request has created the stream.
