@@ -92,7 +92,7 @@ LEVELS = {
         "router": """
             backlog engine gateway_matching group_names grouping large_dicts long_delivery
             long_matching mqtt_delivery mqtt_parser mqtt_tickets pending_requests permissions
-            poller prefixes server_publish services sockets unsubscribe_all
+            poller prefixes server_publish services sockets tls_records unsubscribe_all
         """,
         "jetstream": """
             acks atomic_batches columns copying delivery fast_batches keys pages reader removal

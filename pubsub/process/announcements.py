@@ -6,7 +6,7 @@ The arguments are the options and values of the running server.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, cast
 
 from twisted.logger import LogLevel
 
@@ -114,7 +114,19 @@ def opening_lines(
     lines += startup.configuration_lines(options.config_file, options.config_digest)
     lines += _algorithm_lines(options)
     lines += startup.missing_router_lines(router, missing)
-    return lines + warning_lines(options)
+    return lines + _tls_record_lines(options) + warning_lines(options)
+
+
+def _tls_record_lines(options: Options) -> list[startup.Line]:
+    """Return the log line that says which code encrypts, if any connection may use TLS."""
+    blocks = options, options.cluster, options.gateway, options.websocket, options.mqtt
+    remotes = *options.leafnodes.remotes, *options.gateway.gateways
+    if all(cast("Any", each).tls is None for each in (*blocks, options.leafnodes, *remotes)):
+        return []
+    # A server without TLS does not load OpenSSL.
+    from pubsub.transport.compiled_tls import record_layer
+
+    return [startup.Line(f"TLS records: {record_layer().text}")]
 
 
 def _algorithm_lines(options: Options) -> list[startup.Line]:

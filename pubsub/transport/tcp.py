@@ -254,7 +254,12 @@ class NativeConnection(tcp.Connection):
         data = records.encrypt(clear)
         if not data:
             self._layer.attend()
+        records.has_unsent = False
         return self._pop_buffered() + data if self._tempDataLen or self.dataBuffer else data
+
+    def attend(self) -> None:
+        """Act on what was no clear text, for a router that calls :attr:`records` itself."""
+        self._layer.attend()
 
     @property
     def _layer(self) -> TlsProtocol:
@@ -345,6 +350,8 @@ class NativeConnection(tcp.Connection):
                 # It will do so when it has read the rest of the input.
                 return
         if data:
+            if self.records is not None:
+                self.records.has_unsent = True
             self._write_later(data)
 
     def _write_later(self, data: bytes) -> None:

@@ -29,6 +29,7 @@ from zope.interface import alsoProvides, implementer
 
 from pubsub.connection.handshake_settings import loss_text
 from pubsub.connection.rate_limited_log import RateLimitedLog
+from pubsub.transport.compiled_tls import record_layer
 from pubsub.transport.tcp import NativeConnection
 from pubsub.transport.tls_records import PIECE, TlsRecords
 from pubsub.values.addresses import host_port
@@ -61,7 +62,7 @@ class TlsProtocol(TLSMemoryBIOProtocol):
     @cached_property
     def records(self) -> TlsRecords:
         """The records of the connection."""
-        return TlsRecords(self._tlsConnection)
+        return record_layer().create(self._tlsConnection)
 
     def dataReceived(self, data: bytes) -> None:
         """Process encrypted bytes: those of the handshake perhaps in a later turn."""

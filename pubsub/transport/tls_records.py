@@ -2,15 +2,20 @@
 
 OpenSSL works on buffers in memory. On the socket, it would make two system calls to read a record
 and one to write it, and could not be given the bytes that were read before the handshake.
+Those buffers never shrink, so they get one record at a time, and an idle connection stays small.
+
+This is the reference for a compiled twin: see :mod:`pubsub.transport.compiled_tls`.
 """
 
 from __future__ import annotations
+
+import sys
 
 from OpenSSL.SSL import Connection, Error, WantReadError, ZeroReturnError
 from twisted.internet.protocol import connectionDone
 from twisted.python.failure import Failure
 
-__all__ = ["PIECE", "TlsRecords"]
+__all__ = ["PIECE", "TlsRecords", "note_failure"]
 
 #: Bytes before the content of a record: type, version and length (RFC 8446, 5.1).
 _HEADER = 5
@@ -19,10 +24,10 @@ _SSL2 = 0x80
 #: the most clear text in one record
 _RECORD = 16 * 1024
 #: Bytes of clear text that are encrypted before they are sent: a little more than the messages of
-#: one read. OpenSSL's buffer never shrinks, so this also limits the memory of an idle connection.
+#: one read.
 PIECE = 5 * _RECORD
-#: room for these bytes with the overhead of their records
-_ENCRYPTED = PIECE + 4096
+#: The size of a full record, with more than any cipher adds.
+_ENCRYPTED = _RECORD + 128
 
 # The class has a __getattr__, which makes each look-up on an instance slow.
 _bio_write, _recv = Connection.bio_write, Connection.recv
@@ -35,13 +40,15 @@ class TlsRecords:
     :ivar is_open: the owner clears it when TLS ends; then nothing is decrypted or encrypted.
     :ivar ended: why the owner has to end TLS: an error, or ``connectionDone`` after the peer's
         ``close_notify``.
+    :ivar has_unsent: whether the owner may hold records that the socket has not taken. A router
+        must not send others before those.
     """
 
-    __slots__ = ("_header", "_missing", "_tls", "ended", "is_open")
+    __slots__ = ("_header", "_missing", "_tls", "ended", "has_unsent", "is_open")
 
     def __init__(self, tls: Connection) -> None:
         self._tls = tls
-        self.is_open = True
+        self.is_open = self.has_unsent = True
         self.ended: Failure | None = None
         # of a record that has partly arrived: its incomplete header, or else the bytes it lacks
         self._header = b""
@@ -65,7 +72,7 @@ class TlsRecords:
             elif data[at] < _SSL2:
                 at += _HEADER + data[at + 3] * 256 + data[at + 4]
             else:
-                at += 2 + (data[at] - _SSL2) * 256 + data[at + 1]
+                at += max(2 + (data[at] - _SSL2) * 256 + data[at + 1], _HEADER)
         self._missing = at - size
         return count
 
@@ -73,6 +80,9 @@ class TlsRecords:
         """Return the clear text of the records that ``data`` completes, up to the end of TLS."""
         if not self.is_open or self.ended is not None:
             return b""
+        if len(data) > _ENCRYPTED:
+            starts = range(0, len(data), _ENCRYPTED)
+            return b"".join([self.decrypt(data[at : at + _ENCRYPTED]) for at in starts])
         _bio_write(self._tls, data)
         return self.read(self.count(data))
 
@@ -88,25 +98,25 @@ class TlsRecords:
         except WantReadError:
             # the last record is incomplete, or one was for OpenSSL itself
             pass
-        except ZeroReturnError:
-            self.ended = connectionDone
         except Error:
-            self.ended = Failure()
+            note_failure(self, is_reading=True)
         return b"".join(pieces)
 
     def encrypt(self, clear: bytes) -> bytes:
         """Return the records that have to be sent next; none after an error."""
         if not self.is_open:
             return b""
+        pieces, sent = [], 0
         try:
-            sent = _send(self._tls, clear)
-            if sent < len(clear):
-                self._tls.sendall(memoryview(clear)[sent:])
+            while len(clear) - sent > _RECORD:
+                sent += _send(self._tls, clear[sent : sent + _RECORD])
+                pieces.append(self.pop_output())
+            while sent < len(clear):
+                sent += _send(self._tls, clear[sent:])
         except Error:
-            if self.ended in (None, connectionDone):
-                self.ended = Failure()
+            note_failure(self, is_reading=False)
             return b""
-        return self.pop_output()
+        return b"".join([*pieces, self.pop_output()])
 
     def pop_output(self) -> bytes:
         """Remove and return all that OpenSSL has produced."""
@@ -120,3 +130,11 @@ class TlsRecords:
         """Free OpenSSL's memory without the collector, since the connection is lost."""
         self.is_open, self.ended = False, None
         self._tls = None  # type: ignore[assignment]
+
+
+def note_failure(records: TlsRecords, *, is_reading: bool) -> None:
+    """Let TLS end because of the exception that is being handled. The first error is kept."""
+    if is_reading and isinstance(sys.exc_info()[1], ZeroReturnError):
+        records.ended = connectionDone
+    elif is_reading or records.ended in (None, connectionDone):
+        records.ended = Failure()

@@ -178,3 +178,11 @@ def test_ports_file_has_urls_with_schemes() -> None:
         Options(gateway=GatewayOptions(tls=TlsOptions())), (), (), clients[:1], clients[1:]
     )
     assert (linked.cluster, linked.gateway) == (["nats://127.0.0.1:1"], ["tls://[::1]:2"])
+
+
+def test_start_names_the_code_that_encrypts() -> None:
+    def texts(options: Options) -> list[str]:
+        lines = opening_lines(options, server_id="", server_name="", router="python", missing=())
+        return [line.text for line in lines if line.text.startswith("TLS records: ")]
+
+    assert (len(texts(Options(tls=TlsOptions()))), texts(Options())) == (1, [])

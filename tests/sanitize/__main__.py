@@ -42,6 +42,8 @@ TESTS = (
     "tests/sanitize",
     "tests/transport/test_epoll.py",
     "tests/transport/test_reactor.py",
+    "tests/transport/test_routed_tls.py",
+    "tests/transport/test_tls_records.py",
     "tests/wire/mqtt",
     "tests/wire/test_crc32.py",
     "tests/wire/test_frame_reader.py",

@@ -22,6 +22,7 @@ PACKAGE = Path(__file__).parents[2] / "pubsub"
 #: classes and modules, with their private attributes
 USED = {
     "OpenSSL.SSL": "_ffi _lib",
+    "OpenSSL.SSL:Connection": "_from_ssl _into_ssl _raise_ssl_error _ssl",
     "OpenSSL.SSL:Context": "_context _verify_callback",
     "twisted.internet.epollreactor:EPollReactor": (
         "_add _disconnectSelectable _doReadOrWrite _poller _reads _remove _selectables _writes"

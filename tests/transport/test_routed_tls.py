@@ -22,6 +22,8 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDFExpand
 from OpenSSL import SSL
 
 from pubsub.errors import ClosedState
+from pubsub.transport import tls_protocol
+from pubsub.transport.compiled_tls import RecordLayer, record_layer
 from pubsub.transport.tcp import input_silence
 from pubsub.transport.tls_records import PIECE, TlsRecords
 from tests.certs import Authority
@@ -195,13 +197,14 @@ async def test_records_arrive_one_byte_at_a_time(site: Site, version: str) -> No
 
 
 @pytest.mark.parametrize("first", [b"\x16\x03\x01\x01\x01", b"\x81\x04\x01\x03\x03"])
-def test_records_are_counted_wherever_a_read_ends(first: bytes) -> None:
+@pytest.mark.parametrize("create", [TlsRecords, record_layer().create], ids=["python", "chosen"])
+def test_records_are_counted_wherever_a_read_ends(create: Any, first: bytes) -> None:
     """The first one may have the format of SSL 2."""
     parts = [first + b"\xff" * 257, b"\x17\x03\x03\x00\x00", b"\x17\x03\x03\x00\x02\xff\xff"]
     data, owners = b"".join(parts), [part for part in parts for _ in part]
     tls = SSL.Connection(SSL.Context(SSL.TLS_METHOD))
     for size in range(1, len(data) + 1):
-        records = TlsRecords(tls)
+        records = create(tls)
         for at in range(0, len(data), size):
             assert records.count(data[at : at + size]) == len(set(owners[at : at + size]))
 
@@ -230,7 +233,10 @@ async def test_handshake_begins_in_the_read_of_a_proxy_header(site: Site) -> Non
 
 
 @pytest_twisted.ensureDeferred
-async def test_only_an_incomplete_record_costs_an_exception(site: Site) -> None:
+async def test_only_an_incomplete_record_costs_an_exception(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(tls_protocol, "record_layer", lambda: RecordLayer(TlsRecords, ""))
     raised = []
 
     def trace(frame: Any, event: str, argument: Any) -> Callable[..., Any] | None:
@@ -248,6 +254,21 @@ async def test_only_an_incomplete_record_costs_an_exception(site: Site) -> None:
     finally:
         sys.settrace(before)
     assert SSL.WantReadError in raised
+
+
+@pytest_twisted.ensureDeferred
+async def test_compiled_router_calls_no_python_for_records(site: Site) -> None:
+    client, before, called = await site.join(), sys.getprofile(), set()
+    data = client.records(pub(b"x" * 20_000), pub(b"end"))
+    sys.setprofile(lambda frame, *_: called.add(frame.f_code.co_name))
+    try:
+        await client.send_alone(data[:100])
+        await client.send(data[100:])
+        await client.read(b"end\r\n")
+    finally:
+        sys.setprofile(before)
+    is_native = called.isdisjoint({"decrypt", "encrypt", "attend", "transmit"})
+    assert is_native == (site.router == "native")
 
 
 class Keys:

@@ -14,6 +14,7 @@ from posix.time cimport CLOCK_MONOTONIC, CLOCK_REALTIME, clock_gettime, timespec
 from twisted.logger import Logger
 
 from pubsub.router.native.sending cimport take_back
+from pubsub.router.native.tls_records cimport NativeTlsRecords
 from pubsub.router.native.types cimport Block, Chunk, Conn, Core
 
 
@@ -258,6 +259,20 @@ cdef int flush_descriptor(Conn* conn) noexcept:
     return 0
 
 
+cdef bytes encrypt(transport, bytes clear, size_t* size):
+    """Return a buffer whose first ``size`` bytes have to be written next."""
+    cdef bytes records
+    found = getattr(transport, "records", None)
+    if isinstance(found, NativeTlsRecords) and not (<NativeTlsRecords>found).has_unsent:
+        records = (<NativeTlsRecords>found).encrypt_into(clear, len(clear), size)
+        if size[0] == 0:
+            transport.attend()
+        return records
+    records = transport.encrypt(clear)
+    size[0] = len(records)
+    return records
+
+
 cdef int flush_encrypted(Conn* conn) noexcept:
     """The same with TLS; also 1 if there is too much output for one turn.
 
@@ -267,16 +282,17 @@ cdef int flush_encrypted(Conn* conn) noexcept:
     cdef int pieces = 0
     cdef bint is_sent = True
     cdef bytes records
+    cdef size_t size
     cdef ssize_t written
     transport = <object>conn.transport
     try:
         while conn.pending and is_sent and pieces < TLS_PIECES:
             pieces += 1
-            records = transport.encrypt(pop_output(conn, TLS_PIECE))
-            written = send(conn.fd, <const char*>records, len(records), MSG_NOSIGNAL | MSG_DONTWAIT)
-            if written < len(records):
+            records = encrypt(transport, pop_output(conn, TLS_PIECE), &size)
+            written = send(conn.fd, <const char*>records, size, MSG_NOSIGNAL | MSG_DONTWAIT)
+            if written < <ssize_t>size:
                 is_sent = False
-                transport.send(records[max(written, 0):])
+                transport.send(records[max(written, 0):size])
     except Exception:
         _log.failure("writing to {cid} failed", cid=conn.cid)
         # A piece is lost, so nothing may follow it.

@@ -2,8 +2,8 @@
 """Sockets that the router reads and writes itself, and the flush at the end of a turn.
 
 Links with a descriptor are in a table by descriptor number, so that the poll loop of ``poller``
-finds them without running Python code. With TLS, the transport of the link decrypts each read, and
-encrypts each flush.
+finds them without running Python code. With TLS, ``tls_records`` decrypts each read, and encrypts
+each flush; the transport does so if its records are not compiled.
 """
 
 from cpython.ref cimport Py_DECREF, Py_INCREF, PyObject
@@ -20,6 +20,7 @@ from pubsub.router.native.output cimport (
 )
 from pubsub.router.native.parser cimport body_progress, forget_tail, keep_input, parse, parse_input
 from pubsub.router.native.sending cimport hand_over, next_returned, next_unsent, start_sending
+from pubsub.router.native.tls_records cimport NativeTlsRecords
 from pubsub.router.native.turns cimport begin_slice, plan_turn, slice_over, spend, wait_for_turn
 from pubsub.router.native.types cimport (
     BATCHED, MQTT, PAUSED_BY_HANDLER, READ_SIZE, Body, Conn, Core,
@@ -41,8 +42,8 @@ _log = Logger(namespace="pubsub.router.native")
 cdef enum:
     # What a read takes when the turn is over.
     SHORT_READ = 8192
-    # A usual and a short read with TLS. OpenSSL's buffer for them never shrinks, and a peer can
-    # send a record, which takes microseconds, in 23 bytes.
+    # A usual and a short read with TLS. A peer can send a record, which takes microseconds, in
+    # 23 bytes.
     TLS_READ = 65536
     SHORT_TLS_READ = 1024
     # Units of a write: a call into the kernel takes some microseconds.
@@ -218,14 +219,25 @@ cdef int read_and_parse(Conn* conn) except? -1:
 cdef int decrypt_and_parse(Conn* conn) except? -1:
     cdef Core* core = conn.core
     cdef bytes clear
+    cdef size_t size
+    cdef NativeTlsRecords records
     # the buffer has READ_SIZE bytes at least
     cdef ssize_t got = recv(conn.fd, core.rbuf, SHORT_TLS_READ if core.short_reads else TLS_READ, 0)
     if got <= 0:
         return read_outcome(got)
     conn.stalled = False
-    clear = (<object>conn.transport).decrypt(core.rbuf[:got])
-    if clear:
-        parse_input(conn, clear, len(clear))
+    transport = <object>conn.transport
+    found = getattr(transport, "records", None)
+    if isinstance(found, NativeTlsRecords):
+        records = <NativeTlsRecords>found
+        clear = records.decrypt_into(core.rbuf, got, &size)
+        if records.has_control or records.ended is not None:
+            transport.attend()
+    else:
+        clear = transport.decrypt(core.rbuf[:got])
+        size = len(clear)
+    if size:
+        parse_input(conn, clear, size)
     return 0
 
 
