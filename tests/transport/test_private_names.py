@@ -1,4 +1,4 @@
-"""The private names of Twisted and pyOpenSSL that the server uses or overrides.
+"""The private names of Twisted, pyOpenSSL and cryptography that the server uses or overrides.
 
 They are the reason for the upper bounds in ``setup.py``. Before raising one, run this test with the
 new version, and read what has changed around these names.
@@ -21,6 +21,7 @@ PACKAGE = Path(__file__).parents[2] / "pubsub"
 
 #: classes and modules, with their private attributes
 USED = {
+    "cryptography.hazmat.bindings": "_rust",
     "OpenSSL.SSL": "_ffi _lib",
     "OpenSSL.SSL:Connection": "_from_ssl _into_ssl _raise_ssl_error _ssl",
     "OpenSSL.SSL:Context": "_context _verify_callback",

@@ -198,8 +198,9 @@ class Dispatcher:
     def refuse_rest(self, problem: errors.Problem = errors.CLUSTER_NOT_AVAIL) -> None:
         """Refuse the requests that have no answer yet, as their work has ended with all streams."""
         for request, message in self._open.items():
-            # in a cluster, other servers may complete it
-            if message.reply and not (request.routed is not None and request.has_begun):
+            if request.outlives_dispatcher():
+                continue
+            if message.reply:
                 answer = refusal(request.row, ApiError(problem))
                 send_answer(request.outlet, request.row, message.reply, answer)
             request.ended()
@@ -267,6 +268,9 @@ class Dispatcher:
         work.submit(self._answer, (row, request, work), succeeded, failed)
 
     def _answer(self, row: Row, request: ApiRequest, work: StreamWork) -> Any:
+        if request not in self._open:
+            # It was refused when the account's JetStream stopped.
+            return None
         known = self.account.streams.get(request.names[0]) if request.names else None
         current = known.stream.context.work if known is not None else self._work
         if current is not work:
@@ -362,9 +366,7 @@ class Dispatcher:
 
     def _is_taken_back(self, error: object, request: ApiRequest) -> bool:
         """Whether a request that has failed gets no answer from here."""
-        # One that has ended must not be routed again.
-        has_ended = request.routed is not None and request not in self._open
-        is_taken = has_ended or request.is_taken_back(error)
+        is_taken = request.is_taken_back(error)
         if is_taken:
             self._open.pop(request, None)
         return is_taken

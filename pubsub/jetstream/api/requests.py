@@ -192,6 +192,10 @@ class ApiRequest:
         """Whether the request gets no answer from this server after an error."""
         return False
 
+    def outlives_dispatcher(self) -> bool:
+        """Note that its account's JetStream stops; return whether it goes on all the same."""
+        return False
+
     def when_stored(self, send: Callable[[], object], lost: Callable[[Any], object]) -> None:
         """Call ``send`` when the request's changes are durable, or ``lost`` with the error."""
         if self.hosted is None:

@@ -15,8 +15,9 @@ Begin with :mod:`.request`, which has the invariant and the states.
 ``earlier_levels``  what only a cluster below level 6 needs
 ==================  ==========================================================================
 
-A new kind of request needs no code here. Add a :class:`~pubsub.jetstream.api.requests.Row` to the
-module of its family in :mod:`pubsub.jetstream.api`. The first name in its subject is its stream,
-and the row's flags decide the rest. Servers of earlier releases drop a request that they do not
-know, so use it only from a new cluster level on.
+A new kind of request is a :class:`~pubsub.jetstream.api.requests.Row` in the module of its family
+in :mod:`pubsub.jetstream.api`; ``dispatcher.ROWS`` lists the families. The first name in its
+subject is its stream. Routing follows the row's flags, and the end of its type: see
+``Row.is_reading``. Only one that adds or deletes a stream needs code here, in ``targets`` and
+``takers``. Earlier releases drop a request that they do not know, so it needs a new cluster level.
 """

@@ -1,12 +1,13 @@
 """A request in the hands of the dispatcher, and what follows if it fails there.
 
-========================================  ==================================================
-the failure                               what follows
-========================================  ==================================================
-certainly no effect: the stream has left  it is routed again
-perhaps an effect, or no meta leader yet  no answer, since an error would promise no effect
-any other                                 the dispatcher answers with the error
-========================================  ==================================================
+==============================================  ============================================
+the failure                                     what follows
+==============================================  ============================================
+no effect, since the stream has left            it is routed again
+an unknown outcome of a read or a creation      the same, since a repetition is harmless
+any other unknown outcome, or an election       no answer: an error would promise no effect
+any other                                       the dispatcher answers with the error
+==============================================  ============================================
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from pubsub.jetstream.api.requests import ApiRequest
 from pubsub.jetstream.catalog.writes import Unavailable
 from pubsub.jetstream.errors import ApiError, MayBeStale, Misdirected, OutcomeUnknown
 from pubsub.jetstream.replicas.health import NO_QUORUM
-from pubsub.jetstream.routing.request import CREATING, RUNNING
+from pubsub.jetstream.routing.request import CREATING, ENDED, RUNNING
 from pubsub.jetstream.timeouts import GRACE, TRANSIT
 
 if TYPE_CHECKING:
@@ -60,9 +61,19 @@ class Attempt(ApiRequest):
         else:
             self.hosted.stream.context.commits.settle(send, lost, self.commits_before)
 
+    def outlives_dispatcher(self) -> bool:
+        """Other servers may complete what has begun. But its work here may never end."""
+        if self.has_begun:
+            self.router.queues.remove_running(self.routed)
+            self.router.free_place(self.routed)
+        return self.has_begun
+
     def is_taken_back(self, error: object) -> bool:
         """Route the request again, or drop it; return False to have the error answered."""
         router, routed = self.router, self.routed
+        if routed.state is ENDED:
+            # It was refused when its account's JetStream stopped.
+            return True
         if isinstance(error, Unavailable):
             if not error.is_uncertain and router.meta.leaderless >= NO_QUORUM:
                 return False

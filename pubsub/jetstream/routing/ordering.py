@@ -114,9 +114,14 @@ class StreamQueues:
                 self._forwarded[key][1] -= 1
                 if not self._forwarded[key][1]:
                     del self._forwarded[key]
-        elif key in self._running and self._running[key].routed is routed:
-            del self._running[key]
+        elif key in self._running:
+            self.remove_running(routed)
         routed.enter(state)
+
+    def remove_running(self, routed: RoutedRequest) -> None:
+        """Let later requests overtake one that is ``RUNNING`` or ``CREATING``."""
+        if routed.key in self._running and self._running[routed.key].routed is routed:
+            del self._running[routed.key]
 
 
 class _Barrier(NamedTuple):

@@ -1,14 +1,17 @@
-"""Invariant: a request runs at most once, and a change does not begin after its entry server has
-given up on it.
+"""Invariant: a request takes effect at most once, and a change does not begin after its deadline.
 
 The *entry server* is the first JetStream server that gets a request. It owns the request: only it
-routes it. Another server answers it, or returns it without any effect. A request *begins* when it
-joins the queue of its stream, where nothing overtakes it; it can still commit later.
+routes it, unless it passes that role on. Another server answers the request, or returns it without
+any effect. A request *begins* when it joins the queue of its stream, where nothing overtakes it; it
+can still commit later.
 
-The entry server gives up ``REQUEST_TIMEOUT`` after it has admitted a request, or when it loses
-contact with the server that has it. :mod:`.forwarding` fences both at that server. A request that
-is given up gets no answer, as in nats-server, and is logged. So if a leader freezes before it has
-begun a deletion, the client's retry goes to the next leader, and the first attempt never runs.
+The entry server gives up at the deadline, ``REQUEST_TIMEOUT`` after it has admitted the request, or
+earlier when it loses contact with the server that has it. That is logged, and the client gets no
+answer from it, as in nats-server. :mod:`.forwarding` fences both at the other server.
+
+So if a leader freezes with a deletion in its socket, the client's retry goes to the next leader.
+When the old one wakes, it returns the first attempt if the deadline has passed, or if it has
+noticed the loss of contact. Otherwise it may still delete the stream that it knew, but no new one.
 
 Each server has its own :class:`RoutedRequest` for a request, in one of these states:
 
@@ -30,8 +33,8 @@ RETURNED          nothing: it has gone back          none                 Reques
 ENDED             nothing                            none                 RequestRouter.end
 ================  =================================  ===================  ========================
 
-A request that admission refuses, or that this server leaves to another taker, is only forgotten.
-So are those that wait when the server stops.
+A request that has never been routed can also be forgotten in its state: if it is a duplicate, if
+another taker has it, or if admission refuses it. So are all that wait when the server stops.
 """
 
 from __future__ import annotations
@@ -84,7 +87,7 @@ _NEXT = {
     BEHIND_LIFECYCLE: _ROUTED | {BEHIND_LIFECYCLE},
     HELD: _ROUTED | {REFRESHING, RETURNED},
     REFRESHING: {HELD},
-    # Only an attempt without an effect leads back to HELD.
+    # An attempt leads back to HELD only if a repetition is harmless.
     FORWARDED: {HELD, ENDED},
     RUNNING: {HELD, ENDED},
     CREATING: {HELD, ENDED},

@@ -94,7 +94,7 @@ class RequestRouter:
         self._retrying: IDelayedCall | None = None
         self._expiring: IDelayedCall | None = None
         self._drops = RateLimitedLog(clock.seconds, "dropped JetStream requests")
-        self._duplicates, self._queues = HubDuplicates(clock), StreamQueues(clock)
+        self._duplicates, self.queues = HubDuplicates(clock), StreamQueues(clock)
         self.client = client = server.internal_client(server.system_account)
         self.messages = MessageBarrier(server, client, dispatchers, self.route)
         self._earlier = EarlierLevels(clock, client, subject, meta, self.messages.submit)
@@ -109,7 +109,7 @@ class RequestRouter:
     @property
     def is_idle(self) -> bool:
         """Whether this server has no request."""
-        if self._queues.held or self._queues.away or self._admission.waiting:
+        if self.queues.held or self.queues.away or self._admission.waiting:
             return False
         is_routed = self.messages.is_idle and self._barriers.is_idle and self.forwarding.is_idle
         return is_routed and all(each.is_idle for each in self.dispatchers.values())
@@ -173,7 +173,7 @@ class RequestRouter:
 
     def _proceed(self, routed: RoutedRequest) -> None:
         routed.number = next(self._numbers)
-        if self.is_closed or routed.key in self._queues.held:
+        if self.is_closed or routed.key in self.queues.held:
             self.hold(routed)
         else:
             self._try(routed)
@@ -204,7 +204,7 @@ class RequestRouter:
         """Enter the state that the target of a request calls for; return False if none does."""
         target = self.targets.choose(routed, dispatcher.account)
         if not isinstance(target, int):
-            if not self._queues.may_go(routed, HERE):
+            if not self.queues.may_go(routed, HERE):
                 return False
             self._run(routed, target, dispatcher)
         elif target == HOLD:
@@ -218,7 +218,7 @@ class RequestRouter:
         elif routed.entry:
             self._give_back(routed, target)
         else:
-            return self._queues.may_go(routed, target) and self.forward(routed, target)
+            return self.queues.may_go(routed, target) and self.forward(routed, target)
         return True
 
     # HELD and REFRESHING
@@ -228,11 +228,11 @@ class RequestRouter:
         if routed.state in (HELD, REFRESHING):
             routed.enter(HELD)
             return
-        if self._queues.held_bytes >= _MAX_HELD_BYTES or self.is_closed:
+        if self.queues.held_bytes >= _MAX_HELD_BYTES or self.is_closed:
             self.drop(routed, "too many requests are waiting")
             return
-        self._queues.move(routed, HELD)
-        self._queues.add_held(routed)
+        self.queues.move(routed, HELD)
+        self.queues.add_held(routed)
         self._retrying = self._retrying or self._clock.callLater(_RETRY_INTERVAL, self._retry_all)
 
     def returned(self, routed: RoutedRequest) -> None:
@@ -246,15 +246,15 @@ class RequestRouter:
 
     def _retry_all(self) -> None:
         self._retrying = None
-        for key in [*self._queues.held]:
+        for key in [*self.queues.held]:
             self._retry(key)
-        if self._queues.held and self._retrying is None:
+        if self.queues.held and self._retrying is None:
             self._retrying = self._clock.callLater(_RETRY_INTERVAL, self._retry_all)
 
     def _retry(self, key: tuple[str, str]) -> None:
-        for routed in [*self._queues.held.get(key, ())]:
+        for routed in [*self.queues.held.get(key, ())]:
             # The one before it may have stayed, or have come back from its handler at once.
-            if not self._queues.is_first(routed) or routed.state is REFRESHING:
+            if not self.queues.is_first(routed) or routed.state is REFRESHING:
                 return
             self._try(routed)
 
@@ -264,7 +264,7 @@ class RequestRouter:
         if routed.state is ENDED:
             return
         routed.enter(REFRESHING)
-        covered = [*self._queues.held[routed.key]]
+        covered = [*self.queues.held[routed.key]]
 
         def ended(result: Failure | None) -> None:
             self.hold(routed)
@@ -282,19 +282,19 @@ class RequestRouter:
 
     def _run(self, routed: RoutedRequest, row: Row, dispatcher: Dispatcher) -> None:
         kind = CreationAttempt if row.type == "stream_create" else Attempt
-        self._queues.move(routed, kind.state)
+        self.queues.move(routed, kind.state)
         attempt = kind(row, dispatcher.account, routed.names, routed.message)
         attempt.router, attempt.routed, attempt.horizon = self, routed, routed.horizon
         attempt.ended = partial(self.end, routed)
         if routed.is_imported:
             attempt.outlet = self.client
-        self._queues.add_running(attempt)
+        self.queues.add_running(attempt)
         dispatcher.answer(attempt)
 
     def adopt(self, routed: RoutedRequest) -> None:
         """Become the entry server of a request that the present one would not take back."""
         if routed.entry:
-            self.forwarding.end(routed)
+            self.free_place(routed)
             routed.entry = 0
 
     # FORWARDED
@@ -310,8 +310,8 @@ class RequestRouter:
             # The receiver becomes its entry server.
             self.end(routed)
             return True
-        self._queues.move(routed, FORWARDED)
-        self._queues.add_forwarded(Forwarded(routed, server, now))
+        self.queues.move(routed, FORWARDED)
+        self.queues.add_forwarded(Forwarded(routed, server, now))
         self._expiring = self._expiring or self._clock.callLater(_EXPIRY_INTERVAL, self._expire)
         return True
 
@@ -321,21 +321,21 @@ class RequestRouter:
         return is_late or self.forwarding.has_lost_contact(server, sent)
 
     def _expire(self) -> None:
-        for routed, server, sent in [*filter(self._is_given_up, self._queues.away.values())]:
+        for routed, server, sent in [*filter(self._is_given_up, self.queues.away.values())]:
             if self.forwarding.has_lost_contact(server, sent):
                 self.drop(routed, _UNFINISHED)
             else:
                 self.drop(routed, _SLOW, "is slow")
         self._expiring = None
-        if self._queues.away:
+        if self.queues.away:
             self._expiring = self._clock.callLater(_EXPIRY_INTERVAL, self._expire)
 
     def _ended_away(self, number: int) -> None:
-        if number in self._queues.away:
-            self.end(self._queues.away[number].routed)
+        if number in self.queues.away:
+            self.end(self.queues.away[number].routed)
 
     def _came_back(self, returned: Return) -> None:
-        forwarded = self._queues.away.get(returned.number)
+        forwarded = self.queues.away.get(returned.number)
         if forwarded is None or self._is_given_up(forwarded):
             subject = str(returned.subject).encode(errors="replace")
             self.log_drop(returned.account, subject, _RETURNED_LATE)
@@ -348,7 +348,7 @@ class RequestRouter:
     # RETURNED and ENDED
 
     def _give_back(self, routed: RoutedRequest, hint: int) -> None:
-        self._queues.move(routed, RETURNED)
+        self.queues.move(routed, RETURNED)
         self.forwarding.give_back(routed, hint)
 
     def _give_up(self, routed: RoutedRequest) -> None:
@@ -359,8 +359,12 @@ class RequestRouter:
             self.drop(routed, NO_LEADER)
 
     def end(self, routed: RoutedRequest) -> None:
-        """Free the place of a request at its entry server."""
-        self._queues.move(routed, ENDED)
+        """Let a request end here. One that is forwarded may still be answered by its server."""
+        self.queues.move(routed, ENDED)
+        self.free_place(routed)
+
+    def free_place(self, routed: RoutedRequest) -> None:
+        """Let no other request wait for this one at its entry server. This may be repeated."""
         if routed.ticket is not None:
             self._admission.end(routed.ticket)
             self._barriers.end(routed)
@@ -388,7 +392,7 @@ class RequestRouter:
     def close(self) -> None:
         """Take no more requests, and forget those that wait."""
         self.is_closed = True
-        self._queues.held.clear()
+        self.queues.held.clear()
         for part in self._barriers, self.forwarding, self.messages, self.client:
             part.close()
         for timer in filter(None, (self._retrying, self._expiring)):

@@ -1,6 +1,6 @@
 """Invariant: of the servers that get a remote change, at most one runs it.
 
-A *remote* request comes from a hub, or from a server without JetStream. It has no entry server: all
+A *remote* request comes from a hub, or from a server without JetStream. No server is its first: all
 members get it, and none knows its age. Repeating a read destroys nothing, so any member may take
 one. From cluster level 6 on, a change has one *taker*, which then routes it as its entry server:
 

@@ -5,6 +5,7 @@ from twisted.internet.task import deferLater
 
 from pubsub.jetstream.routing.ordering import LifecycleBarriers, StreamQueues
 from pubsub.steps import awaited
+from tests.jetstream.catalog.kit import reload
 from tests.jetstream.clustered.looking import ask, clustered, code, config
 
 controlled = pytest.mark.parametrize("is_enabled", [True, False])
@@ -115,3 +116,23 @@ def test_requests_stay_behind_the_queue_of_a_stream_that_has_left(cluster, is_en
     cluster.advance(1)
     assert (code(first), code(second)) == (0, 0)
     assert client.request("STREAM.INFO.S")["config"]["max_msgs"] == 1 + is_enabled
+
+
+@pytest.mark.parametrize("has_begun", [True, False])
+def test_creation_during_a_reload_gets_one_true_answer(cluster, has_begun):
+    entry = cluster["n1"]
+    client, router = cluster.client(entry), clustered(entry).router
+    client.request("STREAM.NAMES")
+    cluster.links(delay=0.005)
+    if not has_begun:
+        with entry.process.entered():
+            router.dispatchers["A"]._work.run(awaited, deferLater(entry.server.clock, 1))
+    answers = send(client, "CREATE")[0]
+    cluster.advance(0.005)
+    for old, new in ("enabled", "disabled"), ("disabled", "enabled"):
+        entry.config = entry.config.replace(f"A {{ jetstream: {old}", f"A {{ jetstream: {new}")
+        reload(entry)
+        cluster.advance(0.01)
+    cluster.advance(5)
+    assert code(answers) == (0 if has_begun else 10039)
+    assert (client.request("STREAM.NAMES")["total"], cluster.failures) == (has_begun, [])
