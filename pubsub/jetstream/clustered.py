@@ -269,6 +269,9 @@ class ClusteredJetStream:
             ),
             _LAST_REQUESTS,
         )
+        if self._service.flush is not None:
+            # What was passed on last has to arrive before the routes close.
+            await self._service.flush.everywhere()
 
     def close(self) -> Sequence[Deferred[None]]:
         """Take no more requests; each Deferred fires when one replica is closed."""

@@ -118,16 +118,13 @@ class ChangeHandovers:
         self._takers, self._meta, self._clock, self._links = takers, meta, clock, links
         self._handovers: dict[tuple[str, str], _Handover] = {}
         self._size = 0
-        #: The ends without an answer, which would show that the digests have arrived.
-        self._ending = 0
         #: Whether a server without JetStream has sent a request, perhaps through other servers.
         self.has_importers = False
 
     @property
     def is_idle(self) -> bool:
         """Whether no successor may still need this server."""
-        servers = {each.server for each in self._handovers.values()}
-        return not self._ending and self._meta.server not in servers
+        return all(each.server != self._meta.server for each in self._handovers.values())
 
     def forget(self, key: tuple[str, str]) -> deque[tuple[Arrival, bool]]:
         """End a handover, if there is one; return its buffer."""
@@ -254,9 +251,7 @@ class ChangeHandovers:
             self.forget(key)
         else:
             self._replay(key, b"" if handover.has_same_term else None)
-        self._ending += 1
         await _ask_all(handover.group, servers, b"%b %b" % (_END, handover.token))
-        self._ending -= 1
 
     def answer(
         self, key: tuple[str, str], group: IGroup, server: int, request: bytes

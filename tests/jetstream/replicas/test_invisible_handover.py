@@ -151,6 +151,25 @@ def test_a_server_with_workers_gives_no_marker_for_two_clusters():
         assert results == [(True, True), (True, False)]
 
 
+def test_what_a_stopping_server_passes_on_last_arrives():
+    """Its next process may replace the routes at once, with whatever is still on them."""
+    with Cluster(3) as cluster:
+        client = cluster.client("n2")
+        got, stopping = client.listen("last"), cluster["n1"]
+        router = stopping.server.jetstream.cluster.router
+        account = stopping.server.jetstream.accounts["A"]
+        cluster.advance(1)
+
+        def is_idle(_):
+            cluster.network.shape(stopping.address, client.machine.address, 0.2, 0)
+            return account.client.publish(b"last", b"") or True
+
+        cluster.patch.setattr(type(router), "is_idle", property(is_idle))
+        stopping.stop()
+        cluster.until(lambda: not stopping.is_up)
+        assert got
+
+
 def test_the_old_leader_replays_if_the_transfer_fails():
     with Cluster(3) as cluster:
         routine = Routine(cluster, Random(1))
