@@ -27,6 +27,7 @@ COVERS = {
     "deferred_free": "router/test_reentrancy.py",
     "threads": "router/native/test_closing.py",
     "sending": "router/native/test_sending.py",
+    "tls_records": "transport/test_tls_records.py",
     "output": "router/test_output.py",
     "turns": "router/test_turns.py",
     "faults": "router/test_disturbances.py",
