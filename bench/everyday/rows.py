@@ -14,7 +14,16 @@ from bench import certificates, go_programs, publishing
 from bench.replicas.cluster import running_cluster
 from bench.servers import RunningServer, Server, ServerFailed
 
-__all__ = ["OPERATIONS", "RECIPES", "SETUPS", "Setup", "build_load", "measure", "running"]
+__all__ = [
+    "OPERATIONS",
+    "RECIPES",
+    "SETUPS",
+    "Setup",
+    "build_load",
+    "clients_of",
+    "measure",
+    "running",
+]
 
 #: The rows of ``load/rows.go``.
 OPERATIONS = (
@@ -67,6 +76,11 @@ SETUPS = {
         "three replicas, TLS, 300 a second", ("publish", "jobs"), 3, tls=True, rate=300
     ),
 }
+
+
+def clients_of(setup: Setup, operation: str) -> int:
+    """Return the number of connections."""
+    return _FIXED_CLIENTS.get(operation, setup.clients)
 
 
 def build_load() -> Path:
@@ -129,7 +143,7 @@ def measure(
     :raises ServerFailed: a server or the load has failed, or a single call on this server.
     """
     flags = [f"-t={seconds}", f"-rate={setup.rate}"]
-    flags.append(f"-c={_FIXED_CLIENTS.get(operation, setup.clients)}")
+    flags.append(f"-c={clients_of(setup, operation)}")
     with running(program, setup, server, jetstream, parent) as (_, access):
         found = json.loads(go_programs.output(program, *access, *flags, operation))
     if errors := found.pop("error"):

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -31,6 +32,7 @@ var (
 	seconds  = flag.Float64("t", 2, "seconds")
 	rate     = flag.Float64("rate", 0, "operations per second of all clients; 0 is as many as possible")
 	size     = flag.Int("size", 512, "bytes of a payload")
+	mark     = flag.Int("signal", 0, "the signal that the servers get before and after the operations")
 	ctx      = context.Background()
 	payload  []byte
 )
@@ -44,6 +46,18 @@ func cpu(processes []string) (used float64) {
 		used += float64(must(strconv.Atoi(fields[11]))+must(strconv.Atoi(fields[12])))/100 + cpu(strings.Fields(string(children)))
 	}
 	return
+}
+
+// markPhase tells servers that count their calls when to begin and to end.
+func markPhase(processes []string) {
+	if *mark == 0 {
+		return
+	}
+	for _, pid := range processes {
+		if err := syscall.Kill(must(strconv.Atoi(pid)), syscall.Signal(*mark)); err != nil {
+			log.Fatal(err)
+		}
+	}
 }
 
 func main() {
@@ -78,6 +92,7 @@ func main() {
 
 	var group sync.WaitGroup
 	times, failures := make([][]float64, *clients), make([][]string, *clients)
+	markPhase(processes)
 	before, start := cpu(processes), time.Now()
 	for i, operation := range operations {
 		group.Go(func() {
@@ -101,14 +116,19 @@ func main() {
 		})
 	}
 	group.Wait()
+	markPhase(processes)
 	elapsed, used := time.Since(start).Seconds(), cpu(processes)-before
 	all, failed := slices.Concat(times...), slices.Concat(failures...)
 	if len(all) == 0 {
 		log.Fatal("no operation succeeded: ", failed[:min(1, len(failed))])
 	}
 	slices.Sort(all)
-	json.NewEncoder(os.Stdout).Encode(map[string]any{
+	result := map[string]any{
 		"rate": float64(len(all)) / elapsed, "cpu": used * 1e6 / float64(len(all)),
 		"p50": all[len(all)/2], "p99": all[len(all)*99/100], "failed": len(failed), "error": failed[:min(1, len(failed))],
-	})
+	}
+	if *mark != 0 {
+		result["operations"] = len(all)
+	}
+	json.NewEncoder(os.Stdout).Encode(result)
 }

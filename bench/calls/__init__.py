@@ -1,0 +1,1 @@
+"""Counts the Python calls of everyday operations, which vary far less than their times."""
