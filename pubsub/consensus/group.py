@@ -528,7 +528,8 @@ class RaftGroup:
                 self._is_fetching = True
                 entries.fetch(entry.index, self._fetched)
                 break
-            self.applied = Position(index + len(bodies), entry.term, members)
+            # The constructor of a named tuple is Python code.
+            self.applied = tuple.__new__(Position, (index + len(bodies), entry.term, members))
             machine.apply(self.applied, bodies)
         while self._answered and self._answered[0][0] <= self.applied.index:
             for done, _ in self._answered.popleft()[1]:

@@ -133,6 +133,8 @@ class RaftHost:
         self._counts = Counter(dict.fromkeys(_COUNTERS, 0))
         self._warned = -_MINUTE
         self._is_closed = self._is_turning = self._is_idle = False
+        #: whether a state machine was called since the end of the last sync
+        self._has_called = False
 
         # The work for the next turn. Dictionaries are sets that keep their order.
         self._commands: list[Buffer] = []
@@ -431,23 +433,15 @@ class RaftHost:
         try:
             for _ in range(_TURNS):
                 budget = self._turn(budget)
-                if not self._has_work():
+                has_input = self._commands or self._frames or self._must_sync
+                has_work = has_input or self._attending or self.sending or self._calls
+                if not has_work or self._is_closed:
                     return
         except Exception as error:  # noqa: BLE001 - the other groups go on
             self._fail("A turn of the Raft groups has failed", error)
         finally:
             self._is_turning = False
         self.schedule()
-
-    def _has_work(self) -> bool:
-        return not self._is_closed and bool(
-            self._commands
-            or self._attending
-            or self.sending
-            or self._frames
-            or self._calls
-            or self._must_sync
-        )
 
     def _turn(self, budget: int) -> int:
         # Frames come after all other commands, so none reaches an opening that is about to end.
@@ -483,6 +477,7 @@ class RaftHost:
             group = next(iter(attending))
             del attending[group]
             collecting.pop(group, None)
+            self._has_called = True
             try:
                 budget = group.attend(budget)
             except Exception as error:  # noqa: BLE001 - the other groups go on
@@ -491,6 +486,7 @@ class RaftHost:
         return budget
 
     def _make_calls(self) -> None:
+        self._has_called = True
         while self._calls:
             function, arguments = self._calls.popleft()
             try:
@@ -508,11 +504,12 @@ class RaftHost:
         (sender, receiver, deaf, position, confirmed), data = decode_frame(frame)
         if receiver != self.server or sender in (0, self.server):
             raise BadFrame("a frame is for another server, or two servers have the same name")
-        if sender not in self._peers and len(self._peers) >= _MAX_PEERS:
-            raise BadFrame("frames come from too many servers")
+        if (peer := self._peers.get(sender)) is None:
+            if len(self._peers) >= _MAX_PEERS:
+                raise BadFrame("frames come from too many servers")
+            peer = self.peer(sender)
         self._counts["frames_received"] += 1
         self._counts["bytes_received"] += len(frame)
-        peer = self.peer(sender)
         for kind, record in peer.receive(deaf, position, confirmed, data):
             if kind == RecordKind.MESSAGES:
                 if record:
@@ -664,9 +661,9 @@ class RaftHost:
 
     def _sync(self) -> None:
         self._must_sync, self._sync_tick = False, 0
-        self._disk_log.sync().addBoth(self._sync_ended, self._sync_number, self._written)
+        self._disk_log.sync_then(partial(self._sync_ended, self._sync_number, self._written))
 
-    def _sync_ended(self, result: Failure | None, number: int, written: int) -> None:
+    def _sync_ended(self, number: int, written: int, result: Failure | None) -> None:
         if self._is_closed:
             return
         if result is not None:
@@ -677,8 +674,9 @@ class RaftHost:
         if self.problem is not None:
             self._set_problem(None)
         # The log begins its next write when this returns, and that should not wait for machines.
+        self._has_called = False
         self._run(Command.SYNCED, number, _BUDGET if written == self._written else 0)
-        if not self._is_turning and not self._is_closed:
+        if self._has_called and not self._is_turning and not self._is_closed:
             # What the machines have answered need not wait for the reactor's other events.
             self._network.flush()
 

@@ -15,6 +15,7 @@ from zope.interface import Attribute, Interface
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
+    from twisted.python.failure import Failure
 
 #: The reason for the end of a replica whose machine has to drop its state before it joins again.
 FORKED = (
@@ -154,6 +155,9 @@ class IRaftLog(Interface):
     def sync() -> Deferred[None]:
         """Make all earlier calls durable. The Deferreds fire in order, or fail with LogFailed.
         After a full disk, a later call may succeed; after a failed sync, none does."""
+
+    def sync_then(ended: Callable[[Failure | None], object]) -> None:
+        """The same without a Deferred. ``ended`` may be called at once."""
 
     def close() -> Deferred[None]:
         """Sync, and close the files."""

@@ -101,7 +101,7 @@ class RaftLog:
         #: a write that has yet to succeed, with its entries
         self._unwritten: tuple[bytes, list[tuple[int, StoredEntry]]] | None = None
         #: who waits for which record; and for erasing what it ended in a group, or in all
-        self._waiting: deque[tuple[int, Deferred[None]]] = deque()
+        self._waiting: deque[tuple[int, Callable[[Failure | None], object]]] = deque()
         self._erasing: deque[tuple[int, int | None, Deferred[None]]] = deque()
         self._timer: IDelayedCall | None = None
         self.syncs, self.sync_seconds, self._began = 0, 0.0, 0.0
@@ -224,14 +224,19 @@ class RaftLog:
 
     def sync(self) -> Deferred[None]:
         """Make all earlier calls durable. The Deferreds fire in order, or fail with LogFailed."""
-        if self._ended:
-            return fail(LogFailed(self._ended))
-        if self._durable == self._queued and not self._waiting:
-            return succeed(None)
-        synced: Deferred[None] = Deferred()
-        self._waiting.append((self._queued, synced))
-        self._run()
+        synced: Deferred[Any] = Deferred()
+        self.sync_then(synced.callback)
         return synced
+
+    def sync_then(self, ended: Callable[[Failure | None], object]) -> None:
+        """The same without a Deferred."""
+        if self._ended:
+            ended(Failure(LogFailed(self._ended)))
+        elif self._durable == self._queued and not self._waiting:
+            ended(None)
+        else:
+            self._waiting.append((self._queued, ended))
+            self._run()
 
     @property
     def is_busy(self) -> bool:
@@ -412,7 +417,10 @@ class RaftLog:
             self._log.info("{path} can be written again", path=self._directory)
         waiting = self._waiting
         while waiting and waiting[0][0] <= self._durable:
-            waiting.popleft()[1].callback(None)
+            try:
+                waiting.popleft()[1](None)
+            except Exception:  # noqa: BLE001 - the log is intact
+                self._log.failure("A call after a sync of the Raft log has failed")
 
     def _sync_head(self) -> None:
         self._timer, self._is_head_due = None, not self._ended
@@ -423,11 +431,12 @@ class RaftLog:
         if problem != self.problem:
             self.problem = problem
             self._log.error("The Raft log has failed: {text}", text=problem)
-        failed = [each[-1] for each in self._waiting] + [each[-1] for each in self._erasing]
+        failed = [ended for _, ended in self._waiting]
+        failed += [erased.errback for _, _, erased in self._erasing]
         self._waiting.clear()
         self._erasing.clear()
         for each in failed:
-            each.errback(LogFailed(problem))
+            each(Failure(LogFailed(problem)))
 
     def _end(self, problem: str) -> None:
         self._ended, self._is_head_due = problem, False

@@ -159,8 +159,8 @@ class LogHead(NamedTuple):
 
     def after_write(self) -> LogHead:
         """The head when one more write is durable."""
-        identity, active_first, synced, first, active, active_size, is_sealed = self
-        return LogHead(identity, active_first, synced + 1, first, active, active_size, is_sealed)
+        # The constructor of a named tuple is Python code.
+        return tuple.__new__(LogHead, (*self[:2], self.synced + 1, *self[3:]))
 
     def encode(self) -> bytes:
         """The whole file."""

@@ -78,6 +78,10 @@ class MemoryRaftLog:
         """Nothing becomes durable."""
         return succeed(None)
 
+    def sync_then(self, ended: Callable[[None], object]) -> None:
+        """The same without a Deferred."""
+        ended(None)
+
     def close(self) -> Deferred[None]:
         """Forget all."""
         self._groups.clear()

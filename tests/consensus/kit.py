@@ -207,6 +207,9 @@ class CrashingLog:
             self._begin()
         return result
 
+    def sync_then(self, ended):
+        self.sync().addBoth(ended)
+
     def _begin(self) -> None:
         self.syncs += 1
         self._clock.callLater(self.delay(), self._end, len(self._unsynced), len(self._waiting))

@@ -83,7 +83,8 @@ def parse_entry(body: bytes | memoryview) -> tuple[int, Totals]:
         raise Diverged(f"an entry has the format {version}, which needs another version of pubsub")
     if length != len(body) - HEADER_SIZE:
         raise Diverged(f"an entry has {len(body) - HEADER_SIZE} of {length} bytes")
-    return salt, Totals(*totals)
+    # The constructor of a named tuple is Python code.
+    return salt, tuple.__new__(Totals, totals)
 
 
 def apply_entries(

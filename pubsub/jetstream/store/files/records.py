@@ -217,7 +217,8 @@ def read_record(data: bytes, at: int = 0, salt: int = 0) -> Record | None:
     text = start + subject_length
     payload = text + headers_length
     texts = data[start:text], data[text:payload], data[payload:end]
-    return Record(kind, flags, entry, seq, time, *texts)
+    # The constructor of a named tuple is Python code.
+    return tuple.__new__(Record, (kind, flags, entry, seq, time, *texts))
 
 
 def blank_record(start: bytes, size: int, salt: int = 0) -> bytes:
