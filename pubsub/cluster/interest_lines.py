@@ -98,9 +98,10 @@ def parse_interest(verb: bytes, argument: bytes, account: str, origins: bool) ->
     :raises MalformedArguments: the line has too few or too many fields.
     """
     fields = interest_fields(argument)
-    if verb == b"RS+" and not account and len(fields) == 2:
-        # a fast path for the most common form
-        return InterestLine(b"", fields[0].decode("utf-8", "surrogateescape"), fields[1], b"", 1)
+    if verb[:1] == b"R" and not account and len(fields) == 2:
+        # A fast path for the most common forms. The constructor of a named tuple is Python code.
+        account = fields[0].decode("utf-8", "surrogateescape")
+        return tuple.__new__(InterestLine, (b"", account, fields[1], b"", 1))
     adding = verb.endswith(b"+")
     origin = b""
     rest = list(fields)
@@ -153,10 +154,10 @@ def interest_line(
     """
     if origin == NO_CLUSTER and not ln:
         origin = b""
-    if account and count and not queue and not origin:
-        # a fast path for the most common form
-        return b"RS+ %b %b\r\n" % (account, subject)
     sign = b"+" if count else b"-"
+    if account and not queue and not origin:
+        # a fast path for the most common forms
+        return b"RS%b %b %b\r\n" % (sign, account, subject)
     if origin and lnoc:
         fields = [b"LS" + sign]
         if count or lnocu:

@@ -247,7 +247,9 @@ class LocalInterest:
         if before != after and (queue or not before or not after):
             for view in self._views:
                 if is_only_local:
-                    view.interest_changed(account, Interest(b"", subject, queue), before, after)
+                    # The constructor of a named tuple is Python code.
+                    interest = tuple.__new__(Interest, (b"", subject, queue))
+                    view.interest_changed(account, interest, before, after)
                 else:
                     self.notify(view, account, key, source, before, after)
             if (watcher := self.watchers.get(account)) is not None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cached_property
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from twisted.internet.defer import Deferred
@@ -9,6 +10,7 @@ from twisted.internet.defer import Deferred
 from pubsub.connection.info import NO_COUNTERS
 from pubsub.connection.interfaces import ServerContext, TabledConnection
 from pubsub.connection.write_deadline import WriteDeadlineSweep
+from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.errors import ClosedState, SlowConsumer, StaleConnection
 from pubsub.interfaces import LinkCounters
 
@@ -43,7 +45,6 @@ class ConnectionTable(Generic[ConnectionT]):
         self.slow_consumers = 0
         self.stale_connections = 0
         self._sweep = WriteDeadlineSweep(context, self.write_deadline, self.open.values)
-        self._flushing = False
         self._all_lost: list[Deferred[None]] = []
 
     def write_deadline(self) -> float:
@@ -98,13 +99,15 @@ class ConnectionTable(Generic[ConnectionT]):
         elif isinstance(fault, StaleConnection):
             self.stale_connections += 1
 
+    @cached_property
+    def _flushing(self) -> EndOfTurnCall:
+        return EndOfTurnCall(self.context.deadlines.clock, self.flush)
+
     def flush_soon(self) -> None:
-        """Flush in the next turn, because output was queued outside of a read."""
-        if not self._flushing:
-            self._flushing = True
-            self.context.deadlines.add(0, ConnectionTable.flush, self)
+        """Flush before the reactor waits again, because output was queued outside of a read."""
+        if not self._flushing.is_planned:
+            self._flushing.plan()
 
     def flush(self) -> None:
         """Send the pending output of all links of the server."""
-        self._flushing = False
         self.context.router.flush()

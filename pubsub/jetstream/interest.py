@@ -23,6 +23,8 @@ class InterestObservers:
 
     The notifications are in the order of the changes, and in steps: thousands of consumers may
     deliver to the clients of one leaf node.
+
+    :ivar is_used: whether there is an observer.
     """
 
     def __init__(self, slices: Slices) -> None:
@@ -30,17 +32,19 @@ class InterestObservers:
         self._observers: PatternTree[InterestObserver] = PatternTree()
         #: the changes whose observers are not notified yet
         self._changes: deque[tuple[Iterable[InterestObserver], int]] = deque()
-        self._busy = False
+        self._busy = self.is_used = False
         #: whether one of the changes is that of :meth:`reach_changed`
         self._asks_all = False
 
     def add(self, subject: str, observer: InterestObserver) -> None:
         """Notify an observer of changes from now on."""
         self._observers.add(subject, observer)
+        self.is_used = True
 
     def remove(self, subject: str, observer: InterestObserver) -> None:
         """Stop notifying an observer. It may still receive earlier changes."""
         self._observers.remove(subject, observer)
+        self.is_used = not self._observers.is_empty
 
     def subscriptions_changed(self, subject: str, change: int) -> None:
         """Notify the observers of all subjects that match this one.
@@ -51,8 +55,9 @@ class InterestObservers:
         if change and subject.partition(".")[0] in ("*", ">"):
             # such a subscription is neither a consumer's subscriber nor the server of an origin
             return
-        observers = dict.fromkeys(self._observers.overlapping(subject))
-        if observers:
+        is_literal = "*" not in subject and ">" not in subject
+        find = self._observers.matching if is_literal else self._observers.overlapping
+        if observers := dict.fromkeys(find(subject)):
             self._add_change(observers, change)
 
     def reach_changed(self) -> None:

@@ -43,6 +43,11 @@ class PatternTree(Generic[Owner]):
         #: by token: the nodes of the next tokens
         self._root: dict[str, Any] = {}
 
+    @property
+    def is_empty(self) -> bool:
+        """Whether it has no subject."""
+        return not self._root
+
     def add(self, pattern: str, owner: Owner) -> None:
         """Add a subject."""
         node = self._root

@@ -531,7 +531,7 @@ class JetStream:
     def _notify_observers(self, account: str, subject: bytes, change: int = 0) -> bool:
         """Return whether the account has JetStream here."""
         known = self.accounts.get(account) if self._is_open else None
-        if known is not None:
+        if known is not None and known.interest.is_used:
             known.interest.subscriptions_changed(subject.decode(errors="replace"), change)
         return known is not None
 

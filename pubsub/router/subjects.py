@@ -58,7 +58,8 @@ def escape_line_breaks(subject: bytes) -> bytes:
 
 def has_wildcard(pattern: bytes) -> bool:
     """Whether a whole token is ``*`` or ``>``."""
-    if b"*" not in pattern and b">" not in pattern:
+    # A search for a byte as a number takes a fraction of the time.
+    if _ANY[0] not in pattern and _REST[0] not in pattern:
         return False
     row = pattern.split(b".")
     return _ANY in row or _REST in row
@@ -90,7 +91,7 @@ def is_valid_pattern(pattern: bytes) -> bool:
     """Whether a client may subscribe to it: no empty token, ``>`` only at the end."""
     if has_empty_token(pattern):
         return False
-    return b">" not in pattern or _REST not in pattern.split(b".")[:-1]
+    return _REST[0] not in pattern or _REST not in pattern.split(b".")[:-1]
 
 
 def is_valid(subject: bytes) -> bool:

@@ -53,7 +53,8 @@ class RoutePropagation:
         members = self._members
         if not members.remotes and not members.dedicated:
             return
-        if not self._may_import(interest.subject):
+        is_limited = members.context.options.cluster.permissions is not None
+        if is_limited and not self._may_import(interest.subject):
             return
         line, last = b"", None
         for route in members.carriers(account):

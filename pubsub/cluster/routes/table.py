@@ -125,20 +125,20 @@ class RouteTable(ConnectionTable["RouteProtocol"]):
         firsts = (remote.any() for remote in self.remotes.values())
         return [route for route in firsts if route is not None]
 
-    def carriers(self, account: str) -> Iterator[RouteProtocol]:
+    def carriers(self, account: str) -> list[RouteProtocol]:
         """Return the route to each other server that carries an account."""
         dedicated = self.dedicated.get(account)
-        if dedicated is not None:
-            yield from dedicated.values()
+        found = [] if dedicated is None else [*dedicated.values()]
         index = pool_index(account, self.pool_size)
         for remote in self.remotes.values():
             first = remote.pool[0]
             if first is not None and first.no_pool:
-                yield first
+                found.append(first)
             elif dedicated is None and index < len(remote.pool):
                 route = remote.pool[index]
                 if route is not None:
-                    yield route
+                    found.append(route)
+        return found
 
     def carries(self, route: RouteProtocol, account: str) -> bool:
         """Whether this route carries the messages of an account."""

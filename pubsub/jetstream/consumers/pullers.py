@@ -13,7 +13,7 @@ too: a client that got it earlier would ask again while the stream has no leader
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from pubsub.jetstream.status import status
 from pubsub.jetstream.store.server_records import OwnRecord
@@ -37,19 +37,13 @@ _REPEATS = 10.0
 _MOST, _LONGEST = 1024, 127
 
 
-class _Latest(NamedTuple):
-    """The last request with a reply subject, and until when to expect another one."""
-
-    pull: WaitingPull
-    until: float
-
-
 class Pullers:
     """The clients that pull from the consumers of one replicated stream."""
 
     def __init__(self, stream: StreamContext) -> None:
         self._stream = stream
-        self._latest: dict[bytes, _Latest] = {}
+        #: by reply subject: the last request, and until when to expect another one
+        self._latest: dict[bytes, tuple[WaitingPull, float]] = {}
         self._stored: set[bytes] = set()
         self._record: IConsumerStore | None = None
         self._timer: IDelayedCall | None = None
@@ -59,9 +53,9 @@ class Pullers:
         """A request has begun to wait."""
         reply, clock = pull.reply, self._stream.clock
         if reply in self._latest:
-            self._latest[reply] = _Latest(pull, clock.seconds() + _REPEATS)
+            self._latest[reply] = pull, clock.seconds() + _REPEATS
         elif len(self._latest) < _MOST and len(reply) <= _LONGEST:
-            self._latest[reply] = _Latest(pull, 0.0)
+            self._latest[reply] = pull, 0.0
         if self._timer is None and reply not in self._stored:
             self._timer = clock.callLater(_DELAY, self._write)
 
@@ -74,9 +68,9 @@ class Pullers:
     def _forget_ended(self) -> None:
         now = self._stream.clock.seconds()
         self._latest = {
-            reply: latest
-            for reply, latest in self._latest.items()
-            if latest.pull.owner is not None or latest.until > now
+            reply: (pull, until)
+            for reply, (pull, until) in self._latest.items()
+            if pull.owner is not None or until > now
         }
 
     def _store(self) -> None:
@@ -95,7 +89,7 @@ class Pullers:
         if was_final or not (self._latest or OwnRecord.PULLS.get(stream.store)):
             return []
         self._store()
-        pulls = [latest.pull for latest in self._latest.values() if latest.pull.owner]
+        pulls = [pull for pull, _ in self._latest.values() if pull.owner]
         replies = [pull.reply for pull in pulls]
         stream.commits.outcome().addErrback(lambda _: complete(self._end(replies)))
         return pulls
