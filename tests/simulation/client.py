@@ -47,11 +47,15 @@ class Connection(Protocol):
         """Whether the server is there, and has not closed the connection."""
         return self.process.is_alive and not self._is_lost
 
-    def subscribe(self, subject: str, got: Callable[[Received], object], queue: str = "") -> None:
-        """Call ``got`` with each message."""
+    def subscribe(self, subject: str, got: Callable[[Received], object], queue: str = "") -> bytes:
+        """Call ``got`` with each message; return the sid."""
         sid = b"%d" % next(self._numbers)
         self._subscriptions[sid] = got
         self._write(b"SUB %b %b %b\r\n" % (subject.encode(), queue.encode(), sid))
+        return sid
+
+    def unsubscribe(self, sid):
+        self._write(b"UNSUB %b\r\n" % sid)
 
     def publish(
         self, subject: str, payload: bytes = b"", headers: Sequence[str] = (), reply: str = ""

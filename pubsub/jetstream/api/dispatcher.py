@@ -353,7 +353,8 @@ class Dispatcher:
         except ApiError as error:
             # a Failure would take longer than most requests
             return self._refuse(error, request)
-        if isinstance(fields, Deferred):
+        # Deferred has an abstract base class, so that check is a call of Python code.
+        if type(fields) is not dict and isinstance(fields, Deferred):
             begin = self.account.slices.begin
             return fields.addCallback(
                 lambda late: begin(self._encode_long(request, result_of(late)))

@@ -107,7 +107,8 @@ cdef class IndexedSubject:
     def state(self):
         """The first and last message of the subject, and their number."""
         cdef Subject* known = self.known()
-        return SubjectState(known.first, known.last, known.messages)
+        # The constructor of a named tuple is Python code.
+        return tuple.__new__(SubjectState, (known.first, known.last, known.messages))
 
 
 cdef IndexedSubject shown(SubjectTable table, Subject* known):

@@ -6,6 +6,7 @@ their number is the same in each run. ``pytest -s`` shows it.
 
 from __future__ import annotations
 
+import json
 import os
 import sys
 from collections import Counter
@@ -38,6 +39,7 @@ class Application:
         self._client = cluster.client(cluster.leader_of("S"))
         self._client.consumer()
         self._answers = self._client.listen("inbox")
+        self._ordered = self._client.listen("ordered")
         self._published = 0
         cluster.advance(1)
 
@@ -61,6 +63,22 @@ class Application:
 
     def pull_and_confirmed_ack(self) -> None:
         assert not self._ask(self._pull(), b"+ACK").headers
+
+    def fetch_with_new_inbox(self):
+        """Most clients subscribe for each fetch, and all servers learn of that."""
+        connection, got = self._client.connection, []
+        sid = connection.subscribe("_INBOX.fetch", got.append)
+        connection.publish("$JS.API.CONSUMER.MSG.NEXT.S.c", b"1", (), "_INBOX.fetch")
+        connection.publish(self._cluster.until(lambda: got)[0].reply, b"+ACK")
+        connection.unsubscribe(sid)
+
+    def read_with_ordered_consumer(self):
+        config = {"name": "o", "deliver_subject": "ordered", "deliver_policy": "last"}
+        config |= {"flow_control": True, "idle_heartbeat": 5 * 10**9, "mem_storage": True}
+        body = json.dumps({"stream_name": "S", "config": config | {"ack_policy": "none"}})
+        assert "error" not in self._ask("$JS.API.CONSUMER.CREATE.S.o", body.encode()).json
+        assert self._cluster.until(lambda: self._ordered).pop().payload == b"data"
+        assert self._ask("$JS.API.CONSUMER.DELETE.S.o").json["success"]
 
     def get(self) -> None:
         assert self._ask("$JS.API.DIRECT.GET.S.S.a").payload == b"data"
@@ -90,12 +108,14 @@ def count_calls(cluster: Cluster, operation: Callable[[], None]) -> Counter[str]
     return calls
 
 
-#: The most calls with one replica and with three: a tenth above the counts. A gain lowers them.
+#: The most calls with one replica and with three: 5 % above the counts. A gain lowers them.
 _MOST = {
-    "publish_with_id": {1: 150, 3: 512},
-    "pull_and_ack": {1: 125, 3: 132},
-    "pull_and_confirmed_ack": {1: 230, 3: 624},
-    "get": {1: 38, 3: 220},
+    "publish_with_id": {1: 143, 3: 455},
+    "pull_and_ack": {1: 125, 3: 131},
+    "pull_and_confirmed_ack": {1: 240, 3: 605},
+    "fetch_with_new_inbox": {1: 141, 3: 200},
+    "read_with_ordered_consumer": {1: 885, 3: 2120},
+    "get": {1: 39, 3: 208},
 }
 
 
@@ -105,7 +125,7 @@ def test_everyday_operations_take_few_python_calls(replicas: int) -> None:
         # Random delays would decide how many frames share a turn.
         cluster.patch.setattr(cluster.scheduler, "delay", float)
         application = Application(cluster, replicas)
-        for _ in range(_ROUNDS * _ATTEMPTS):
+        for _ in range(2 * _ROUNDS * _ATTEMPTS):
             application.publish_with_id()
         for name, most in _MOST.items():
             operation = getattr(application, name)
