@@ -83,7 +83,7 @@ class Quorums:
         self._leaders: dict[tuple[int, int], int] = {}
         self._votes: dict[tuple[int, int], int] = {}
         hooks.after(RaftLog, "__init__", self._opened)
-        hooks.around(RaftLog, "sync", self._sync)
+        hooks.around(RaftLog, "sync_then", self._sync)
         hooks.before(GroupLog, "begin", self._begun)
         hooks.after(RaftGroup, "__init__", lambda group, *_: self._ids.add(group.replica))
         hooks.before(RaftPeer, "send_urgent", self._sent)
@@ -101,9 +101,15 @@ class Quorums:
             require(is_kept, 4, f"the Raft log has {found[:5]} after it had synced {before[:5]}")
         self._note(dict(log.recovered))
 
-    def _sync(self, sync: Any, log: RaftLog) -> Any:
+    def _sync(self, sync: Any, log: RaftLog, ended: Any) -> None:
         groups = {group: state.logged() for group, state in log._groups.items()}
-        return sync(log).addCallback(lambda _: self._note(groups))
+
+        def note(failure):
+            if failure is None:
+                self._note(groups)
+            ended(failure)
+
+        sync(log, note)
 
     def _note(self, groups: dict[int, LoggedGroup]) -> None:
         for group, logged in groups.items():
