@@ -10,6 +10,7 @@ import tempfile
 import time
 from collections import Counter
 from collections.abc import Sequence
+from math import inf
 from pathlib import Path
 
 from bench import go_programs
@@ -54,12 +55,12 @@ def main(argv: Sequence[str] | None = None) -> int:
     add, unpaced = parser.add_argument, [name for name, each in SETUPS.items() if not each.rate]
     add("--setup", metavar="NAME", choices=unpaced, default="three-tls", help="%(choices)s")
     add("--rows", metavar="NAME", nargs="+", choices=OPERATIONS + RECIPES, help="%(choices)s")
-    add("--clients", type=int, default=0, help="instead of those of the setup")
+    add("--clients", type=int, default=0, help="(default: those of the setup)")
     add("--seconds", type=float, default=2.0, help="of a run (default: %(default)s)")
     add("--top", type=int, default=0, metavar="N", help="also list the N most called functions")
     add("--source", type=Path, default=Path(__file__).parents[2], help="another built checkout")
     options = parser.parse_args(argv)
-    if options.seconds <= 0 or options.clients < 0 or options.top < 0:
+    if not 0 < options.seconds < inf or options.clients < 0 or options.top < 0:
         parser.error("--seconds must be above 0, and --clients and --top must not be negative")
     if not (options.source / "pubsub" / "__main__.py").is_file():
         parser.error(f"{options.source} does not contain the package pubsub")

@@ -436,7 +436,10 @@ class RaftLog:
         self._waiting.clear()
         self._erasing.clear()
         for each in failed:
-            each(Failure(LogFailed(problem)))
+            try:
+                each(Failure(LogFailed(problem)))
+            except Exception:  # noqa: BLE001 - the others wait, too
+                self._log.failure("A call after a failure of the Raft log has failed")
 
     def _end(self, problem: str) -> None:
         self._ended, self._is_head_due = problem, False

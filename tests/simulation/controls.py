@@ -48,7 +48,7 @@ def only(simulation: Simulation, *kinds: str) -> Hooks:
 
 def acknowledge_before_the_sync(simulation: Simulation) -> None:
     def confirm(host: RaftHost) -> None:
-        host.clock.callLater(0, host._sync_ended, None, host._sync_number, host._written)
+        host.clock.callLater(0, host._sync_ended, host._sync_number, host._written, None)
 
     only(simulation, "power_cut_of_all").before(RaftHost, "_sync", confirm)
 
