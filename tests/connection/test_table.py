@@ -51,8 +51,8 @@ def test_slow_and_stale_connections_of_each_kind_are_counted(kind: str) -> None:
 def test_output_outside_of_a_read_is_flushed_once_in_the_next_turn(kind: str) -> None:
     peer = KINDS[kind]()
     context = peer.protocol.context
-    planned = len(context.deadlines)
+    planned = len(context.deadlines.clock.getDelayedCalls())
     peer.protocol.send(b"PING\r\n")
     peer.protocol.send(b"PING\r\n")
-    assert len(context.deadlines) == planned + 1
+    assert len(context.deadlines.clock.getDelayedCalls()) == planned + 1
     assert peer.send(b"").count(b"PING\r\n") == 2
