@@ -64,6 +64,8 @@ def _seeds(workload: str = "") -> list[int]:
         ("take-changes-without-a-fence", "", "invariant 30"),
     ],
 )
+# With an outdated hint, the rarest controls need some fifty histories.
+@pytest.mark.time_limit(600)
 def test_random_faults_expose_a_control(control: str, workload: str, finding: str) -> None:
     assert is_exposed(CONTROLS[control], finding, Simulation, _seeds(workload))
 
