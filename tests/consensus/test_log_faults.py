@@ -8,6 +8,7 @@ import errno
 from collections import Counter
 from collections.abc import Callable, Iterator
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 from twisted.internet.task import Clock
@@ -296,6 +297,27 @@ def test_crash_while_a_damaged_log_is_put_aside_does_not_bring_its_identity_back
         if has_ended:
             break
     assert has_ended
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_exception_after_a_sync_is_logged_and_spares_the_other_callers(fails, monkeypatch):
+    disk, jobs, results, logged = TestDisk(), [], [], []
+    log = open_log(disk)
+    run = log._threads.run
+    monkeypatch.setattr(log._threads, "run", lambda *job: jobs.append(job))
+    monkeypatch.setattr(log, "_log", Mock(failure=logged.append))
+
+    def fail(name, path):
+        if fails and name == "sync":
+            raise OSError(errno.EIO, "Input/output error")
+
+    disk.on_call = fail
+    log.add(1, 7, 0, 0)
+    log.sync_then(lambda _: 1 / 0)
+    log.sync_then(results.append)
+    run(*jobs.pop())
+    assert [each is None for each in results] == [not fails]
+    assert (len(logged), bool(log.problem)) == (1, fails)
 
 
 def test_failed_sync_ends_all_syncs_and_the_next_start_makes_its_write_durable() -> None:

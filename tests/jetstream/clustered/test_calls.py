@@ -108,14 +108,14 @@ def count_calls(cluster: Cluster, operation: Callable[[], None]) -> Counter[str]
     return calls
 
 
-#: The most calls with one replica and with three: 5 % above the counts. A gain lowers them.
+#: The most calls with one replica and with three: up to 5 % above the counts. Gains lower them.
 _MOST = {
     "publish_with_id": {1: 143, 3: 455},
     "pull_and_ack": {1: 125, 3: 131},
-    "pull_and_confirmed_ack": {1: 240, 3: 605},
+    "pull_and_confirmed_ack": {1: 230, 3: 605},
     "fetch_with_new_inbox": {1: 141, 3: 200},
     "read_with_ordered_consumer": {1: 885, 3: 2120},
-    "get": {1: 39, 3: 208},
+    "get": {1: 38, 3: 208},
 }
 
 
