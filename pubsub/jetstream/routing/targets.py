@@ -113,7 +113,8 @@ class RequestTargets:
         if (mandate := routed.mandate) is not None:
             if not mandate.holds():
                 return self._without_mandate(routed, account)
-            if mandate.needs_read and self._meta.leader and not routed.is_refreshed:
+            # A server that has just started knows no meta leader, although there may be one.
+            if mandate.needs_read and self._meta.leaderless < PATIENCE and not routed.is_refreshed:
                 return REFRESH
         meta, row, name = self._meta, routed.row, routed.key[1]
         if routed.founder not in (0, meta.server):

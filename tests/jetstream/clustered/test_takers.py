@@ -335,7 +335,9 @@ def test_taker_at_the_rise_of_the_level(monkeypatch, is_fenced):
 
 
 @fenced
-def test_server_that_has_missed_the_rise_of_the_level(monkeypatch, is_fenced):
+@pytest.mark.parametrize("knows_leader", [True, False])
+def test_server_that_has_missed_the_rise_of_the_level(monkeypatch, knows_leader, is_fenced):
+    """The level rises when the last server returns, which may not know the meta leader yet."""
     monkeypatch.setattr("pubsub.jetstream.catalog.founding.LEVEL", LEVEL_5)
     with WAYS["hub"]() as remote:
         cluster = remote.cluster
@@ -352,6 +354,12 @@ def test_server_that_has_missed_the_rise_of_the_level(monkeypatch, is_fenced):
         cluster.block([leader, third], [late])
         cluster.advance(0.1)
         assert (late.meta.level, leader.meta.level) == (LEVEL_5, LEVEL_6)
-        assert remote.ask("STREAM.PURGE.S") == 0
+        with pytest.MonkeyPatch.context() as patch:
+            if not knows_leader:
+                known, late.meta._opened = MetaGroup.leader.fget, late.meta._clock.seconds()
+                hidden = property(lambda meta: 0 if meta is late.meta else known(meta))
+                patch.setattr(MetaGroup, "leader", hidden)
+            assert remote.ask("STREAM.PURGE.S") == 0
+            cluster.advance(0.1)
         catch_up(remote)
         assert remote.runs()["STREAM.PURGE.S"] == 2 - is_fenced
