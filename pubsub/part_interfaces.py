@@ -30,7 +30,9 @@ __all__ = [
 class Reload:
     """A reload that is being applied."""
 
+    #: the options until now
     old: Options
+    #: the options from now on
     new: Options
     #: functions to call in order after all parts have applied the reload
     afterwards: list[Callable[[], object]] = field(default_factory=list)
@@ -103,9 +105,11 @@ class PortSettings(NamedTuple):
 
     #: for the log, such as ``https``
     scheme: str
+    #: the address to listen on
     host: str
     #: -1 for any free one
     port: int
+    #: ``None`` for plain TCP
     tls: TlsOptions | None = None
 
 

@@ -79,20 +79,26 @@ class StoreFailed(Exception):
 class StoredMessage(NamedTuple):
     """A message of a stream."""
 
+    #: its sequence in the stream
     seq: int
     #: the time of storing, in nanoseconds since 1970
     time: int
+    #: as it is stored, after the stream's transform
     subject: bytes
     #: a whole header block, ``b""`` without one
     headers: bytes
+    #: the body, without the headers
     payload: bytes
 
 
 class SubjectState(NamedTuple):
     """The messages of one subject."""
 
+    #: the sequence of the oldest one
     first: int
+    #: the sequence of the newest one
     last: int
+    #: their number
     messages: int
 
 
@@ -409,8 +415,9 @@ class StoreProblem(NamedTuple):
 
     #: for the operator: what is wrong, in which file or database, and what to do
     text: str
-    #: the account and the name of the stream; both ``""`` if it is about no single stream
+    #: the account of the stream, ``""`` if it is about no single stream
     account: str = ""
+    #: the name of that stream, or ``""``
     stream: str = ""
     #: The stream exists, but :meth:`IStore.recover` did not return it. Its name stays taken, and
     #: requests about it are answered with ``text``.
@@ -611,7 +618,9 @@ class IHurriedStore(Interface):
 class CatalogRecord(NamedTuple):
     """A stream in the catalog of a database with several shards."""
 
+    #: the name of its account
     account: str
+    #: its name
     stream: str
     #: the number of its shard
     shard: int
@@ -628,6 +637,7 @@ class CatalogPage(NamedTuple):
     version: int
     #: whether the records are those of all streams, because older changes are not known any more
     complete: bool
+    #: the streams that have changed
     records: Sequence[CatalogRecord]
 
 

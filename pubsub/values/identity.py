@@ -71,7 +71,9 @@ class ConnectionAttempt:
     connect: Mapping[str, Any]
     #: ``"ip:port"`` or the path of a Unix socket, after the PROXY protocol
     peer: str
+    #: a client, or the kind of server that connects
     kind: PeerKind = PeerKind.CLIENT
+    #: the protocol, as ``allowed_connection_types`` names it
     connection_type: ConnectionType = ConnectionType.STANDARD
     #: the nonce that INFO contained, or ``b""``
     nonce: bytes = b""
@@ -79,13 +81,15 @@ class ConnectionAttempt:
     tls_certificate: bytes = b""
     #: the verified chain, from the client's certificate to the trusted authority, in DER format
     tls_chain: tuple[bytes, ...] = ()
-    #: ``"1.3"`` and Go's name of the cipher suite, ``""`` without TLS
+    #: such as ``"1.3"``; ``""`` without TLS
     tls_version: str = ""
+    #: Go's name of the cipher suite, ``""`` without TLS
     tls_cipher: str = ""
     #: only ``"ip"``, ``""`` if there is none
     host: str = ""
+    #: the id of the connection, as in /connz and the log
     cid: int = 0
-    #: epoch seconds
+    #: when the client connected, in epoch seconds
     start: float = 0.0
     #: whether a trusted proxy signed the nonce
     trusted_proxy: bool = False
@@ -115,10 +119,15 @@ class Permissions:
     stands for one entry, and any other iterable becomes a tuple.
     """
 
+    #: the subjects to which the user may publish
     publish_allow: tuple[str, ...] | None = None
+    #: the exceptions to ``publish_allow``
     publish_deny: tuple[str, ...] = ()
+    #: the subjects to which the user may subscribe
     subscribe_allow: tuple[str, ...] | None = None
+    #: the exceptions to ``subscribe_allow``
     subscribe_deny: tuple[str, ...] = ()
+    #: lets the user also publish to the reply subjects of messages that it has received
     responses: ResponsePermission | None = None
     #: the lists have placeholders, such as ``{{name()}}``, which are replaced for each user
     is_template: bool = False
@@ -168,7 +177,9 @@ class Identity:
 
     #: the name or the public key of the user; /connz shows it as ``authorized_user``
     user: str = ""
+    #: the name of the account that the client joins
     account: str = GLOBAL_ACCOUNT
+    #: ``None`` for the default ones of the account, or else for no restriction
     permissions: Permissions | None = None
     #: when the client is disconnected, in epoch seconds; 0 for never
     expires: float = 0.0
@@ -176,11 +187,15 @@ class Identity:
     limits: Mapping[str, int] = field(default_factory=dict)
     #: the public key that the client has proved to own, or ``""``
     nkey: str = ""
+    #: the user's JWT in operator mode, or ``""``
     jwt: str = field(default="", repr=False)
     #: the JWT is a bearer token, which needs no signature
     bearer: bool = False
+    #: the public key that has signed the JWT
     issuer_key: str = ""
+    #: the name in the JWT
     name_tag: str = ""
+    #: the tags in the JWT
     tags: tuple[str, ...] = ()
     #: public key of the trusted proxy, or ``""``
     proxy_key: str = ""

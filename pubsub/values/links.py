@@ -78,9 +78,13 @@ LONGEST_CACHED = 4096
 class PeerKind(enum.IntEnum):
     """The kind of peer at the other end of a link."""
 
+    #: an application, over any protocol
     CLIENT = 0
+    #: another server of this cluster
     ROUTE = 1
+    #: a server of another cluster
     GATEWAY = 2
+    #: a leaf node, or a hub of this server
     LEAF = 3
     #: a Python callable inside this process: each message is passed to
     #: :meth:`ILinkHandler.message_received`
@@ -109,6 +113,7 @@ _CAPABILITIES = {
 class RouterSettings:
     """The options of a router. Assign new ones to ``IRouter.settings`` for a reload."""
 
+    #: maximum length of a protocol line, in bytes
     max_control_line: int = 4096
     #: pending output, in bytes, at which a client is a slow consumer
     max_pending: int = 64 * 1024 * 1024
@@ -140,10 +145,15 @@ class LinkOptions:
     (nats-server: verbose and pedantic are true when absent).
     """
 
+    #: confirm each command with ``+OK``
     verbose: bool = True
+    #: check the subject of each published message
     pedantic: bool = True
+    #: deliver the client's own messages to its subscriptions
     echo: bool = True
+    #: whether the client supports headers
     headers: bool = False
+    #: answer a request without subscribers with the status 503
     no_responders: bool = False
     #: maximum payload of the client, including headers; -1 for no limit
     max_payload: int = 1024 * 1024
@@ -218,11 +228,17 @@ class GatewayNames(NamedTuple):
 class SubscriptionInfo(NamedTuple):
     """One subscription, as /connz and /subsz list it."""
 
+    #: the name of its account
     account: str
+    #: the id of its connection
     cid: int
+    #: the id that the subscriber has chosen
     sid: bytes
+    #: can have wildcards
     subject: bytes
+    #: the queue group, ``b""`` for none
     queue: bytes
+    #: the number of messages so far
     delivered: int
     #: the subscription ends after this number of deliveries, 0 for never
     max: int
@@ -233,21 +249,30 @@ class SubscriptionInfo(NamedTuple):
 class TrafficCounters(NamedTuple):
     """Numbers of messages and of payload bytes (with headers, without CRLF)."""
 
+    #: the messages that the server has received
     in_msgs: int
+    #: their bytes
     in_bytes: int
+    #: the messages that the server has sent
     out_msgs: int
+    #: their bytes
     out_bytes: int
 
 
 class LinkCounters(NamedTuple):
     """The traffic and the state of a link."""
 
+    #: the messages that the server has received
     in_msgs: int
+    #: their bytes
     in_bytes: int
+    #: the messages that the server has sent
     out_msgs: int
+    #: their bytes
     out_bytes: int
     #: output that the kernel or the transport has not accepted yet, in bytes
     pending_bytes: int
+    #: the number of its present subscriptions
     subscriptions: int
     #: how often publishers were paused because of this link
     stalls: int
@@ -256,8 +281,11 @@ class LinkCounters(NamedTuple):
 class InternalMessage(NamedTuple):
     """A message for a client inside the server."""
 
+    #: as it is delivered, after mappings and imports
     subject: bytes
+    #: the reply subject, ``b""`` without one
     reply: bytes
     #: a whole header block, ``b""`` without one
     headers: bytes
+    #: the body, without the headers
     payload: bytes
