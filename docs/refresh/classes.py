@@ -65,6 +65,7 @@ def attributes(value: Any) -> Iterator[tuple[str, str, str]]:
         if isinstance(node.value, ast.Call) and ast.unparse(node.value.func) == "Attribute":
             declared = declared.partition(" = ")[0]
             text = inspect.cleandoc(ast.literal_eval(node.value.args[0]))
+            text = text.removeprefix(f"{declared.partition(': ')[2]}: ")
         yield name, declared, plain(text)
 
 

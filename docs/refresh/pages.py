@@ -24,7 +24,7 @@ from collections.abc import Callable
 from pathlib import Path
 from textwrap import indent
 
-from docs.refresh import classes, tables
+from docs.refresh import classes, names, tables
 from pubsub.config.reference import options_page
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -32,7 +32,7 @@ DOCS = ROOT / "docs"
 PAGES = sorted(page for page in DOCS.rglob("*.rst") if "_build" not in page.parts)
 
 GENERATED: dict[str, Callable[..., list[str]]] = {
-    name: getattr(module, name) for module in (classes, tables) for name in module.__all__
+    name: getattr(module, name) for module in (classes, names, tables) for name in module.__all__
 }
 
 COPY = re.compile(

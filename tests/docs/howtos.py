@@ -78,8 +78,8 @@ class Page:
 
 
 def reachable() -> set[Path]:
-    """Return the pages that the index lists."""
-    index = (DOCS / "index.rst").read_text(encoding="utf-8")
+    """Return the pages that the table of contents lists."""
+    index = (DOCS / "contents.rst").read_text(encoding="utf-8")
     return {DOCS / name for name in _ENTRY.findall(index)}
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import functools
 import importlib
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -17,6 +18,8 @@ import pytest
 from docutils import nodes
 from docutils.core import publish_doctree
 
+from docs.refresh import diagrams
+from docs.refresh.names import documented
 from docs.refresh.pages import COPY, DOCS, PAGES, ROOT, fill, refreshed
 from pubsub import interfaces
 from tests.docs.howtos import reachable
@@ -117,13 +120,20 @@ def test_broken_links_are_found() -> None:
         assert _is_broken(page, link), link
 
 
-def test_built_manual_contains_the_repository_files_that_it_links_to(tmp_path: Path) -> None:
+def test_built_manual_has_repository_files_release_notes_and_linked_types(tmp_path: Path) -> None:
     pytest.importorskip("sphinx")
     docs, site = tmp_path / "docs", tmp_path / "site"
     (docs / "howto").mkdir(parents=True)
     (tmp_path / "hello.py").write_text("example")
     (tmp_path / "RESULTS.rst").write_text("tables")
-    (docs / "index.rst").write_text("Manual\n======\n\nAll\n---\n\n* `A <howto/a.rst>`__\n")
+    (tmp_path / "NEWS.rst").write_text(
+        ".. release notes start\n\n`x <hello.py>`__ `y <docs/howto/a.rst>`__\n"
+    )
+    (docs / "news.rst").write_text((DOCS / "news.rst").read_text())
+    (docs / "index.rst").write_text("Manual\n======\n")
+    entries = "* `A <howto/a.rst>`__\n* `B <howto/embed.rst>`__\n* `C <news.rst>`__\n"
+    (docs / "contents.rst").write_text(f"Pages\n=====\n\nAll\n---\n\n{entries}")
+    (docs / "howto" / "embed.rst").write_text("B\n===\n\n``f(a: ILink, b: Unknown)``\n")
     (docs / "howto" / "a.rst").write_text(
         "A\n===\n\n`x <../../hello.py>`__ `y <../../RESULTS.rst#b>`__ `z <../index.rst#all>`__\n"
     )
@@ -132,10 +142,23 @@ def test_built_manual_contains_the_repository_files_that_it_links_to(tmp_path: P
     *files, page = re.findall(r'href="([^"]+)">[xyz]</a>', html)
     assert [(site / "howto" / file).read_text() for file in files] == ["example", "tables"]
     assert page == "../index.html#all"
+    file, page = re.findall(r'href="([^"]+)">[xy]</a>', (site / "news.html").read_text("utf-8"))
+    assert ((site / file).read_text(), page) == ("example", "howto/a.html")
+    html = (site / "howto" / "embed.html").read_text(encoding="utf-8")
+    assert re.findall(r'href="../reference/([^"]+)"', html) == ["api/routers.html#ilink"]
 
 
-def test_index_lists_every_page() -> None:
-    assert reachable() == {*PAGES} - {DOCS / "index.rst"}
+def test_table_of_contents_lists_every_page() -> None:
+    assert reachable() == {*PAGES} - {DOCS / "index.rst", DOCS / "contents.rst"}
+
+
+@pytest.mark.parametrize("source", diagrams.SOURCES, ids=_name)
+def test_diagram_is_current_and_shown(source: Path, tmp_path: Path) -> None:
+    assert diagrams.is_current(source), "run python -m docs.refresh"
+    assert any(f"diagrams/{source.stem}.svg" in page.read_text("utf-8") for page in PAGES)
+    shutil.copy(source.with_suffix(".svg"), tmp_path)
+    (tmp_path / source.name).write_text("graph { a -- b }")
+    assert not diagrams.is_current(tmp_path / source.name)
 
 
 @pytest.mark.parametrize("page", PAGES, ids=_name)
@@ -178,4 +201,17 @@ def test_modules_that_are_called_public_are_those_that_releases_keep() -> None:
 def test_every_public_interface_has_a_section() -> None:
     names = {name.lower() for name in interfaces.__all__ if re.match("I[A-Z][a-z]", name)}
     assert names
-    assert names - _anchors(DOCS / "reference" / "interfaces.rst") == set()
+    assert names - {*map(str.lower, documented())} == set()
+
+
+@pytest.mark.parametrize("page", sorted((DOCS / "reference" / "api").iterdir()), ids=_name)
+def test_every_member_of_the_plugin_api_is_explained(page: Path) -> None:
+    """A member with an explanation is the term of a definition list, and not a paragraph."""
+    bare = [
+        each.astext()
+        for each in _tree(page).findall(nodes.paragraph)
+        if [type(child) for child in each] == [nodes.literal]
+        and isinstance(each.parent, nodes.section)
+        and not each.astext().startswith(f"{each.parent[0].astext()}(")
+    ]
+    assert bare == []
