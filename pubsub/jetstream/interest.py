@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import deque
+from collections import OrderedDict
 from itertools import repeat
 from typing import TYPE_CHECKING
 
@@ -21,8 +21,10 @@ __all__ = ["InterestObservers"]
 class InterestObservers:
     """Objects that depend on the subscriptions to some subject of an account.
 
-    The notifications are in the order of the changes, and in steps: thousands of consumers may
-    deliver to the clients of one leaf node.
+    The notifications are in steps: thousands of consumers may deliver to the clients of one leaf
+    node. Meanwhile, the changes for an observer are added up by their signs, so at most three wait
+    for it. A loss never cancels a gain, and the latest change comes last: a reader has to learn
+    that its origin was gone, and whether it is back.
 
     :ivar is_used: whether there is an observer.
     """
@@ -30,10 +32,10 @@ class InterestObservers:
     def __init__(self, slices: Slices) -> None:
         self._slices = slices
         self._observers: PatternTree[InterestObserver] = PatternTree()
-        #: the changes whose observers are not notified yet
-        self._changes: deque[tuple[Iterable[InterestObserver], int]] = deque()
+        #: for each observer that is not notified yet, the sums of its changes by their signs
+        self._changes: OrderedDict[InterestObserver, dict[int, int]] = OrderedDict()
         self._busy = self.is_used = False
-        #: whether one of the changes is that of :meth:`reach_changed`
+        #: whether :meth:`reach_changed` has yet to add its changes
         self._asks_all = False
 
     def add(self, subject: str, observer: InterestObserver) -> None:
@@ -57,22 +59,26 @@ class InterestObservers:
             return
         is_literal = "*" not in subject and ">" not in subject
         find = self._observers.matching if is_literal else self._observers.overlapping
-        if observers := dict.fromkeys(find(subject)):
-            self._add_change(observers, change)
+        self._add_change(dict.fromkeys(find(subject)), change)
 
     def reach_changed(self) -> None:
         """Notify all observers with the change 0: imports or gateways have changed. A cluster in
         optimistic mode causes this for each subject that it refuses, so calls are combined."""
-        if not self._asks_all and any(True for _ in self._observers.overlapping(">")):
+        if self.is_used:
             self._asks_all = True
-            self._add_change(self._all(), 0)
-
-    def _all(self) -> Iterable[InterestObserver]:
-        self._asks_all = False
-        yield from dict.fromkeys(self._observers.overlapping(">"))
+            self._start()
 
     def _add_change(self, observers: Iterable[InterestObserver], change: int) -> None:
-        self._changes.append((observers, change))
+        waiting, sign = self._changes, (change > 0) - (change < 0)
+        for observer in observers:
+            if (changes := waiting.get(observer)) is None:
+                waiting[observer] = {sign: change}
+            else:
+                changes[sign] = changes.pop(sign, 0) + change
+        if waiting:
+            self._start()
+
+    def _start(self) -> None:
         if not self._busy:
             self._busy = True
             self._slices.run(self._notify())
@@ -85,6 +91,11 @@ class InterestObservers:
             self._busy = False
 
     def _due(self) -> Iterable[tuple[InterestObserver, int]]:
-        while self._changes:
-            observers, change = self._changes.popleft()
-            yield from zip(observers, repeat(change))
+        while self._changes or self._asks_all:
+            if self._asks_all:
+                self._asks_all = False
+                self._add_change(self._observers.overlapping(">"), 0)
+            # One round at a time, or each step of a flood would search all observers again.
+            for _ in range(len(self._changes)):
+                observer, changes = self._changes.popitem(last=False)
+                yield from zip(repeat(observer), changes.values())

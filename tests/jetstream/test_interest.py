@@ -36,7 +36,7 @@ def interest(clock: Clock) -> InterestObservers:
     return InterestObservers(Slices(clock))
 
 
-def test_changes_arrive_in_their_order(clock: Clock, interest: InterestObservers) -> None:
+def test_gains_and_losses_are_added_up_and_the_latest_comes_last(clock, interest):
     one, other, ended = _Observer(), _Observer(), _Observer()
     interest.add("a.b", one)
     interest.add("a.c", other)
@@ -46,9 +46,26 @@ def test_changes_arrive_in_their_order(clock: Clock, interest: InterestObservers
         interest.subscriptions_changed(subject, change)
     assert one.changes == []
     clock.advance(0)
-    assert one.changes == [1, -1, 2, -2]
-    assert other.changes == [1, 2]
+    assert one.changes == [3, -3]
+    assert other.changes == [3]
     assert ended.changes == []
+    for change in 1, -1, 1:
+        interest.subscriptions_changed("a.b", change)
+    clock.advance(0)
+    assert one.changes[2:] == [-1, 2]
+
+
+def test_a_flood_of_changes_leaves_at_most_three_for_each_observer(clock, interest):
+    observers = [_Observer() for _ in range(100)]
+    for number, observer in enumerate(observers):
+        interest.add(f"_INBOX.{number}", observer)
+    for _ in range(200):
+        for change in 0, -1, 1:
+            interest.subscriptions_changed("_INBOX.>", change)
+        interest.reach_changed()
+    for _ in observers:
+        clock.advance(0)
+    assert [each.changes for each in observers] == [[-200, 200, 0]] * 100
 
 
 def test_an_error_does_not_prevent_later_notifications(
@@ -67,11 +84,11 @@ def test_an_error_does_not_prevent_later_notifications(
 
 def test_changes_share_a_step() -> None:
     """A busy stream deletes 64 consumers in one step, and they stay in memory until notified."""
-    slices, observer = Mock(), Mock()
+    slices, notified = Mock(), Mock()
     observers = InterestObservers(slices)
-    observers.add("a", observer)
-    for _ in range(130):
-        observers.subscriptions_changed("a", 1)
+    for number in range(130):
+        observers.add(f"a.{number}", Mock(interest_changed=notified))
+        observers.subscriptions_changed(f"a.{number}", 1)
     (steps,) = slices.run.call_args.args
-    assert [observer.interest_changed.call_count for _ in steps] == [64, 128]
-    assert observer.interest_changed.call_count == 130
+    assert [notified.call_count for _ in steps] == [64, 128]
+    assert notified.call_count == 130
