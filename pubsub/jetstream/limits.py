@@ -44,3 +44,6 @@ class ServerLimits:
     max_consumers_per_user: int = 100
     #: the changes, and the reading requests, of one account that may wait for admission
     queue_limits: tuple[int, int] = (QUEUE_LIMIT, QUEUE_LIMIT)
+    #: of a restricted user: the open batches of each kind, and the waiting pulls on one consumer
+    max_batch_inflight_per_user: int = 0
+    max_waiting_per_user: int = 0

@@ -23,6 +23,7 @@ from pubsub.jetstream.consumers.waiting import LAST_RANK, WaitingPull, WaitingPu
 from pubsub.jetstream.fields import InvalidField, JsonFields
 from pubsub.jetstream.status import LAST_CONSUMER, LAST_STREAM, pending_fields, status
 from pubsub.router.requester_info import read_requester
+from pubsub.router.restrictions import namespace_of
 from pubsub.steps import complete
 from pubsub.wire.long_json import LONG
 
@@ -100,6 +101,12 @@ class PullBody(JsonFields):
         return request, True
 
 
+def _too_many(body: PullBody) -> Refused:
+    # a client with heartbeats notices that they are missing; an error would only make it send the
+    # next request at once
+    return Refused(0 if body.idle_heartbeat > 0 else 409, "Exceeded MaxWaiting")
+
+
 class PullRequests:
     """The requests that wait for messages of one consumer. They are served in turn.
 
@@ -123,6 +130,7 @@ class PullRequests:
         self._slices = stream.account.slices
         self._account = stream.account
         self._overload = stream.overload
+        self._stream_name = stream.config.name
         self._subscribers = stream.account.subscribers
         self._last = last
         self._pinned = pinned
@@ -155,9 +163,15 @@ class PullRequests:
         :param pending: how many messages could be delivered now.
         :return: whether it waits, and gets the same if an equal one is added before it is served.
         """
+        most, user = self._account.server_limits.max_waiting_per_user, b""
+        if most > 0:
+            requester = read_requester(reply, headers) if headers else None
+            user = namespace_of(requester[1] if requester else reply)
         try:
             body, is_json = PullBody.read(text)
             self._check(body, is_json)
+            if user:
+                self._check_user(body, user, most)
             self._check_room(body, pending, reply, headers)
         except Refused as refused:
             self._send_status(reply, refused.headers)
@@ -172,6 +186,8 @@ class PullRequests:
         if self.added is not None:
             self.added(waiting)
         has_room = not self._waiting.count >= self.config.max_waiting > 0
+        if user and self._waiting.count_of(user) >= most:
+            return False
         return has_room and waiting.left == 1 and not (body.no_wait or body.group)
 
     def _note_subscriber(self, waiting: WaitingPull) -> None:
@@ -227,13 +243,30 @@ class PullRequests:
             if not self._pinned.accepts(body.id):
                 raise Refused(423, "Nats-Pin-Id mismatch")
 
+    def _sweep_size(self) -> int:
+        """The number of requests to check before a new one is refused."""
+        if (now := self._seconds()) < self._next_sweep:
+            return _FEW_CHECKED
+        self._next_sweep = now + _SWEEP_INTERVAL
+        return _MOST_CHECKED
+
+    def _check_user(self, body: PullBody, user: bytes, most: int) -> None:
+        if self._waiting.count_of(user) < most:
+            return
+        self._remove_abandoned(self._waiting.least_checked_of(user, self._sweep_size()))
+        if self._waiting.count_of(user) >= most:
+            self._account.rejections.report(
+                "max_waiting_per_user",
+                f"a pull request of the user with the inboxes {user.decode()}> was rejected: "
+                f"max_waiting_per_user ({most}) is reached",
+                self._account.name,
+                self._stream_name,
+            )
+            raise _too_many(body)
+
     def _check_room(self, body: PullBody, pending: int, reply: bytes, headers: bytes) -> None:
         if self._waiting.count >= self.config.max_waiting > 0:
-            if (now := self._seconds()) < self._next_sweep:
-                self.sweep(_FEW_CHECKED)
-            else:
-                self._next_sweep = now + _SWEEP_INTERVAL
-                self.sweep()
+            self.sweep(self._sweep_size())
         if body.no_wait:
             if not pending and body.expires <= 0:
                 self.last_active = self._seconds()
@@ -244,10 +277,7 @@ class PullRequests:
         if self._waiting.count >= self.config.max_waiting > 0:
             text = "a consumer refuses pull requests above its max_waiting"
             self._overload.add("pulls", text, sender=read_requester(reply, headers) or reply)
-            # a client with heartbeats notices that they are missing; an error would only make it
-            # send the next request at once
-            silent = body.idle_heartbeat > 0
-            raise Refused(0 if silent else 409, "Exceeded MaxWaiting")
+            raise _too_many(body)
 
     # delivering
 
@@ -404,7 +434,10 @@ class PullRequests:
     def sweep(self, most: int = _MOST_CHECKED) -> None:
         """Remove requests whose reply subjects have no subscription any more. If there are many,
         each call checks other ones."""
-        for waiting in self._waiting.least_checked(most):
+        self._remove_abandoned(self._waiting.least_checked(most))
+
+    def _remove_abandoned(self, requests: list[WaitingPull]) -> None:
+        for waiting in requests:
             if not self._outlet.has_interest(waiting.reply) or self._has_left(waiting):
                 self._waiting.remove(waiting)
 

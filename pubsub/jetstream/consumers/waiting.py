@@ -1,7 +1,7 @@
 """The pull requests that wait for messages of a consumer.
 
 A client chooses ``max_waiting``, so there may be a hundred thousand. No operation here looks at all
-of them.
+of them, except that they are sorted by user once, when a limit for each user first needs that.
 """
 
 from __future__ import annotations
@@ -9,6 +9,8 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from itertools import chain, count, islice
 from typing import TYPE_CHECKING
+
+from pubsub.router.restrictions import namespace_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -82,6 +84,11 @@ class WaitingPull:
             self.heartbeat = now + self.body.idle_heartbeat / _SECOND
 
     @property
+    def user(self) -> bytes:
+        """The prefix of its client's inboxes if that is a restricted user, else ``b""``."""
+        return namespace_of(self.requester[1] if self.requester else self.reply)
+
+    @property
     def due(self) -> float:
         """When it expires or gets a heartbeat; 0.0 for never."""
         if self.expires and self.heartbeat:
@@ -129,7 +136,16 @@ class WaitingPulls:
     :ivar wanted: the number of messages that they can still get.
     """
 
-    __slots__ = ("_checked", "_ranks", "_satisfied", "_times", "_unplaced", "count", "wanted")
+    __slots__ = (
+        "_by_user",
+        "_checked",
+        "_ranks",
+        "_satisfied",
+        "_times",
+        "_unplaced",
+        "count",
+        "wanted",
+    )
 
     def __init__(self) -> None:
         #: all requests, in the order of :meth:`least_checked`
@@ -141,6 +157,8 @@ class WaitingPulls:
         self._satisfied = _Line()
         #: the only request, while it is in none of ``_checked``, ``_ranks`` and ``_times``
         self._unplaced: WaitingPull | None = None
+        #: those of restricted users; ``None`` until :meth:`count_of` is called
+        self._by_user: dict[bytes, dict[WaitingPull, None]] | None = None
         self.count = self.wanted = 0
 
     def __len__(self) -> int:
@@ -157,6 +175,8 @@ class WaitingPulls:
             self._unplaced = pull
         self.count += 1
         self.wanted += pull.left
+        if self._by_user is not None and (user := pull.user):
+            self._by_user.setdefault(user, {})[pull] = None
         if pull.body.no_wait and not pull.expires:
             pull.in_satisfied = self._satisfied.append(pull)
 
@@ -188,7 +208,31 @@ class WaitingPulls:
             self._satisfied.remove(pull.in_satisfied)
         self.count -= 1
         self.wanted -= pull.left
+        if self._by_user and (user := pull.user):
+            del self._by_user[user][pull]
+            if not self._by_user[user]:
+                del self._by_user[user]
         return True
+
+    # restricted users
+
+    def count_of(self, user: bytes) -> int:
+        """The number of requests with this :attr:`WaitingPull.user`."""
+        if self._by_user is None:
+            self._by_user = {}
+            for pull in self.first(self.count or 1):
+                if each := pull.user:
+                    self._by_user.setdefault(each, {})[pull] = None
+        return len(self._by_user.get(user, ()))
+
+    def least_checked_of(self, user: bytes, most: int) -> list[WaitingPull]:
+        """Return some of the requests that :meth:`count_of` has counted; further calls return the
+        others."""
+        pulls = (self._by_user or {}).get(user, {})
+        found = [*islice(pulls, most)]
+        for pull in found:
+            pulls[pull] = pulls.pop(pull)
+        return found
 
     # order
 

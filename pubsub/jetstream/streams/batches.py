@@ -82,6 +82,8 @@ class _Batch(OpenBatch):
 class AtomicBatches(BatchTable[_Batch]):
     """The open batches of one stream."""
 
+    kind = "atomic"
+
     def add(
         self,
         subject: bytes,
@@ -166,6 +168,7 @@ class AtomicBatches(BatchTable[_Batch]):
             if not 0 <= count <= most:
                 raise ApiError(errors.ATOMIC_PUBLISH_TOO_LARGE_BATCH, most)
             raise ApiError(errors.ATOMIC_PUBLISH_INCOMPLETE_BATCH)
+        self._check_user(batch_id, errors.ATOMIC_PUBLISH_TOO_MANY_INFLIGHT)
         if (
             len(self.open) >= (limits.max_batch_inflight_per_stream or _MOST_OF_STREAM)
             or totals.atomic >= (limits.max_batch_inflight_total or _MOST)
@@ -176,8 +179,7 @@ class AtomicBatches(BatchTable[_Batch]):
             )
             raise ApiError(errors.ATOMIC_PUBLISH_TOO_MANY_INFLIGHT)
         totals.atomic += 1
-        batch = self.open[batch_id] = _Batch(self._start_timer(batch_id), now, most)
-        return batch
+        return self._put(batch_id, _Batch(self._start_timer(batch_id), now, most))
 
     def _keep(self, batch_id: bytes, batch: _Batch, message: WaitingMessage, reply: bytes) -> None:
         """Keep a message until the end of its batch.

@@ -117,6 +117,8 @@ class FastBatches(BatchTable[_Batch]):
     :param ack: returns the start of the answer for a stored message.
     """
 
+    kind = "fast"
+
     def __init__(
         self,
         stream: StreamContext,
@@ -197,6 +199,7 @@ class FastBatches(BatchTable[_Batch]):
         """
         if first.number != 1 or first.operation == _PING:
             raise ApiError(errors.BATCH_PUBLISH_UNKNOWN_BATCH_ID)
+        self._check_user(first.batch_id, errors.BATCH_PUBLISH_TOO_MANY_INFLIGHT)
         limits, totals = self._stream.account.server_limits, self._stream.account.open_batches
         if len(self.open) >= (
             limits.max_batch_inflight_per_stream or _MOST_OF_STREAM
@@ -207,8 +210,7 @@ class FastBatches(BatchTable[_Batch]):
             raise ApiError(errors.BATCH_PUBLISH_TOO_MANY_INFLIGHT)
         totals.fast += 1
         timer = self._start_timer(first.batch_id)
-        batch = self.open[first.batch_id] = _Batch(timer, now, first, alone=not self.open)
-        return batch
+        return self._put(first.batch_id, _Batch(timer, now, first, alone=not self.open))
 
     # handovers
 

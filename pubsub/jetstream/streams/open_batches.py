@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING, Generic, TypeVar
+from collections import Counter
+from typing import TYPE_CHECKING, ClassVar, Generic, TypeVar
+
+from pubsub.grants.batches import batch_user
+from pubsub.jetstream.errors import ApiError, Problem
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
@@ -26,10 +30,12 @@ class OpenBatches:
     :ivar atomic: the number of atomic batches.
     :ivar size: the bytes of their messages.
     :ivar fast: the number of fast batches.
+    :ivar of_users: the number of each restricted user's, by their kind and its prefix.
     """
 
     def __init__(self) -> None:
         self.atomic = self.size = self.fast = 0
+        self.of_users: Counter[tuple[str, bytes]] = Counter()
 
 
 class OpenBatch:
@@ -55,6 +61,9 @@ class BatchTable(ABC, Generic[_Batch]):
     :ivar open: the batches by their ids.
     """
 
+    #: ``atomic`` or ``fast``
+    kind: ClassVar[str]
+
     def __init__(self, stream: StreamContext) -> None:
         self._stream = stream
         self.open: dict[bytes, _Batch] = {}
@@ -63,6 +72,30 @@ class BatchTable(ABC, Generic[_Batch]):
     def _timeout(self) -> float:
         """The seconds after which a batch without new messages ends."""
         return (self._stream.account.server_limits.max_batch_timeout or _TIMEOUT) / _SECOND
+
+    def _check_user(self, batch_id: bytes, problem: Problem) -> None:
+        """Check that the user of a new batch may have another one.
+
+        :raises ApiError: it has reached its limit.
+        """
+        account, user = self._stream.account, batch_user(batch_id)
+        most = account.server_limits.max_batch_inflight_per_user
+        if 0 < most <= account.open_batches.of_users[self.kind, user]:
+            text = f"max_inflight_per_user ({most}) is reached"
+            account.rejections.report(
+                "max_inflight_per_user",
+                f"a batch of the user with the inboxes {user.decode()}> was rejected: {text}",
+                account.name,
+                self._stream.config.name,
+            )
+            raise ApiError(problem._replace(text=f"{problem.text}: {text}"))
+
+    def _put(self, batch_id: bytes, batch: _Batch) -> _Batch:
+        """Add a batch, and return it. It counts even without a limit, which a reload may set."""
+        self.open[batch_id] = batch
+        if user := batch_user(batch_id):
+            self._stream.account.open_batches.of_users[self.kind, user] += 1
+        return batch
 
     def _start_timer(self, batch_id: bytes) -> IDelayedCall:
         return self._stream.clock.callLater(self._timeout, self._check_time, batch_id)
@@ -81,6 +114,11 @@ class BatchTable(ABC, Generic[_Batch]):
     def _take(self, batch_id: bytes) -> _Batch:
         """Remove a batch, and return it."""
         batch = self.open.pop(batch_id)
+        if user := batch_user(batch_id):
+            counts, key = self._stream.account.open_batches.of_users, (self.kind, user)
+            counts[key] -= 1
+            if not counts[key]:
+                del counts[key]
         if batch.timer.active():
             batch.timer.cancel()
         return batch

@@ -67,7 +67,8 @@ EFFECTS = {
 }
 #: options that the tests below, or those of stores, backups, clusters and leaf nodes, use
 ELSEWHERE = {
-    "limits.max_consumers_per_user",
+    "limits.max_consumers_per_user", "limits.max_waiting_per_user",
+    "limits.batch.max_inflight_per_user",
     "enabled", "strict", "domain", "store_dir", "sync_interval", "backend", "backend_options",
     "archive", "backup_format", "encryption_key", "prev_encryption_key", "key_source", "cipher",
     "limits", "limits.max_ha_assets", "unique_tag", "extension_hint", "max_buffered_size",

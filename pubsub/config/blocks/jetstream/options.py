@@ -89,3 +89,7 @@ class JetStreamOptions:
     info_queue_limit: int = 0
     #: seconds after which a silent leader is replaced; 0.0 for 1.5, or for 3 with gateways
     election_timeout: float = 0.0
+    #: Of a user with grants: open batches of each kind, and waiting pull requests on one consumer.
+    #: 0 or less for any number.
+    max_batch_inflight_per_user: int = 0
+    max_waiting_per_user: int = 0

@@ -50,6 +50,7 @@ _ACCOUNT_LIMITS = {
 _BATCH_LIMITS = {
     "max_inflight_per_stream": "max_batch_inflight_per_stream",
     "max_inflight_total": "max_batch_inflight_total",
+    "max_inflight_per_user": "max_batch_inflight_per_user",
     "max_msgs": "max_batch_size",
     "timeout": "max_batch_timeout",
 }

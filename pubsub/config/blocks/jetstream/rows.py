@@ -142,11 +142,17 @@ ROWS = (
     _own("limits.max_consumers_per_user", K.INTEGER,
          "Maximum number of own consumers per stream of a user with grants; -1 for no limit",
          default=100),
+    _own("limits.max_waiting_per_user", K.INTEGER,
+         "Maximum number of waiting pull requests per consumer of a user with grants; 0 for no "
+         "limit", default=0),
     _stream("limits.batch", K.BLOCK, "Limits of batches; 0 selects the default"),
     _stream("limits.batch.max_inflight_per_stream", K.INTEGER,
             "Maximum number of open batches per stream", default=0),
     _stream("limits.batch.max_inflight_total", K.INTEGER,
             "Maximum number of open batches in all streams", default=0),
+    _own("limits.batch.max_inflight_per_user", K.INTEGER,
+         "Maximum number of open atomic batches, and of fast ones, of a user with grants in all "
+         "streams; by default no limit", default=0),
     _stream("limits.batch.max_msgs", K.INTEGER, "Maximum number of messages in an atomic batch",
             default=0),
     _stream("limits.batch.timeout", K.DURATION, "Maximum time between messages of a batch",
