@@ -42,6 +42,7 @@ from typing import Any, NamedTuple
 from weakref import WeakValueDictionary
 
 __all__ = [
+    "BOUNDS_USERS",
     "BY_FILTERS",
     "FOREVER",
     "FROM_RETAINED",
@@ -94,6 +95,8 @@ IS_DIRECT = KNOWS_DENIED = 1
 KEEPS_MEMBERS = 2
 #: In the first ``ping`` and in ``welcome``: this end knows the operation ``reserve``.
 RESERVES = 4
+#: In ``welcome`` and ``committed``: the store and its successors read ``attach_bounded``.
+BOUNDS_USERS = 8
 #: In ``pong``: a handover begins; this is the first operation of the successor.
 MOVING, MOVED = 1, 2
 #: A session waits for the next store so many times ``js_api_timeout``: the first request may go to
@@ -170,6 +173,7 @@ WILL = (bytes, bytes, bytes, int, int)
 _FILTER = (bytes, bytes, int, int)
 #: subject, headers, payload
 _MESSAGE = (bytes, bytes, bytes)
+_ATTACH = (int, (bytes, str, bool, *[int] * 6, bool, int, int, bool, bool), [WILL])
 
 #: The subject of the channel, the number of the list, and operations. See ``SessionStore``.
 TO_STORE = (
@@ -180,7 +184,9 @@ TO_STORE = (
             "ping": (int,),
             "bye": (int,),
             "informed": (int,),
-            "attach": (int, (bytes, str, bool, *[int] * 6, bool, int, int, bool, bool), [WILL]),
+            "attach": _ATTACH,
+            # the same for a restricted user, with ``max_sessions_per_user``
+            "attach_bounded": (*_ATTACH, int),
             "denied": (int, [str]),
             "start": (int,),
             "rejoin": (int, bytes),

@@ -94,8 +94,8 @@ class Inside:
 
 
 @contextmanager
-def _running(directory: Path, **more: Any) -> Iterator[Inside]:
-    mqtt = {"listen": "127.0.0.1:-1", "js_api_timeout": "30s"}
+def _running(directory: Path, limits: Any = None, **more: Any) -> Iterator[Inside]:
+    mqtt = {"listen": "127.0.0.1:-1", "js_api_timeout": "30s", **(limits or {})}
     with serve(jetstream={"store_dir": str(directory)}, mqtt=mqtt, **more) as server:
         yield Inside(server)
 

@@ -75,6 +75,8 @@ class MqttAccount:
         self.channel.reserves = IReservingTickets.providedBy(self.tickets)
         #: whether the log says that the store makes no reservations
         self.lacks_reservations = False
+        #: whether it says that the store ignores ``max_sessions_per_user``
+        self.lacks_bounds = False
         self.channel.open()
 
     def has_successor(self, client: MqttProtocol) -> bool:

@@ -258,7 +258,23 @@ class ClientSession:
             # workers, it has to put the will before a connection to another one.
             is_shared = bool(options.cluster.port) or options.workers != 1
             self._is_will_held |= is_shared or not self.account.channel.is_nearby
-        self.send("attach", request, [will] if will and (will.delay or self._is_will_held) else [])
+        wills = [will] if will and (will.delay or self._is_will_held) else []
+        if most := self._most_sessions():
+            self.send("attach_bounded", request, wills, most)
+        else:
+            self.send("attach", request, wills)
+
+    def _most_sessions(self) -> int:
+        """The limit that the store has to apply to the sessions of this user; 0 for none."""
+        client, account = self.client, self.account
+        most: int = client.context.options.mqtt.max_sessions_per_user
+        if not (most and self.expiry) or client.restriction is None:
+            return 0
+        if not account.channel.bounds_users and not account.lacks_bounds:
+            account.lacks_bounds = True
+            text = "Until all servers are upgraded, max_sessions_per_user has no effect"
+            client.log(LogLevel.warn, text)
+        return most if account.channel.bounds_users else 0
 
     @property
     def _has_others(self) -> bool:
@@ -400,7 +416,8 @@ class ClientSession:
             state = ClosedState.KICKED
         elif reason != Reason.SERVER_BUSY:
             reason = Reason.QUOTA_EXCEEDED
-            client.log(LogLevel.error, "The session exceeds max_sessions or the space of JetStream")
+            limits = "max_sessions, max_sessions_per_user or the space of JetStream"
+            client.log(LogLevel.error, f"The session exceeds {limits}")
         client.close(state, reason)
 
     def deliver(self, run: Sequence[Any]) -> None:

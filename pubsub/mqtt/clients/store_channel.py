@@ -15,6 +15,7 @@ from pubsub.jetstream import errors
 from pubsub.jetstream.responses import ApiCallFailed
 from pubsub.mqtt import names
 from pubsub.mqtt.channel import (
+    BOUNDS_USERS,
     FROM_STORE,
     IS_DIRECT,
     KEEPS_MEMBERS,
@@ -81,6 +82,7 @@ class StoreChannel:
     :ivar is_refused: the account has no JetStream, so there is no use in waiting.
     :ivar is_moving: the store is in a handover, which delays its answers.
     :ivar keeps_members: whether the last store has announced ``KEEPS_MEMBERS``.
+    :ivar bounds_users: the same for ``BOUNDS_USERS``.
     :ivar notes: by number, those that no store has confirmed.
     :ivar retained: the subject for requests of retained messages.
     """
@@ -101,7 +103,7 @@ class StoreChannel:
         self.is_open = self.is_nearby = self.is_refused = self.knows_denied = False
         self.is_moving = self.keeps_members = False
         #: whether the router makes reservations, and whether the store does
-        self.reserves = self.knows_reserve = False
+        self.reserves = self.knows_reserve = self.bounds_users = False
         self.problem, self.domain = "JetStream has not answered yet", ""
         self.retained = self._store = self._subject = b""
         self._closed_since, self._moved = context.clock.seconds(), -inf
@@ -416,6 +418,7 @@ class StoreChannel:
                     self.knows_denied = bool(operation[1] & KNOWS_DENIED)
                     self.keeps_members = bool(operation[1] & KEEPS_MEMBERS)
                     self.knows_reserve = bool(operation[1] & RESERVES)
+                    self.bounds_users = bool(operation[1] & BOUNDS_USERS)
                     self._opened()
                 elif operation[0] == "pong" and operation[1]:
                     self.is_moving, self._moved = operation[1] == MOVING, seconds()
@@ -424,6 +427,7 @@ class StoreChannel:
                 elif operation[0] == "committed":
                     self._commits.append((seconds(), operation[2]))
                     self.keeps_members = bool(operation[1] & KEEPS_MEMBERS)
+                    self.bounds_users = bool(operation[1] & BOUNDS_USERS)
                 self._received(operation)
             self.flush(end := seconds() + TURN / 2)
             self._publish_wills(end)

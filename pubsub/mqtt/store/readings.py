@@ -10,16 +10,18 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from pubsub.mqtt.channel import READING
-from pubsub.mqtt.encoding import decode, encode
+from pubsub.mqtt.encoding import decode, encode, unpack_texts
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
 
     from pubsub.mqtt.store.records import Records
 
 __all__ = ["Readings"]
 
 _NO_FILTERS = b"", b""
+#: The readings that a session may have beyond two for each filter, before the outdated ones end.
+_SPARE = 16
 
 
 @dataclass(slots=True)
@@ -63,6 +65,23 @@ class Readings:
         if number not in (readings := self._open.setdefault(name, {})):
             seq = self._records.replace(0, b"r." + name, encode((number, filters, position)))
             readings[number] = _Reading(filters, position, seq)
+
+    def prune(self, name: bytes, filters: Collection[tuple[bytes, bytes]]) -> None:
+        """End the readings that later ones have replaced, if a session has many. Its server does
+        that, too, but not for a client that subscribes again and leaves at once.
+
+        :param filters: the keys of the session's filters; each keeps at most one reading.
+        """
+        readings = self._open.get(name, {})
+        if len(readings) <= 2 * len(filters) + _SPARE:
+            return
+        uncovered = {subject for subject, queue in filters if not queue}
+        for number, reading in [*reversed(readings.items())]:
+            subjects = unpack_texts(*reading.filters)
+            left = subjects[len(subjects) - reading.position[0] :]
+            if uncovered.isdisjoint(left):
+                self.end(name, number)
+            uncovered.difference_update(left)
 
     def advance(self, name: bytes, number: int, position: Sequence[int]) -> bool:
         """Write a position, together with the messages that follow; return whether it is new."""

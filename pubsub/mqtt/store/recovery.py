@@ -98,8 +98,7 @@ def _read(state: SessionStore, message: StoredMessage) -> int:
             session = read_session(name, payload)
             session.record_seq = seq
             if (earlier := state.sessions.get(session.client_id)) is not None:
-                del state.named[earlier.name]
-                state.members.discard(earlier)
+                state.unlist(earlier)
             state.add(session)
             return earlier.record_seq if earlier is not None else 0
         if kind == b"w":

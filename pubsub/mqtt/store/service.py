@@ -21,6 +21,7 @@ from pubsub.jetstream.errors import ApiError, OutcomeUnknown
 from pubsub.jetstream.interfaces import IStreamService
 from pubsub.mqtt import names
 from pubsub.mqtt.channel import (
+    BOUNDS_USERS,
     IS_DIRECT,
     KEEPS_MEMBERS,
     KNOWS_DENIED,
@@ -63,6 +64,7 @@ from pubsub.router.reserved import ALL_MESSAGES
 from pubsub.router.subjects import is_publishable
 from pubsub.steps import awaited, complete, for_each, wait_until
 from pubsub.store_interfaces import StoreFailed
+from pubsub.values.levels import LEVEL_6
 from pubsub.values.links import TURN
 from pubsub.wire.mqtt.headers import expires_at
 from pubsub.wire.mqtt.reasons import Reason
@@ -126,6 +128,8 @@ class SessionService(StreamService):
         self._interest: SessionInterest | None = None
         #: ``KEEPS_MEMBERS``, once all members have records
         self._flags = 0
+        #: ``BOUNDS_USERS``, once all servers of the cluster read that operation
+        self._bounds = 0
         self._space = SpaceWatch()
         self._watch = StreamWatch(account, self._publisher, self.run, self._broadcast)
 
@@ -184,6 +188,7 @@ class SessionService(StreamService):
             return
         self.state, self._intake, self.problem = state, SessionIntake(state), ""
         self._flags = KEEPS_MEMBERS * state.has_successors
+        self._follow_level()
         for server in checkpoint.servers.values():
             server.prompt.append(("pong", MOVED))
             self._add(server, checkpoint.streams)
@@ -272,6 +277,10 @@ class SessionService(StreamService):
         yield from for_each([*state.sessions.values()], state.keep_member)
         self._flags, self._announced = KEEPS_MEMBERS, -1
 
+    def _follow_level(self) -> None:
+        if (bounds := BOUNDS_USERS * (self._account.level >= LEVEL_6)) != self._bounds:
+            self._bounds, self._announced = bounds, -1
+
     def _freeze(self) -> None:
         """End all work that changes the state."""
         self.epoch += 1
@@ -329,9 +338,10 @@ class SessionService(StreamService):
             self._find_dead_servers(state)
         if state.has_successors and not self._flags:
             self._run_change(self._keep_members(state))
+        self._follow_level()
         if self._announced != (seq := self.stream.store.last_seq):
-            self._announced = seq
-            news = {server: [("committed", self._flags, seq)] for server in self._servers.values()}
+            self._announced, flags = seq, self._flags | self._bounds
+            news = {server: [("committed", flags, seq)] for server in self._servers.values()}
             self.stream.commits.after(partial(self._send_all, news), confirmed=False)
         if state.options != self._options().mqtt:
             self._run_change(state.limit_offline(self._options().mqtt))
@@ -467,11 +477,12 @@ class SessionService(StreamService):
                 server.prompt.append(("pong", 0))
             elif name == "informed":
                 self._watch.informed(server, cid)
-            elif name == "attach":
+            elif name in ("attach", "attach_bounded"):
                 self._bridge()
                 if cid not in server.attachments:
                     wills = [WillMessage(*each) for each in arguments[1] if is_publishable(each[0])]
-                    state.attach(server, cid, Attach(*arguments[0]), wills[0] if wills else None)
+                    request, will = Attach(*arguments[0]), wills[0] if wills else None
+                    state.attach(server, cid, request, will, *arguments[2:])
             elif name in NOTES:
                 getattr(state, name)(server, *arguments)
                 state.queues.output[server].append(("noted", cid))
@@ -484,7 +495,7 @@ class SessionService(StreamService):
         self._add(server := ClientServer(subject, bool(flags & IS_DIRECT)))
         server.received, server.reserves = 1, bool(flags & RESERVES)
         server.prompt += [("in_use", 0)] * self._is_in_use
-        server.prompt.append(("welcome", KNOWS_DENIED | RESERVES | self._flags))
+        server.prompt.append(("welcome", KNOWS_DENIED | RESERVES | self._flags | self._bounds))
         self._send_prompt()
 
     def _add(self, server: ClientServer, known_streams: Sequence[str] = ()) -> None:

@@ -24,7 +24,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import chain, count
@@ -36,6 +36,7 @@ from twisted.logger import Logger
 from pubsub.auth.permissions import subjects_of
 from pubsub.config.options import MqttOptions
 from pubsub.connection.deadlines import Deadlines
+from pubsub.errors import quoted
 from pubsub.mqtt.channel import BY_FILTERS, FOREVER, SILENCE, Attach, WillMessage
 from pubsub.mqtt.encoding import pack_ids, unpack_ids, unpack_texts
 from pubsub.mqtt.hidden import member_predicates
@@ -65,6 +66,7 @@ from pubsub.wire.mqtt.reasons import Reason
 from pubsub.wire.mqtt.topics import Filter
 
 if TYPE_CHECKING:
+    from pubsub.connection.limit_rejections import LimitName
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.mqtt.publisher import Publisher
     from pubsub.steps import Steps
@@ -77,6 +79,13 @@ _log = Logger()
 _RECORDS = 256
 #: The running number of a connection is ahead of the store's by at most one for each packet id.
 _PACKET_IDS = 0xFFFF
+#: the length of ``Grants.owner``
+_OWNER = 32
+
+
+def _owner_of(client_id: bytes) -> bytes:
+    """The start of the ids of one restricted user, which its server has put there; else ``b""``."""
+    return client_id[:_OWNER] if client_id[_OWNER : _OWNER + 1] == b":" else b""
 
 
 def _is_contested(known: StoredSession, request: Attach) -> bool:
@@ -99,6 +108,7 @@ class SessionStore:
     :ivar members: the clean ones among them.
     :ivar mark: begins the names of the others, unlike those of other domains and accounts.
     :ivar has_links: whether this server may be connected to others.
+    :ivar max_sessions: that of the last request or reload; this server may have no MQTT options.
     :ivar refused_size: that of the last message for which there was no space.
     :ivar ended: the client ids of those that have ended since :meth:`await_ends`.
     """
@@ -116,6 +126,8 @@ class SessionStore:
         self.sessions: dict[bytes, StoredSession] = {}
         self.named: dict[bytes, StoredSession] = {}
         self.members: set[StoredSession] = set()
+        #: The persistent sessions of each restricted user. It follows from their ids.
+        self._of_owners: Counter[bytes] = Counter()
         self.ended: set[bytes] = set()
         #: earlier such sets, until their commits
         self._ending: deque[set[bytes]] = deque()
@@ -123,7 +135,7 @@ class SessionStore:
         self.deadlines = Deadlines(stream.clock)
         self.options = MqttOptions()
         self.has_links = False
-        self.refused_size = 0
+        self.max_sessions = self.refused_size = 0
         self.readings = Readings(self.records)
         self.wills = Wills(stream, self.records, publisher, self.deadlines, wake)
         account = stream.account
@@ -162,12 +174,21 @@ class SessionStore:
     # the life of a session
 
     def attach(
-        self, server: ClientServer, cid: int, request: Attach, will: WillMessage | None
+        self,
+        server: ClientServer,
+        cid: int,
+        request: Attach,
+        will: WillMessage | None,
+        most: int = 0,
     ) -> None:
-        """Give a connection its session, and take that from any other."""
+        """Give a connection its session, and take that from any other.
+
+        :param most: the limit for the persistent sessions of its user; 0 for none.
+        """
+        self.max_sessions = request.max_sessions
         known, now = self.sessions.get(request.client_id), self.stream.clock.seconds()
         is_will_stored = will is not None and not will.delay and request.has_links
-        refusal = self._refusal(known, request)
+        refusal = self._refusal(known, request, most)
         if is_will_stored and request.epoch and not self.wills.is_held(server.name, cid):
             # it was announced as gone, and announces its return only on a new connection
             refusal = refusal or Reason.SERVER_BUSY
@@ -268,7 +289,7 @@ class SessionStore:
             return False
         return not (self._ending and any(client_id in each for each in self._ending))
 
-    def _refusal(self, known: StoredSession | None, request: Attach) -> int:
+    def _refusal(self, known: StoredSession | None, request: Attach, most: int) -> int:
         if request.epoch and request.clean:
             # it has discarded all earlier sessions
             return Reason.SESSION_TAKEN_OVER if known is not None and known.is_persistent else 0
@@ -278,10 +299,19 @@ class SessionStore:
                 return Reason.SERVER_BUSY
             return Reason.SESSION_TAKEN_OVER if known.since > request.epoch else 0
         if request.expiry and not (known is not None and known.is_persistent):
-            is_full = 0 < request.max_sessions <= self.persistent
-            if is_full or _RECORDS + len(request.client_id) > self.free_space():
+            if 0 < most <= self._of_owners[_owner_of(request.client_id)]:
+                return self._reject(request, "max_sessions_per_user", most)
+            if 0 < request.max_sessions <= self.persistent:
+                return self._reject(request, "max_sessions", request.max_sessions)
+            if _RECORDS + len(request.client_id) > self.free_space():
                 return Reason.QUOTA_EXCEEDED
         return 0
+
+    def _reject(self, request: Attach, limit: LimitName, most: int) -> int:
+        account, user = self.stream.account, quoted(request.user[:256])
+        text = f"a session of the user {user} was rejected: {limit} ({most}) is reached"
+        account.rejections.report(limit, text, account.name, self.stream.config.name)
+        return Reason.QUOTA_EXCEEDED
 
     def _resume(self, session: StoredSession, request: Attach) -> None:
         self._expiries.cancel(session)
@@ -302,6 +332,18 @@ class SessionStore:
             self.named[session.name] = session
             if session.name[:1] == CLEAN:
                 self.members.add(session)
+            elif owner := _owner_of(session.client_id):
+                self._of_owners[owner] += 1
+
+    def unlist(self, session: StoredSession) -> None:
+        """The inverse of :meth:`add`."""
+        del self.sessions[session.client_id]
+        self.named.pop(session.name, None)
+        self.members.discard(session)
+        if session.is_persistent and (owner := _owner_of(session.client_id)):
+            self._of_owners[owner] -= 1
+            if not self._of_owners[owner]:
+                del self._of_owners[owner]
 
     def keep_member(self, session: StoredSession) -> None:
         """Give records to a clean session that receives from the store, and to its groups."""
@@ -346,7 +388,7 @@ class SessionStore:
     def limit_offline(self, options: MqttOptions) -> Steps[None]:
         """Plan the times of all offline sessions, within the limits of this server. An operator
         sets these because of devices that will never connect again."""
-        self.options = options
+        self.options, self.max_sessions = options, options.max_sessions
 
         def plan(session: StoredSession) -> None:
             if not (session.ended or session.attachment):
@@ -409,9 +451,8 @@ class SessionStore:
         assert session.attachment is None
         self._expiries.cancel(session)
         self._publish_will(session)
-        del self.sessions[session.client_id]
-        if self.named.pop(session.name, None) is not None:
-            self.members.discard(session)
+        self.unlist(session)
+        if session.name:
             self.ended.add(session.client_id)
             self.readings.end(session.name)
         self._discard(session, [seq for seq, *_ in session.flights.values() if seq])
@@ -571,8 +612,9 @@ class SessionStore:
 
     def reading(self, attachment: Attachment, *reading: Any) -> None:
         """The session is owed retained messages."""
-        if attachment.session.name:
-            self.readings.begin(attachment.session.name, *reading)
+        if (session := attachment.session).name:
+            self.readings.begin(session.name, *reading)
+            self.readings.prune(session.name, session.filters)
 
     def page(
         self,

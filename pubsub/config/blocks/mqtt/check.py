@@ -15,6 +15,7 @@ _NOT_NEGATIVE = (
     "session_expiry",
     "max_queued",
     "max_sessions",
+    "max_sessions_per_user",
 )
 
 

@@ -44,6 +44,7 @@ class MqttOptions:
     receive_maximum: int = 1024
     #: no option: for workers, whose options have no routes
     default_replicas: int = field(default=1, compare=False)
+    max_sessions_per_user: int = 0
 
     @cached_property
     def longest_session(self) -> int:

@@ -48,6 +48,8 @@ ROWS = (
     _own("max_queued", K.INTEGER,
          "Messages that wait for one session, above which the oldest is dropped; 0 for no limit"),
     _own("max_sessions", K.INTEGER, "Persistent sessions of one account; 0 for no limit"),
+    _own("max_sessions_per_user", K.INTEGER,
+         "Persistent sessions of one user with grants; 0 for no limit"),
     _own("max_keepalive", K.DURATION, "The longest keepalive of MQTT 5 clients"),
     _own("max_topic_aliases", K.INTEGER, "Topic aliases of a connection, in each direction", 64),
     _own("receive_maximum", K.INTEGER, "Unanswered messages from one client", 1024),
