@@ -235,6 +235,11 @@ class Accounts:
         """Return the number of the account's clients on this server."""
         return self._members.count(name)
 
+    def is_full(self, name: str) -> bool:
+        """Whether the account has reached ``max_connections``, with those of other servers."""
+        options = self._options.get(name)
+        return options is not None and self._members.excess(options) >= 0
+
     def leafnodes(self, name: str) -> int:
         """Return the number of the account's leaf node links on this server."""
         return sum(group.count(name) for group in self._groups[1:])

@@ -248,6 +248,13 @@ def test_each_limit_is_counted_and_a_full_bucket_is_a_warning(
     assert [each.stream for each in world.jetstream.problems()] == [NAME] * warns
 
 
+def test_a_full_stream_with_quotas_is_a_warning(world: World) -> None:
+    quota = {"pubsub.max_msgs_per_prefix": "1", "pubsub.prefix_tokens": "2"}
+    world.stream(discard="new", max_msgs=1, metadata=quota)
+    assert ["error" in world.publish(f"S.{user}") for user in "ab"] == [False, True]
+    assert [each.stream for each in world.jetstream.problems()] == ["S"]
+
+
 def test_acknowledged_and_expired_messages_free_their_places(world: World) -> None:
     world.stream(metadata=quota(1), discard="new", retention="workqueue", max_age=10**10)
     world.consumer()
