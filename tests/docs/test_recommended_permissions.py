@@ -144,6 +144,8 @@ GRANTS = {
     "customer": ("examples/shop/server.conf", 0),
 }
 QUEUE_WORKER = "docs/howto/work-queue.rst", 0
+#: ``test_public_sign_up.py`` runs this one.
+PUBLIC_USER = "docs/howto/security/public-sign-up.rst", 0
 
 
 class User(Connection):
@@ -195,7 +197,8 @@ def test_each_set_has_a_row() -> None:
         paths += [it for it in (ROOT / "examples").rglob(f"*.{suffix}") if "tests" not in it.parts]
     found = {each: path for path in paths for each in sets_in(str(path))}
     tested = {row.permissions for row in ROWS.values()}
-    tested |= {sets_in(path)[number] for path, number in (*GRANTS.values(), QUEUE_WORKER)}
+    others = *GRANTS.values(), QUEUE_WORKER, PUBLIC_USER
+    tested |= {sets_in(path)[number] for path, number in others}
     assert {path: each for each, path in found.items() if each not in tested} == {}
 
 
