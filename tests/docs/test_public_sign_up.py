@@ -25,7 +25,7 @@ from tests.mqtt.device import Device
 from tests.oracle.connection import Connection
 from tests.patience import PATIENCE, wait_for
 
-PAGE = (ROOT / "docs/howto/security/public-sign-up.rst").read_text()
+PAGE = (ROOT / "docs/howto/public-sign-up.rst").read_text()
 CHECKLIST = textwrap.dedent(re.search(r":class: config\n((?:\n|   .*\n)+)", PAGE)[1])
 NUMBERS = count()
 ISSUER = "https://login.example.com"

@@ -145,7 +145,7 @@ GRANTS = {
 }
 QUEUE_WORKER = "docs/howto/work-queue.rst", 0
 #: ``test_public_sign_up.py`` runs this one.
-PUBLIC_USER = "docs/howto/security/public-sign-up.rst", 0
+PUBLIC_USER = "docs/howto/public-sign-up.rst", 0
 
 
 class User(Connection):
