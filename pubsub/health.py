@@ -253,9 +253,11 @@ SYNC_FAILED = _row(
 LIMIT_REACHED = _row(
     "limit_reached",
     (),
-    "In the last minute, a client was rejected at the storage limit of the server or an account, by"
-    " a full bucket, or at a consumer limit.",
-    "Remove messages, keys or consumers, or raise the limit that the warning names.",
+    "An account has no room for connections, MQTT sessions or retained messages. Or, in the last"
+    " minute, a client was rejected at a storage or consumer limit, or by a full bucket or a full"
+    " stream with quotas.",
+    "Remove what is not needed, or raise the limit that the warning names. Set limits for each"
+    " user.",
 )
 CHANGE_REJECTED = _row(
     "change_rejected",

@@ -24,11 +24,15 @@ LimitName: TypeAlias = Literal[
     "max_connections_per_user",
     "max_consumers",
     "max_consumers_per_user",
+    "max_inflight_per_user",
     "max_keys_per_prefix",
     "max_msg_size",
     "max_msgs",
     "max_msgs_per_prefix",
     "max_msgs_per_subject",
+    "max_sessions",
+    "max_sessions_per_user",
+    "max_waiting_per_user",
     "server_storage",
 ]
 LIMIT_NAMES: tuple[LimitName, ...] = get_args(LimitName)

@@ -16,6 +16,7 @@ from pubsub.errors import go_quote
 from pubsub.gojson import omit_empty
 from pubsub.health import HealthCheck, HealthCondition, HealthProblem, classified
 from pubsub.monitor.copies import find_copy
+from pubsub.monitor.fullness import full_limits
 from pubsub.monitor.query import Query
 from pubsub.server_interfaces import IServerState
 from pubsub.wire.gotime import rfc3339
@@ -179,6 +180,8 @@ def findings(state: IServerState, options: HealthzOptions) -> Steps[list[HealthF
             found.append(HealthFinding(condition, text, kind, account, stream))
     if not options.meta_only:
         found += map(_about_clients, state.registry.late_deliveries.problems())
+        full = yield from full_limits(state, options.account)
+        found += [_about_streams(each) for each in full if _concerns(each, options)]
     if state.jetstream is not None and cluster is not None and not options.meta_only:
         for name, each in state.jetstream.accounts.items():
             drops = each.late_drops.problems(name) + each.failed_handovers.problems()

@@ -368,6 +368,8 @@ def server_limits(
         max(options.max_buffered_size, 0) or ServerLimits.max_buffered_size,
         options.max_consumers_per_user,
         (changes, max(options.info_queue_limit, 0) or changes),
+        options.max_batch_inflight_per_user,
+        options.max_waiting_per_user,
     )
 
 

@@ -156,7 +156,9 @@ class StreamContext(StreamView):
         """Report that a limit of the stream rejects a message, and return the error."""
         name, text = self.config.name, f"{limit} has rejected a message: {error.text}"
         # A full queue slows its publishers by design, but a full bucket stays full for all users.
-        warns = limit in ("max_msgs", "max_bytes") and name.startswith(("KV_", "OBJ_"))
+        # A quota shows that users share a stream, too.
+        is_shared = self.quota is not None or name.startswith(("KV_", "OBJ_"))
+        warns = is_shared and limit in ("max_msgs", "max_bytes")
         self.account.rejections.report(limit, text, self.account.name, name, warns=warns)
         return error
 
