@@ -1,16 +1,20 @@
-"""A web shop, its worker and their NATS server in one process: ``uvicorn shop:app``."""
+"""A web shop and its worker: ``uvicorn shop:app``. Without ``NATS_URL``, it embeds a server."""
 
+import os
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
 
 from fastapi import FastAPI, HTTPException, Request
 from faststream import AckPolicy
-from faststream.nats import JStream, NatsBroker, NatsRouter, PullSub, RetentionPolicy
+from faststream.nats import JStream, NatsBroker, NatsRouter, PullSub
 from faststream.nats.annotations import NatsBroker as Broker
 from nats.js.errors import KeyNotFoundError
 from pydantic import BaseModel
 
 from pubsub.embed import serve
+
+CONFIG = Path(__file__).with_name("server.conf")
 
 
 class Order(BaseModel):
@@ -20,7 +24,8 @@ class Order(BaseModel):
     article: str
 
 
-queue = JStream("ORDERS", retention=RetentionPolicy.WORK_QUEUE)
+# The server declares the stream. FastStream would do so only once per process, not for each test.
+queue = JStream("ORDERS", declare=False)
 workers = NatsRouter()
 
 
@@ -39,10 +44,9 @@ async def pack(order: Order, broker: Broker) -> None:
 
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[dict[str, NatsBroker]]:
-    async with (
-        serve(jetstream=True, store_dir="data") as server,
-        NatsBroker(server.url, routers=[workers]) as broker,
-    ):
+    async with AsyncExitStack() as stack:
+        url = os.environ.get("NATS_URL") or (await stack.enter_async_context(serve(CONFIG))).url
+        broker = await stack.enter_async_context(NatsBroker(url.split(","), routers=[workers]))
         await broker.start()
         yield {"broker": broker}
 

@@ -1,0 +1,106 @@
+"""``python manage.py worker``."""
+
+import asyncio
+import logging
+import signal
+from argparse import ArgumentParser
+from contextlib import suppress
+from typing import Any
+
+from asgiref.sync import async_to_sync, sync_to_async
+from django.core.management.base import BaseCommand, CommandError
+from django.db import close_old_connections
+from nats.aio.client import Client
+from nats.aio.msg import Msg
+from nats.errors import Error as NatsError
+from shop import jobs
+from shop.connection import connect
+from shop.models import Order
+
+#: seconds between two heartbeats of a running job, well below ``ack_wait`` in nats.conf
+HEARTBEAT = 5.0
+
+_log = logging.getLogger(__name__)
+
+
+class Command(BaseCommand):
+    """Jobs run in the main thread, like any Django code. The connection has another thread."""
+
+    help = "Pack orders, one at a time. SIGTERM and Ctrl+C let the current job finish."
+
+    def add_arguments(self, parser: ArgumentParser) -> None:
+        parser.add_argument("--burst", action="store_true", help="exit when the queue is empty")
+
+    def handle(self, *args: Any, burst: bool, **options: Any) -> None:
+        self.stopping = False
+        before = {each: signal.signal(each, self.stop) for each in (signal.SIGINT, signal.SIGTERM)}
+        try:
+            async_to_sync(self.work)(burst)
+        finally:
+            for number, handler in before.items():
+                signal.signal(number, handler)
+
+    def stop(self, *_: object) -> None:
+        self.stopping = True
+
+    async def work(self, burst: bool) -> None:
+        # The worker waits for a server that has yet to start, or that restarts.
+        connecting = asyncio.create_task(connect(max_reconnect_attempts=-1, ping_interval=5))
+        while not connecting.done():
+            if self.stopping:
+                return
+            await asyncio.wait([connecting], timeout=1)
+        client = connecting.result()
+        try:
+            await self.take_jobs(client, burst)
+        finally:
+            # During an outage, nats-py fails to write its buffer.
+            with suppress(OSError, RuntimeError):
+                await client.close()
+
+    async def take_jobs(self, client: Client, burst: bool) -> None:
+        js = client.jetstream()
+        queue = await js.pull_subscribe_bind("workers", "JOBS")
+        self.stdout.write("Waiting for jobs")
+        while not self.stopping:
+            if client.is_closed:
+                raise CommandError(f"The server has closed the connection: {client.last_error}")
+            if not client.is_connected:
+                # Pulls would pile up in the client's buffer, and later take a job each.
+                await asyncio.sleep(0.1)
+                continue
+            try:
+                if burst and not (await js.stream_info("JOBS")).state.messages:
+                    return
+                for job in await queue.fetch(timeout=1):
+                    await self.run(client, job)
+            except asyncio.TimeoutError:
+                pass
+            except NatsError as error:
+                _log.warning("The queue is unavailable: %s", error)
+                await asyncio.sleep(1)
+
+    async def run(self, client: Client, job: Msg) -> None:
+        packing = asyncio.create_task(_pack(job.data))
+        while not (await asyncio.wait([packing], timeout=HEARTBEAT))[0]:
+            with suppress(NatsError):
+                await job.in_progress()
+        try:
+            order = packing.result()
+        except Order.DoesNotExist:
+            _log.error("Job %r has no order, and becomes a dead letter", job.data)
+            await job.term()
+        except Exception:  # noqa: BLE001  the server retries the job
+            _log.exception("Attempt %d of job %r has failed", job.metadata.num_delivered, job.data)
+            await job.nak()
+        else:
+            await client.publish(f"customers.{order.customer_id}.packed", order.article.encode())
+            await job.ack()
+            self.stdout.write(f"Packed order {order.pk}")
+
+
+@sync_to_async
+def _pack(data: bytes) -> Order:
+    # Django drops broken and expired database connections only around requests.
+    close_old_connections()
+    return jobs.pack(int(data))

@@ -1,0 +1,69 @@
+"""From an order to its parcel, through a real server."""
+
+import asyncio
+from unittest.mock import Mock
+
+import pytest
+from django.core.management import call_command
+from django.db import transaction
+from shop import jobs
+from shop.connection import connect
+from shop.models import Order
+
+pytestmark = pytest.mark.usefixtures("server")
+
+
+def stored(stream):
+    """Return the number of messages in a stream."""
+
+    async def count():
+        async with await connect() as client:
+            return (await client.jetstream().stream_info(stream)).state.messages
+
+    return asyncio.run(count())
+
+
+def test_worker_packs_an_order(client, ann):
+    client.force_login(ann)
+    assert "tea: queued" in client.post("/", {"article": "tea"}, follow=True).text
+    call_command("worker", "--burst")
+    assert "tea: packed" in client.get("/").text
+
+
+def test_job_is_published_only_after_the_commit(ann):
+    with transaction.atomic():
+        jobs.submit_on_commit(Order.objects.create(customer=ann, article="tea"))
+        assert stored("JOBS") == 0
+    assert stored("JOBS") == 1
+
+
+def test_rollback_publishes_no_job(ann):
+    with transaction.atomic():
+        jobs.submit_on_commit(Order.objects.create(customer=ann, article="tea"))
+        transaction.set_rollback(True)
+    assert stored("JOBS") == 0
+
+
+def test_order_during_an_outage_is_resubmitted(client, ann, server):
+    client.force_login(ann)
+    server.stop()
+    assert "tea: new" in client.post("/", {"article": "tea"}, follow=True).text
+    server.start()
+    call_command("resubmit")
+    call_command("resubmit")
+    assert (Order.objects.get().status, stored("JOBS")) == ("queued", 1)
+
+
+def test_failed_job_is_retried(ann, monkeypatch):
+    order = Order.objects.create(customer=ann, article="tea")
+    monkeypatch.setattr(jobs, "pack", pack := Mock(side_effect=[OSError("no boxes"), order]))
+    jobs.submit(order)
+    call_command("worker", "--burst")
+    assert (pack.call_count, stored("FAILED")) == (2, 0)
+
+
+def test_job_without_an_order_becomes_a_dead_letter(ann):
+    jobs.submit(Order.objects.create(customer=ann, article="tea"))
+    Order.objects.all().delete()
+    call_command("worker", "--burst")
+    assert (stored("JOBS"), stored("FAILED")) == (0, 1)
