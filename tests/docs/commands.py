@@ -28,6 +28,9 @@ NOT_RUN: dict[str, dict[Part, str]] = {
     "docs/howto/security/oidc.rst": {
         "npm install": "needs the registry; .ci/run installs the same versions for the session",
     },
+    "docs/howto/django.rst": {
+        "pip install -r requirements.txt": "needs the registry; the extra test has these libraries",
+    },
     "docs/howto/deploy.rst": {
         1: "needs docker and its registry; .ci/run image builds it with Buildah",
     },
@@ -48,7 +51,7 @@ _SHORT = "test_short_benchmark_prints_its_results"
 _INSTALL = "test_reader_installs_a_server_with_the_compiled_router"
 
 #: page: a part that the session of the page leaves out: its test in test_special_commands.py,
-#: test_long_commands.py or test_queue_workers.py
+#: test_long_commands.py, test_queue_workers.py or test_web_examples.py
 OWN_TEST: dict[str, dict[Part, str]] = {
     "README.md": {0: "test_reader_runs_a_server", 1: "test_reader_runs_the_tests"},
     "CONTRIBUTING.md": {
@@ -67,6 +70,12 @@ OWN_TEST: dict[str, dict[Part, str]] = {
         0: "test_workers_install_without_the_server",
         **dict.fromkeys((1, 2), "test_worker_reports_failures_and_finishes_its_job"),
     },
+    "docs/howto/django.rst": {
+        0: "test_django_embeds_the_server_across_a_reload",
+        1: "test_gunicorn_workers_share_a_server",
+        2: "test_django_example_passes_its_tests",
+    },
+    "docs/howto/embed.rst": {0: "test_uvicorn_workers_need_a_url"},
     "bench/README.rst": {0: _SHORT, 1: _SHORT},
 }
 

@@ -23,7 +23,12 @@ from pubsub.consensus import library
 from tests.admin.stores import damage, fill
 from tests.admin.test_imports import write_stream
 from tests.auth.oidc.provider import packages
-from tests.docs import test_long_commands, test_queue_workers, test_special_commands
+from tests.docs import (
+    test_long_commands,
+    test_queue_workers,
+    test_special_commands,
+    test_web_examples,
+)
 from tests.docs.commands import NOT_RUN, OWN_TEST, PAGES, commands, for_session, lines
 from tests.docs.terminal import Terminal, need
 from tests.docs.test_examples import BLOCKS, EXAMPLES, ROOT
@@ -89,6 +94,7 @@ def test_each_command_is_tested_or_listed_with_a_reason(name: str) -> None:
 
 def test_assigned_tests_exist() -> None:
     tests = {**vars(test_special_commands), **vars(test_long_commands), **vars(test_queue_workers)}
+    tests |= vars(test_web_examples)
     for name in {name for page in OWN_TEST.values() for name in page.values()}:
         assert "command" in [mark.args[0] for mark in tests[name].pytestmark if mark.args]
 

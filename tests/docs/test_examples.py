@@ -187,6 +187,7 @@ CONFIGS = sorted({*EXAMPLES.rglob("*.conf")} - {*(EXAMPLES / "security").rglob("
 #: environment variables that some of them use
 VARIABLES = {
     "PASSWORD": "secret",
+    "NATS_TOKEN": "secret",
     "JETSTREAM_KEY": "c2VjcmV0+/8=",
     "NAME": "e1",
     "SITE": "oslo",

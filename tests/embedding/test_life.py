@@ -226,7 +226,7 @@ def test_port_or_store_in_use_is_an_error(tmp_path, backend):
     with serve(jetstream=block, store_dir=tmp_path) as first:
         with pytest.raises(PubSubError, match="already in use"):
             serve(port=first.port, jetstream=block).start()
-        with pytest.raises(PubSubError, match="in use by another server"):
+        with pytest.raises(PubSubError, match=r"in use by another server.* connect each to"):
             serve(jetstream=block, store_dir=tmp_path).start()
         assert asyncio.run(store(first)) == 1
     assert set(threading.enumerate()) <= threads

@@ -14,6 +14,7 @@ NATS_TOKEN = os.environ["NATS_TOKEN"]
 
 DEBUG = True
 SECRET_KEY = "django-insecure-example"
+TIME_ZONE = "UTC"
 ROOT_URLCONF = "mysite.urls"
 WSGI_APPLICATION = "mysite.wsgi.application"
 LOGIN_URL = "login"

@@ -1,13 +1,17 @@
 """From an order to its parcel, through a real server."""
 
 import asyncio
-from unittest.mock import Mock
+import signal
+import threading
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from django.core.management import call_command
 from django.db import transaction
+from nats.aio.msg import Msg
 from shop import jobs
 from shop.connection import connect
+from shop.management.commands import worker
 from shop.models import Order
 
 pytestmark = pytest.mark.usefixtures("server")
@@ -60,6 +64,28 @@ def test_failed_job_is_retried(ann, monkeypatch):
     jobs.submit(order)
     call_command("worker", "--burst")
     assert (pack.call_count, stored("FAILED")) == (2, 0)
+
+
+def test_long_job_gets_heartbeats(ann, monkeypatch):
+    order, beating = Order.objects.create(customer=ann, article="tea"), threading.Event()
+    monkeypatch.setattr(worker, "HEARTBEAT", 0.01)
+    monkeypatch.setattr(Msg, "in_progress", AsyncMock(side_effect=beating.set))
+    monkeypatch.setattr(jobs, "pack", lambda number: (beating.wait(10), order)[1])
+    jobs.submit(order)
+    call_command("worker", "--burst")
+    assert beating.is_set()
+
+
+def test_sigterm_lets_the_job_finish_and_leaves_the_next(ann, monkeypatch):
+    def interrupted(number, pack=jobs.pack):
+        signal.raise_signal(signal.SIGTERM)
+        return pack(number)
+
+    monkeypatch.setattr(jobs, "pack", interrupted)
+    for article in ("tea", "cake"):
+        jobs.submit(Order.objects.create(customer=ann, article=article))
+    call_command("worker")
+    assert [each.status for each in Order.objects.order_by("pk")] == ["packed", "queued"]
 
 
 def test_job_without_an_order_becomes_a_dead_letter(ann):
