@@ -60,18 +60,13 @@ def _command(config: pytest.Config) -> Sequence[str]:
 
         return OWN_COMMAND
     try:
-        command = shlex.split(given)
+        # On Windows, a backslash separates directories.
+        command = shlex.split(given.replace("\\", "\\\\") if os.name == "nt" else given)
     except ValueError as error:
         raise pytest.UsageError(f"--pubsub-command: {error}: {given}") from None
     if not command or shutil.which(command[0]) is None:
         raise pytest.UsageError(f"--pubsub-command: no program {given!r} was found")
     return command
-
-
-def _check_system() -> None:
-    from pubsub.windows import refuse_windows
-
-    refuse_windows(lambda text: pytest.fail.Exception(f"pubsub: {text}", pytrace=False))
 
 
 def _scope(
@@ -87,7 +82,6 @@ def pubsub_server_factory(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[ServerFactory]:
     """Starts servers: ``pubsub_server_factory(config, args=["-m", "-1"])``."""
-    _check_system()
     from pubsub.testing.child import ChildServer
 
     command = _command(request.config)
@@ -128,7 +122,6 @@ def pubsub_cluster_factory(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[ClusterFactory]:
     """Starts clusters: ``pubsub_cluster_factory(config, size=5)``."""
-    _check_system()
     from pubsub.testing.cluster import ChildCluster
 
     command = _command(request.config)
@@ -158,7 +151,6 @@ def pubsub_cluster(pubsub_cluster_factory: ClusterFactory) -> ChildCluster:
 @pytest.fixture
 def pubsub_inprocess() -> Iterator[InProcessServer]:
     """A server on the reactor of the tests, for test suites with pytest-twisted."""
-    _check_system()
     from pytest_twisted import blockon
 
     from pubsub.testing.inprocess import InProcessServer

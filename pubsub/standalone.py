@@ -149,7 +149,13 @@ class ServerProcess:
             report_parts(self.server, name)
 
     def _open(self, early: EarlySignals) -> None:
-        Signals(self.server, self._reactor.callFromThread).install()
+        signals = Signals(self.server, self._reactor.callFromThread)
+        signals.install()
+        # pubsub.testing.processes sets this variable.
+        if os.environ.pop("PUBSUB_PIPED_SIGNALS", ""):
+            from pubsub.process.piped_signals import read_signals
+
+            read_signals(partial(self._reactor.callFromThread, signals.received))
         _hold_signals(False)
         for number in early.pop_signals():
             signal.raise_signal(number)

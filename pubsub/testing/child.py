@@ -12,7 +12,6 @@ import json
 import os
 import re
 import shlex
-import signal
 import socket
 import subprocess
 import sys
@@ -25,7 +24,7 @@ from typing import IO, TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from pubsub.errors import PubSubError
-from pubsub.windows import refuse_windows
+from pubsub.testing.processes import send_signal, start_guard, start_program
 
 if TYPE_CHECKING:
     from pubsub.testing.forkserver import ForkedServer
@@ -55,23 +54,15 @@ _REPORT = "streams.report"
 #: to start.
 _LINKED_TIMEOUT = 5.0
 
-#: A shell script that ends the server $1 at the end of standard input, that is, when this process
-#: has ended for any reason. (PR_SET_PDEATHSIG would end the server with the *thread* that started
-#: it.)
-_GUARD = """
-read -r _
-kill "$1" || exit
-kill -CONT "$1"
-for _ in 1 2 3 4 5; do sleep 1; kill -0 "$1" || exit; done
-kill -KILL "$1"
-"""
-
 
 def _reserve(port: int) -> None:
     """Keep the kernel from choosing a port for another program during the next minute.
 
     A connection in TIME_WAIT does that, needs no cleanup, and does not hinder a server.
     """
+    if sys.platform == "win32":
+        # There it would hinder the server.
+        return
     with suppress(OSError), socket.create_server(("127.0.0.1", 0)) as peer:
         peer.settimeout(1)
         with socket.socket() as holder:
@@ -124,7 +115,6 @@ class ChildServer:
         jetstream: bool = False,
         mqtt: bool = False,
     ) -> None:
-        refuse_windows(ServerFailed)
         self.directory = Path(directory)
         self.log_path = self.directory / "server.log"
         self._command = command
@@ -170,7 +160,7 @@ class ChildServer:
             target.touch(0o600)
         else:
             text = f"{config}\ninclude mqtt.conf\n" if self._mqtt else str(config)
-        target.write_text(self._completed(text), encoding="utf-8", errors="surrogateescape")
+        target.write_bytes(self._completed(text).encode(errors="surrogateescape"))
 
     def _completed(self, config: str) -> str:
         return config
@@ -192,9 +182,10 @@ class ChildServer:
         if listener not in self._own_ports:
             with socket.create_server(("127.0.0.1", 0)) as holder:
                 self._own_ports[listener] = holder.getsockname()[1]
-                # The side that closes first stays in TIME_WAIT, as in _reserve.
-                with socket.create_connection(holder.getsockname()):
-                    holder.accept()[0].close()
+                if sys.platform != "win32":
+                    # The side that closes first stays in TIME_WAIT, as in _reserve.
+                    with socket.create_connection(holder.getsockname()):
+                        holder.accept()[0].close()
         return self._own_ports[listener]
 
     def _write_mqtt(self, port: int) -> None:
@@ -319,6 +310,10 @@ class ChildServer:
         if self.running:
             raise ServerFailed("the server is already running")
         (self.directory / _REPORT).unlink(missing_ok=True)
+        if self._process is not None:
+            # A killed server leaves its ports file, and a later one may get the same process id.
+            for path in self.directory.glob(f"*_{self.pid}.ports"):
+                path.unlink()
         with self.log_path.open("ab") as log:
             self._process = self._launch(log)
         self._ending = self._leaving = self._paused = False
@@ -412,13 +407,15 @@ class ChildServer:
 
         :raises ServerFailed: the server is not running.
         """
-        self._signal(signal.SIGSTOP)
+        # Windows counts how often a process was suspended.
+        if not self.paused:
+            self._signal("SIGSTOP")
         self._paused = True
 
     def resume(self) -> None:
         """Let the process continue, if it is paused."""
         if self.paused:
-            self._signal(signal.SIGCONT)
+            self._signal("SIGCONT")
         self._paused = False
 
     def lame_duck(self) -> None:
@@ -427,7 +424,7 @@ class ChildServer:
 
         :raises ServerFailed: the server is not running.
         """
-        self._signal(signal.SIGUSR2)
+        self._signal("SIGUSR2")
         self._leaving = True
 
     def wait(self, timeout: float = 150.0) -> None:
@@ -441,11 +438,14 @@ class ChildServer:
                 raise self._failure(f"did not end within {timeout:g} s")
             time.sleep(POLL_INTERVAL)
 
-    def _signal(self, number: int) -> None:
+    def _signal(self, name: str) -> None:
         # the id of a process that has ended may be that of another one by now
         if not self.running:
             raise ServerFailed("the server is not running")
-        os.kill(self.pid, number)
+        try:
+            send_signal(self._process, name)
+        except OSError as error:
+            raise ServerFailed(str(error)) from None
 
     def reload(self, config: str | os.PathLike[str]) -> None:
         """Replace the configuration file, send SIGHUP, and wait until the reload is complete.
@@ -457,7 +457,7 @@ class ChildServer:
             raise ServerFailed("the server was started without a configuration to replace")
         self._write_config(config)
         before = len(self.log)
-        self._signal(signal.SIGHUP)
+        self._signal("SIGHUP")
         deadline = time.monotonic() + STOP_TIMEOUT
         while "Reloaded server configuration" not in (answer := self.log[before:]):
             if "Failed to reload" in answer or not self.running or time.monotonic() > deadline:
@@ -492,24 +492,12 @@ class ChildServer:
             return forked
         command = [*self._command, *arguments]
         try:
-            process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment
-            )
+            process = start_program(command, log, environment, is_own=not self._foreign)
         except OSError as error:
             raise ServerFailed(f"cannot run {command[0]}: {error.strerror}") from None
-        self._start_guard(process.pid)
-        return process
-
-    def _start_guard(self, pid: int) -> None:
         self._end_guard()
-        self._guard = subprocess.Popen(
-            ["/bin/sh", "-c", _GUARD, "sh", str(pid)],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-            # a signal to the process group of the tests must not end the server first
-            start_new_session=True,
-        )
+        self._guard = start_guard(process.pid)
+        return process
 
     def _end_guard(self) -> None:
         """End the guard after the server has ended, since the system may reuse its process id
@@ -534,7 +522,8 @@ class ChildServer:
         for path in self.directory.glob(f"*_{self.pid}.ports"):
             try:
                 self._ports = json.loads(path.read_text(encoding="utf-8"))
-            except ValueError:
+            except (ValueError, PermissionError):
+                # Windows refuses to open a file while it is being renamed.
                 return False
             return bool(self._ports.get("nats"))
         return False

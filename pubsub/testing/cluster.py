@@ -28,7 +28,6 @@ from typing import Any, TypeVar
 from pubsub.consensus.library import missing
 from pubsub.testing.child import OWN_COMMAND, START_TIMEOUT, ChildServer, ServerFailed
 from pubsub.testing.relays import RouteRelays
-from pubsub.windows import refuse_windows
 
 __all__ = ["ChildCluster", "ClusterServer"]
 
@@ -119,7 +118,11 @@ class ChildCluster:
         size: int = 3,
         command: Sequence[str] = OWN_COMMAND,
     ) -> None:
-        refuse_windows(ServerFailed)
+        if sys.platform == "win32":
+            raise ServerFailed(
+                "a test cluster does not run on Windows itself; run these tests in WSL, the "
+                "Windows Subsystem for Linux (wsl --install), or skip them"
+            )
         if size < 2:
             raise ValueError(f"a cluster needs at least 2 servers, not {size}")
         self.servers = []

@@ -97,7 +97,7 @@ class Pod(ChildServer):
     def signal_and_expect(self, number: int, expected: str) -> None:
         before = len(self.log)
         assert self._pid_file.read_text() == str(self.pid)
-        self._signal(number)
+        self._signal(signal.Signals(number).name)
         wait_for(lambda: expected in self.log[before:], expected)
 
     def probes(self) -> list[int]:

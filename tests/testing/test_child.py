@@ -17,6 +17,8 @@ from nats.aio.msg import Msg
 from pubsub.testing.child import ChildServer, ServerFailed
 from tests.patience import PATIENCE, wait_for
 
+posix = pytest.mark.skipif(sys.platform == "win32", reason="needs signals, or POSIX's TIME_WAIT")
+
 
 def _info(server: ChildServer) -> bytes:
     with socket.create_connection((server.host, server.port), timeout=PATIENCE) as connection:
@@ -49,7 +51,7 @@ def test_server_reports_its_addresses(tmp_path: Path) -> None:
         assert _info(server).startswith(b"INFO {")
         with urllib.request.urlopen(f"{server.http_url}/varz") as page:
             assert b'"max_payload"' in page.read()
-        os.kill(server.pid, 0)
+        assert f"[{server.pid}]" in server.log
         assert "Server is ready" in server.log
 
 
@@ -67,6 +69,7 @@ def test_configuration_and_flags_are_applied(tmp_path: Path) -> None:
     assert b'"server_name":"nina"' in info
 
 
+@posix
 @pytest.mark.parametrize("end", [ChildServer.stop, ChildServer.kill])
 def test_ports_stay_reserved_until_the_next_start(tmp_path: Path, end) -> None:
     with ChildServer(tmp_path, mqtt=True) as server:
@@ -135,6 +138,7 @@ def test_failed_start_raises_with_the_log(tmp_path: Path) -> None:
     assert not server.running
 
 
+@posix
 def test_stop_raises_if_the_server_has_died(tmp_path: Path) -> None:
     server = ChildServer(tmp_path).start()
     os.kill(server.pid, signal.SIGKILL)
@@ -143,6 +147,7 @@ def test_stop_raises_if_the_server_has_died(tmp_path: Path) -> None:
         server.stop()
 
 
+@posix
 def test_guard_ends_with_its_server(tmp_path: Path) -> None:
     server = _stub(tmp_path).start()
     guard = server._guard
@@ -196,6 +201,7 @@ def _stub(directory: Path, end: str = "", code: int = 0, log: str = "") -> Child
     return ChildServer(directory, command=[sys.executable, "-c", script])
 
 
+@posix
 def test_missing_program_is_named(tmp_path: Path) -> None:
     server = ChildServer(tmp_path, command=["./no-such-server", "-DV"])
     with pytest.raises(ServerFailed, match=r"^cannot run \./no-such-server: No such file"):
@@ -204,17 +210,20 @@ def test_missing_program_is_named(tmp_path: Path) -> None:
     server.stop()
 
 
+@posix
 def test_exit_with_an_error_code_raises(tmp_path: Path) -> None:
     with pytest.raises(ServerFailed, match="ended with code 3 on SIGTERM"):
         _stub(tmp_path, code=3).start().stop()
 
 
+@posix
 def test_logged_exception_raises(tmp_path: Path) -> None:
     server = _stub(tmp_path, log="Traceback (most recent call last):").start()
     with pytest.raises(ServerFailed, match="logged an exception"):
         server.stop()
 
 
+@posix
 def test_server_that_ignores_sigterm_is_killed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

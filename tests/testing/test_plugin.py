@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import signal
 import socket
 import subprocess
@@ -10,6 +11,8 @@ import sys
 import pytest
 
 from tests.patience import wait_for
+
+posix = pytest.mark.skipif(sys.platform == "win32", reason="needs signals")
 
 _ASYNCIO = """
     import asyncio
@@ -41,6 +44,7 @@ def test_asyncio_suite_gets_servers_that_stop_with_it(pytester: pytest.Pytester)
     pytester.runpytest_subprocess().assert_outcomes(passed=2)
 
 
+@posix
 def test_server_that_dies_fails_the_test_with_its_log(pytester: pytest.Pytester) -> None:
     pytester.makepyfile("""
         import os, signal
@@ -85,9 +89,10 @@ def test_pubsub_command_selects_another_program(pytester: pytest.Pytester) -> No
             assert pubsub_server.port
     """)
     command = f"{sys.executable} -c pass"
+    shown = shlex.join([sys.executable, "-c", "pass"])
     result = pytester.runpytest_subprocess("--pubsub-command", command)
     result.assert_outcomes(errors=1)
-    result.stdout.fnmatch_lines([f"the server ended with code 0 at its start: {command}*"])
+    result.stdout.fnmatch_lines([f"the server ended with code 0 at its start: {shown}*"])
     result.stdout.no_fnmatch_line("*During handling of*")
     result.stdout.no_fnmatch_line("*plugin.py*")
 
@@ -141,15 +146,15 @@ _WITHOUT_TWISTED = ["-p", "no:pytest_twisted", "-p", "no:twisted"]
 @pytest.mark.parametrize(
     ("options", "signals"),
     [
-        pytest.param(_WITHOUT_TWISTED, [signal.SIGTERM], id="SIGTERM"),
-        pytest.param(_WITHOUT_TWISTED, [signal.SIGKILL], id="SIGKILL"),
+        pytest.param(_WITHOUT_TWISTED, ["SIGTERM"], id="SIGTERM"),
+        pytest.param(_WITHOUT_TWISTED, ["SIGKILL"], id="SIGKILL", marks=posix),
         # The reactor of pytest-twisted handles SIGTERM, and the test continues. So this case does
         # the same as ``timeout -k`` and CI systems.
-        pytest.param([], [signal.SIGTERM, signal.SIGKILL], id="default plugins"),
+        pytest.param([], ["SIGTERM", "SIGKILL"], id="default plugins", marks=posix),
     ],
 )
 def test_servers_end_when_pytest_is_killed(
-    pytester: pytest.Pytester, options: list[str], signals: list[signal.Signals]
+    pytester: pytest.Pytester, options: list[str], signals: list[str]
 ) -> None:
     """Some signals end pytest without the teardown of its fixtures. The first server is a process
     of its own, the second one a fork."""
@@ -170,8 +175,8 @@ def test_servers_end_when_pytest_is_killed(
             lines = (line for line in run.stdout if line.startswith("port "))
             ports = [int(next(lines).split()[1]) for _ in range(2)]
             assert not any(map(_refused, ports))
-            for number in signals:
-                run.send_signal(number)
+            for name in signals:
+                run.send_signal(getattr(signal, name))
         except BaseException:
             run.kill()
             raise
