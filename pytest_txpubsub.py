@@ -25,8 +25,12 @@ __all__ = [
     "pubsub_cluster",
     "pubsub_cluster_factory",
     "pubsub_inprocess",
+    "pubsub_module_cluster_factory",
+    "pubsub_module_server_factory",
     "pubsub_server",
     "pubsub_server_factory",
+    "pubsub_session_cluster_factory",
+    "pubsub_session_server_factory",
     "pytest_addoption",
     "pytest_configure",
 ]
@@ -82,6 +86,28 @@ def pubsub_server_factory(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[ServerFactory]:
     """Starts servers: ``pubsub_server_factory(config, args=["-m", "-1"])``."""
+    yield from _servers(request, tmp_path_factory)
+
+
+@pytest.fixture(scope="module")
+def pubsub_module_server_factory(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[ServerFactory]:
+    """Starts servers that the tests of a module share; see ``reset()``."""
+    yield from _servers(request, tmp_path_factory)
+
+
+@pytest.fixture(scope="session")
+def pubsub_session_server_factory(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[ServerFactory]:
+    """Starts servers that all tests of a process share; see ``reset()``."""
+    yield from _servers(request, tmp_path_factory)
+
+
+def _servers(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[ServerFactory]:
     from pubsub.testing.child import ChildServer
 
     command = _command(request.config)
@@ -98,6 +124,7 @@ def pubsub_server_factory(
             __tracebackhide__ = True
             directory = tmp_path_factory.mktemp("pubsub", numbered=True)
             server = ChildServer(directory, config, args, command, jetstream=jetstream, mqtt=mqtt)
+            server._avoid_common_store()
             server.start()
             stack.callback(server.stop)
             return server
@@ -122,6 +149,28 @@ def pubsub_cluster_factory(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[ClusterFactory]:
     """Starts clusters: ``pubsub_cluster_factory(config, size=5)``."""
+    yield from _clusters(request, tmp_path_factory)
+
+
+@pytest.fixture(scope="module")
+def pubsub_module_cluster_factory(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[ClusterFactory]:
+    """Starts clusters that the tests of a module share; see ``reset()``."""
+    yield from _clusters(request, tmp_path_factory)
+
+
+@pytest.fixture(scope="session")
+def pubsub_session_cluster_factory(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[ClusterFactory]:
+    """Starts clusters that all tests of a process share; see ``reset()``."""
+    yield from _clusters(request, tmp_path_factory)
+
+
+def _clusters(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[ClusterFactory]:
     from pubsub.testing.cluster import ChildCluster
 
     command = _command(request.config)

@@ -4,10 +4,13 @@ Without pytest::
 
     with ChildServer(tmp_path, config="max_payload: 64KB") as server:
         connect(server.url)
+
+This is one file because it is one class, whose start, end and reset share the state of a process.
 """
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import re
@@ -20,13 +23,15 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
-from typing import IO, TYPE_CHECKING
+from typing import IO, TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
 from pubsub.errors import PubSubError
 from pubsub.testing.processes import send_signal, start_guard, start_program
+from pubsub.testing.stores import CannotReset, delete, stored_state
 
 if TYPE_CHECKING:
+    from pubsub.config.options import Options
     from pubsub.testing.forkserver import ForkedServer
 
 __all__ = ["OWN_COMMAND", "ChildServer", "ServerFailed"]
@@ -47,12 +52,13 @@ START_TIMEOUT = 60.0
 #: timer or thread.
 STOP_TIMEOUT = 30.0
 #: Seconds between two checks for the ports file.
-POLL_INTERVAL = 0.005
+POLL_INTERVAL = 0.002
 #: The file in which the server reports on its declared streams, see :mod:`pubsub.readiness`.
 _REPORT = "streams.report"
 #: Maximum seconds for the declared streams of a server that may need others, which the test has yet
 #: to start.
 _LINKED_TIMEOUT = 5.0
+_TRACEBACK = "Traceback (most recent call last)"
 
 
 def _reserve(port: int) -> None:
@@ -77,6 +83,18 @@ def _as_path(config: str | os.PathLike[str] | None) -> Path | None:
     if config is None or (isinstance(config, str) and not os.path.isfile(config)):
         return None
     return Path(config).absolute()
+
+
+class _Start(NamedTuple):
+    """What a start depends on, and a test can change."""
+
+    cwd: str
+    environment: Mapping[str, str]
+    #: ``server.conf``, if there is one
+    config: bytes | None
+    production: Path | None
+    #: the resolver's files, by name
+    jwts: Mapping[str, bytes]
 
 
 class ServerFailed(Exception):
@@ -148,6 +166,11 @@ class ChildServer:
         #: whether it ends by itself, in lame duck mode
         self._leaving = False
         self._paused = False
+        #: the first start, which a reset repeats, and the latest one
+        self._first: _Start | None = None
+        self._latest: _Start | None = None
+        #: the size of the log file at the last reset
+        self._log_offset = 0
 
     def _write_config(self, config: str | os.PathLike[str]) -> None:
         __tracebackhide__ = True
@@ -278,10 +301,13 @@ class ChildServer:
 
     @property
     def log(self) -> str:
-        """Return the complete log of the server, including earlier starts."""
+        """Return the log of the server, including earlier starts, since the last :meth:`reset`."""
         if not self.log_path.exists():
             return ""
-        return self.log_path.read_text(encoding="utf-8", errors="replace")
+        with self.log_path.open("rb") as file:
+            file.seek(self._log_offset)
+            with io.TextIOWrapper(file, encoding="utf-8", errors="replace") as text:
+                return text.read()
 
     def _listener(self, kind: str) -> str:
         urls = self._ports.get(kind) or self.listeners.get(kind)
@@ -305,7 +331,7 @@ class ChildServer:
         self._await_start()
         return self
 
-    def _begin_start(self) -> None:
+    def _begin_start(self, like: _Start | None = None) -> None:
         __tracebackhide__ = True
         if self.running:
             raise ServerFailed("the server is already running")
@@ -314,9 +340,17 @@ class ChildServer:
             # A killed server leaves its ports file, and a later one may get the same process id.
             for path in self.directory.glob(f"*_{self.pid}.ports"):
                 path.unlink()
+        self._latest = like or self._describe_start()
+        self._first = self._first or self._latest
         with self.log_path.open("ab") as log:
             self._process = self._launch(log)
         self._ending = self._leaving = self._paused = False
+
+    def _describe_start(self) -> _Start:
+        path = self.directory / "server.conf"
+        config = path.read_bytes() if str(path) in self._args else None
+        jwts = {each.name: each.read_bytes() for each in self.directory.glob("jwt/*.jwt")}
+        return _Start(os.getcwd(), self._environment(), config, self._production, jwts)
 
     def _await_start(self) -> None:
         __tracebackhide__ = True
@@ -376,7 +410,7 @@ class ChildServer:
         # nats-server before 2.10 exits with code 1 after SIGTERM
         if code and not (code == 1 and self._foreign):
             raise self._failure(f"ended with code {code} on SIGTERM")
-        if "Traceback (most recent call last)" in self.log:
+        if _TRACEBACK in self.log:
             raise self._failure("logged an exception")
 
     def kill(self) -> None:
@@ -401,6 +435,109 @@ class ChildServer:
         """Stop the server and start it again on the same port, so that its clients reconnect."""
         self.stop()
         self.start()
+
+    def reset(self) -> None:
+        """Return the server to its state after the first start, even if the test has ended it.
+
+        A new process replaces it, with the first configuration and an empty store, on the same
+        ports for clients and monitoring. This returns when the declared streams exist.
+
+        :raises ServerFailed: the store is outside ``directory``, and nothing was changed. Or the
+            server had died or logged an exception, and was reset all the same.
+        """
+        __tracebackhide__ = True
+        options, state = self._plan_reset()
+        if options.jetstream.enabled and (options.cluster.port or options.gateway.port):
+            raise ServerFailed(
+                "cannot reset one server of a cluster, since the others have its streams; use "
+                "reset() of a ChildCluster"
+            )
+        failure = self._end_for_reset(options)
+        self._keep_monitoring_port()
+        self._restore(state)
+        self._begin_start(self._first)
+        self._await_start()
+        if failure is not None:
+            raise failure
+
+    def _options(self, start: _Start) -> Options:
+        """Return the options of a start.
+
+        :raises pubsub.errors.PubSubError: they are invalid.
+        """
+        from pubsub.config.flags import parse_command_line
+        from pubsub.text_files import read_file
+
+        def read(path: str) -> bytes:
+            if start.config is not None and Path(path) == self.directory / "server.conf":
+                return start.config
+            return read_file(os.path.join(start.cwd, path))
+
+        options = parse_command_line(self._args, start.environment, read).options
+        if options is None:
+            raise PubSubError("its flags start no server")
+        return options
+
+    def _avoid_common_store(self) -> None:
+        """Before the start, replace the default store, which all servers of a machine share."""
+        start = self._describe_start()
+        words = f"{start.config!r} {self._args}".lower()
+        # Only few servers need the parser, whose import takes long. The start reports errors.
+        if "-sd" not in self._args and re.search("jetstream|include|'--?(js|config)", words):
+            with suppress(PubSubError):
+                jetstream = self._options(start).jetstream
+                if jetstream.enabled and not jetstream.store_dir:
+                    self._args += ["-sd", str(self.directory / "jetstream")]
+
+    def _plan_reset(self) -> tuple[Options, list[Path]]:
+        """Return the first options, and the directories to delete."""
+        __tracebackhide__ = True
+        if self._first is None:
+            raise ServerFailed("cannot reset the server: it was never started")
+        try:
+            options = self._options(self._first)
+            return options, stored_state(options, self.directory, Path(self._first.cwd))
+        except (CannotReset, PubSubError) as error:
+            raise ServerFailed(f"cannot reset the server: {error}") from None
+
+    def _end_for_reset(self, options: Options) -> ServerFailed | None:
+        """End the process, and return what :meth:`stop` would have raised about its past."""
+        process, failure = self._process, None
+        if process is None or self._ending:
+            return None
+        if not self.running and (process.returncode or not self._leaving):
+            failure = self._failure(f"died with code {process.returncode}")
+        elif self.running and options.workers != 1:
+            # The workers of a killed server would hold its ports and its store for a moment.
+            self.resume()
+            self._signal("SIGINT")
+            self.wait(STOP_TIMEOUT)
+        self.kill()
+        if failure is None and _TRACEBACK in self.log:
+            return self._failure("logged an exception")
+        return failure
+
+    def _keep_monitoring_port(self) -> None:
+        for url in map(urlsplit, self._ports.get("monitoring", ())[:1]):
+            flag = ["-ms" if url.scheme == "https" else "-m", str(url.port)]
+            if self._args[-2:] != flag:
+                self._args += flag
+            _reserve(url.port or 0)
+
+    def _restore(self, state: Sequence[Path]) -> None:
+        """Let the files be as before the first start."""
+        first, jwt = self._first, self.directory / "jwt"
+        assert first is not None
+        delete(state)
+        if first.config is not None:
+            (self.directory / "server.conf").write_bytes(first.config)
+        self._production = first.production
+        if jwt.is_dir() and not jwt.is_symlink():
+            for path in jwt.glob("*.jwt*"):
+                path.unlink()
+            for name, content in first.jwts.items():
+                (jwt / name).write_bytes(content)
+        self._log_offset = self.log_path.stat().st_size
 
     def pause(self) -> None:
         """Freeze the process with SIGSTOP. Its connections stay open, and it answers nothing.
@@ -485,14 +622,17 @@ class ChildServer:
 
         arguments = ["-a", "127.0.0.1", "--ports_file_dir", str(self.directory)]
         arguments += ["-p", str(self._port), *self._args]
-        environment = self._environment()
+        assert self._latest is not None
+        cwd, environment = self._latest.cwd, self._latest.environment
         if not self._foreign and (
-            forked := start_server(arguments, log, environment, at_once=self._forks_at_once)
+            forked := start_server(
+                arguments, log, environment, at_once=self._forks_at_once, directory=cwd
+            )
         ):
             return forked
         command = [*self._command, *arguments]
         try:
-            process = start_program(command, log, environment, is_own=not self._foreign)
+            process = start_program(command, log, environment, cwd, is_own=not self._foreign)
         except OSError as error:
             raise ServerFailed(f"cannot run {command[0]}: {error.strerror}") from None
         self._end_guard()

@@ -73,6 +73,10 @@ class ClusterServer(ChildServer):
         """Replace the configuration. The server keeps its place in the cluster."""
         super().reload(config)
 
+    def reset(self) -> None:
+        """Refuse: only the whole cluster can be reset."""
+        raise ServerFailed(f"cannot reset {self.name} alone; use reset() of its cluster")
+
     def _completed(self, config: str) -> str:
         """Shorten the grace period of lame duck mode, for which a test would wait ten seconds."""
         option = "lame_duck_grace_period"
@@ -131,6 +135,7 @@ class ChildCluster:
         self._relays: RouteRelays | None = None
         self._resources = ExitStack()
         self._separated: Sequence[ChildServer] = ()
+        self._route_ports: list[int] = []
 
     @property
     def urls(self) -> list[str]:
@@ -280,36 +285,64 @@ class ChildCluster:
         if tuple(self._command) == OWN_COMMAND and (problem := missing()):
             raise ServerFailed(problem)
         try:
-            self._relays = self._resources.enter_context(closing(RouteRelays()))
-            self._create_servers(self._relays)
-            with self._relays.one_way():
-                for server in self.servers:
-                    server._begin_start()
-                self._wait(self._check_routes, START_TIMEOUT, "the servers are not connected")
-            for server in self.servers:
-                server._await_start()
-            self.wait_until_ready()
+            self._create_servers()
+            self._start_servers()
         except BaseException:
             self._end()
             raise
         return self
 
-    def _create_servers(self, relays: RouteRelays) -> None:
+    def _create_servers(self) -> None:
         # The servers announce a port that refuses connections, so that no route avoids the relays.
         common = ["--cluster_name", "test", "--cluster_advertise", f"127.0.0.1:{self._reserve()}"]
-        ports = [self._reserve() for _ in range(self._size)]
+        self._route_ports = [self._reserve() for _ in range(self._size)]
         self.servers = []
-        for own, port in enumerate(ports):
-            others = [relays.relay(own, *other) for other in enumerate(ports) if other[0] != own]
+        for own, port in enumerate(self._route_ports):
             args = [*common, "-p", str(self._reserve())]
-            args += ["--cluster", f"nats://127.0.0.1:{port}"]
-            args += ["--routes", ",".join(f"nats://127.0.0.1:{each}" for each in others)]
+            args += ["--cluster", f"nats://127.0.0.1:{port}", "--routes", ""]
             directory = self._directory / f"n{own + 1}"
             server = ClusterServer(
                 directory, self._config, args, self._command, self._reserve(), self._size
             )
             self.servers.append(server)
             self._resources.callback(server.kill)
+
+    def _start_servers(self) -> None:
+        """Start all servers with new relays, in which no bytes of earlier servers wait."""
+        __tracebackhide__ = True
+        self._close_relays()
+        relays = self._relays = RouteRelays()
+        for own, server in enumerate(self.servers):
+            others = [each for each in enumerate(self._route_ports) if each[0] != own]
+            urls = [f"nats://127.0.0.1:{relays.relay(own, *other)}" for other in others]
+            server._args[server._args.index("--routes") + 1] = ",".join(urls)
+        with relays.one_way():
+            for server in self.servers:
+                server._begin_start(server._first)
+            self._wait(self._check_routes, START_TIMEOUT, "the servers are not connected")
+        for server in self.servers:
+            server._await_start()
+        self.wait_until_ready()
+
+    def reset(self) -> None:
+        """Return the cluster to its state after the start, and wait until it is ready.
+
+        New processes replace all servers, also the killed, paused and separated ones. They have the
+        same URLs, the first configuration and empty stores.
+
+        :raises ServerFailed: a store is outside ``directory``, and nothing was changed. Or a server
+            had died or logged an exception, and the cluster was reset all the same.
+        """
+        __tracebackhide__ = True
+        if self._relays is None:
+            raise ServerFailed("the cluster is not running")
+        plans = [(server, *server._plan_reset()) for server in self.servers]
+        failures = [server._end_for_reset(options) for server, options, _ in plans]
+        for server, _, state in plans:
+            server._restore(state)
+        self._start_servers()
+        if failure := next(filter(None, failures), None):
+            raise failure
 
     def _reserve(self) -> int:
         """Return a free port. Linux gives it to no other test, even while its server is down."""
@@ -341,8 +374,15 @@ class ChildCluster:
             self._end()
 
     def _end(self) -> None:
-        self._relays, self._separated = None, ()
-        self._resources.close()
+        try:
+            self._resources.close()
+        finally:
+            self._close_relays()
+
+    def _close_relays(self) -> None:
+        relays, self._relays, self._separated = self._relays, None, ()
+        if relays is not None:
+            relays.close()
 
     def __enter__(self) -> ChildCluster:
         return self.start()

@@ -34,24 +34,39 @@ _PROGRAM = "import sys; del sys.path[0]; from pubsub.testing.forkserver import s
 #: Modules that servers import only for certain features. None of them may load the Raft library,
 #: whose threads a fork would lack.
 _FEATURES = (
+    "pubsub.auth.anonymous",
     "pubsub.auth.nkeys",
     "pubsub.auth.passwords",
     "pubsub.auth.users",
+    "pubsub.client.listeners",
     "pubsub.config.written",
     "pubsub.consensus.host",
+    "pubsub.declared.part",
     "pubsub.jetstream.clustered",
+    "pubsub.jetstream.native.delivery",
+    "pubsub.jetstream.native.intake",
+    "pubsub.jetstream.native.syncer",
     "pubsub.jetstream.replicas.raft_log",
+    "pubsub.jetstream.store.files.store",
+    "pubsub.monitor.ports",
     "pubsub.monitor.server",
     "pubsub.parts.gateways",
     "pubsub.parts.leafnodes",
     "pubsub.parts.links",
+    "pubsub.parts.mqtt",
+    "pubsub.parts.mqtt_rules",
     "pubsub.parts.replication",
     "pubsub.parts.routes",
     "pubsub.parts.stores",
+    "pubsub.process.limits",
+    "pubsub.readiness",
     "pubsub.router.native.engine",
+    "pubsub.router.native.poller",
+    "pubsub.transport.epoll",
     "pubsub.transport.reactor",
     "pubsub.transport.tls",
     "twisted.internet.epollreactor",
+    "twisted.plugins.pubsub_plugin",
 )
 #: maximum bytes of a message, the longest of which is a command line
 _LONGEST = 1 << 20
@@ -167,6 +182,7 @@ def start_server(
     environment: Mapping[str, str],
     *,
     at_once: bool = False,
+    directory: str = "",
 ) -> ForkedServer | None:
     """Start a server; return ``None`` if the caller has to start it in the usual way.
 
@@ -176,6 +192,7 @@ def start_server(
     :param arguments: of ``pubsub-server``.
     :param log: the file for its output.
     :param at_once: fork the first server, too.
+    :param directory: its current directory, by default that of this process.
     """
     if sys.platform != "linux" or sys.implementation.name != "cpython":
         return None
@@ -188,7 +205,7 @@ def start_server(
     fork_server = _fork_servers.get(key)
     if fork_server is None:
         fork_server = _fork_servers[key] = _ForkServer(dict(items))
-    request = {"arguments": list(arguments), "directory": os.getcwd()}
+    request = {"arguments": list(arguments), "directory": directory or os.getcwd()}
     pid = fork_server.request(request, log.fileno())
     assert pid is not None
     return ForkedServer(fork_server, pid)
@@ -239,6 +256,10 @@ def _load() -> Callable[[], int]:
         # some modules need extensions that may be missing
         with contextlib.suppress(ImportError):
             import_module(name)
+    from pubsub.logs.redaction import redact
+
+    # Each server would compile the patterns for the first URL in its log.
+    redact("nats://127.0.0.1")
     # excludes these objects from garbage collection in the servers, which would copy their memory
     # pages
     gc.freeze()

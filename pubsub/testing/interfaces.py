@@ -14,7 +14,7 @@ __all__ = ["ClusterFactory", "ServerFactory"]
 
 
 class ServerFactory(Protocol):
-    """The fixture ``pubsub_server_factory``."""
+    """The fixture ``pubsub_server_factory``, and those for a module and a session."""
 
     def __call__(
         self,
@@ -24,13 +24,13 @@ class ServerFactory(Protocol):
         jetstream: bool = False,
         mqtt: bool = False,
     ) -> ChildServer:
-        """Start a server; it is stopped and checked at the end of the test."""
+        """Start a server; it is stopped and checked at the end of the fixture's scope."""
 
 
 class ClusterFactory(Protocol):
-    """The fixture ``pubsub_cluster_factory``."""
+    """The fixture ``pubsub_cluster_factory``, and those for a module and a session."""
 
     def __call__(
         self, config: str | os.PathLike[str] | None = None, *, size: int = 3
     ) -> ChildCluster:
-        """Start a cluster; it is stopped and checked at the end of the test."""
+        """Start a cluster; it is stopped and checked at the end of the fixture's scope."""

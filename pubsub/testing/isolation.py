@@ -19,6 +19,7 @@ from pubsub.config.tokens import Token
 from pubsub.config.values import invalid
 from pubsub.config.written import read_entries
 from pubsub.errors import ConfigError
+from pubsub.testing.stores import LOCAL_STORES
 from pubsub.text_files import read_file
 
 __all__ = ["as_text", "isolate", "read_config"]
@@ -35,8 +36,6 @@ _REMOVED = {
     "jetstream": "store_dir backend_options archive key_source tpm unique_tag",
 }
 _LISTENERS = ("websocket", "mqtt", "http_gateway", "leafnodes")
-#: These stores keep everything in the store directory.
-_LOCAL_STORES = ("file", "memory", "sqlite")
 #: The options that name files which the server only reads.
 _INPUTS = ("cert_file", "key_file", "ca_file", "jwks_file", "operator")
 #: The blocks whose keys are names, among which variables can be defined.
@@ -153,7 +152,7 @@ def isolate(config: _Block, directory: Path, size: int, port: Callable[[str], in
         _remove(block, _ADDRESS)
         if listens:
             block["listen"] = f"127.0.0.1:{port(name)}"
-    if _block(config, "jetstream").get("backend") not in _LOCAL_STORES:
+    if _block(config, "jetstream").get("backend") not in LOCAL_STORES:
         _remove(_block(config, "jetstream"), "backend")
     if "parts" in config:
         config["parts"] = [

@@ -38,7 +38,7 @@ class PipedServer(subprocess.Popen[bytes]):
     """This package's server, which takes its signals from a pipe."""
 
     def __init__(
-        self, command: Sequence[str], log: IO[bytes], environment: Mapping[str, str]
+        self, command: Sequence[str], log: IO[bytes], environment: Mapping[str, str], cwd: str
     ) -> None:
         variables = {
             **environment,
@@ -55,6 +55,7 @@ class PipedServer(subprocess.Popen[bytes]):
             stdout=log,
             stderr=log,
             env=variables,
+            cwd=cwd,
         )
 
     def send(self, name: str) -> None:
@@ -93,7 +94,12 @@ def _interpreter() -> str:
 
 
 def start_program(
-    command: Sequence[str], log: IO[bytes], environment: Mapping[str, str], *, is_own: bool
+    command: Sequence[str],
+    log: IO[bytes],
+    environment: Mapping[str, str],
+    cwd: str,
+    *,
+    is_own: bool,
 ) -> subprocess.Popen[bytes]:
     """Start a server.
 
@@ -101,9 +107,9 @@ def start_program(
     :raises OSError: the program cannot be run.
     """
     if is_own and not HAS_SIGNALS:
-        return PipedServer(command, log, environment)
+        return PipedServer(command, log, environment, cwd)
     return subprocess.Popen(
-        command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment
+        command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment, cwd=cwd
     )
 
 

@@ -10,6 +10,7 @@ import sys
 
 import pytest
 
+from pubsub.consensus import library
 from tests.patience import wait_for
 
 posix = pytest.mark.skipif(sys.platform == "win32", reason="needs signals")
@@ -196,3 +197,52 @@ def test_unused_plugin_imports_no_server_code(pytester: pytest.Pytester) -> None
             assert pubsub.OWN
     """)
     pytester.runpytest_subprocess(*_WITHOUT_TWISTED).assert_outcomes(passed=1)
+
+
+_SHARED = """
+    import pytest
+
+    @pytest.fixture(scope="session")
+    def of_run(pubsub_session_{kind}_factory):
+        return pubsub_session_{kind}_factory("max_payload: 4096")
+
+    @pytest.fixture(scope="module")
+    def of_module(pubsub_module_{kind}_factory):
+        return pubsub_module_{kind}_factory("max_payload: 8192")
+"""
+_SHARING = """
+    import os, pathlib, pytest
+
+    @pytest.mark.parametrize("number", range(2))
+    def test_it(of_run, of_module, number, request):
+        of_run.reset()
+        shared = [getattr(each, "servers", [each])[0].directory for each in (of_run, of_module)]
+        words = [os.getpid(), request.module.__name__, *shared]
+        pathlib.Path(f"{words[1]}-{number}.seen").write_text("\\n".join(map(str, words)))
+"""
+
+
+@pytest.mark.parametrize(
+    ("kind", "options"),
+    [
+        ("server", []),
+        pytest.param("server", ["-n", "2"], marks=pytest.mark.slow),
+        pytest.param("cluster", ["-n", "2", "--dist", "loadfile"], marks=pytest.mark.slow),
+    ],
+)
+def test_module_and_run_share_their_own_configurations(
+    pytester: pytest.Pytester, kind: str, options: list[str]
+) -> None:
+    if options:
+        pytest.importorskip("xdist")
+    if kind == "cluster" and library.missing():
+        pytest.skip("needs the Raft library")
+    pytester.makeconftest(_SHARED.format(kind=kind))
+    pytester.makepyfile(test_a=_SHARING, test_b=_SHARING)
+    pytester.runpytest_subprocess(*options).assert_outcomes(passed=4)
+    seen = [path.read_text().splitlines() for path in pytester.path.glob("*.seen")]
+    pids, modules, of_run, of_module = zip(*seen, strict=True)
+    # Each process has one of its own for the run, and one for each module.
+    assert len({*pids}) == len({*of_run}) == len({*zip(pids, of_run, strict=True)})
+    assert len({*zip(pids, modules, strict=True)}) == len({*of_module})
+    assert len({*pids}) == (2 if options else 1)
