@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import signal
 import socket
 import subprocess
@@ -9,7 +10,10 @@ import sys
 
 import pytest
 
+from pubsub.consensus import library
 from tests.patience import wait_for
+
+posix = pytest.mark.skipif(sys.platform == "win32", reason="needs signals")
 
 _ASYNCIO = """
     import asyncio
@@ -41,6 +45,7 @@ def test_asyncio_suite_gets_servers_that_stop_with_it(pytester: pytest.Pytester)
     pytester.runpytest_subprocess().assert_outcomes(passed=2)
 
 
+@posix
 def test_server_that_dies_fails_the_test_with_its_log(pytester: pytest.Pytester) -> None:
     pytester.makepyfile("""
         import os, signal
@@ -85,9 +90,10 @@ def test_pubsub_command_selects_another_program(pytester: pytest.Pytester) -> No
             assert pubsub_server.port
     """)
     command = f"{sys.executable} -c pass"
+    shown = shlex.join([sys.executable, "-c", "pass"])
     result = pytester.runpytest_subprocess("--pubsub-command", command)
     result.assert_outcomes(errors=1)
-    result.stdout.fnmatch_lines([f"the server ended with code 0 at its start: {command}*"])
+    result.stdout.fnmatch_lines([f"the server ended with code 0 at its start: {shown}*"])
     result.stdout.no_fnmatch_line("*During handling of*")
     result.stdout.no_fnmatch_line("*plugin.py*")
 
@@ -141,15 +147,15 @@ _WITHOUT_TWISTED = ["-p", "no:pytest_twisted", "-p", "no:twisted"]
 @pytest.mark.parametrize(
     ("options", "signals"),
     [
-        pytest.param(_WITHOUT_TWISTED, [signal.SIGTERM], id="SIGTERM"),
-        pytest.param(_WITHOUT_TWISTED, [signal.SIGKILL], id="SIGKILL"),
+        pytest.param(_WITHOUT_TWISTED, ["SIGTERM"], id="SIGTERM"),
+        pytest.param(_WITHOUT_TWISTED, ["SIGKILL"], id="SIGKILL", marks=posix),
         # The reactor of pytest-twisted handles SIGTERM, and the test continues. So this case does
         # the same as ``timeout -k`` and CI systems.
-        pytest.param([], [signal.SIGTERM, signal.SIGKILL], id="default plugins"),
+        pytest.param([], ["SIGTERM", "SIGKILL"], id="default plugins", marks=posix),
     ],
 )
 def test_servers_end_when_pytest_is_killed(
-    pytester: pytest.Pytester, options: list[str], signals: list[signal.Signals]
+    pytester: pytest.Pytester, options: list[str], signals: list[str]
 ) -> None:
     """Some signals end pytest without the teardown of its fixtures. The first server is a process
     of its own, the second one a fork."""
@@ -170,8 +176,8 @@ def test_servers_end_when_pytest_is_killed(
             lines = (line for line in run.stdout if line.startswith("port "))
             ports = [int(next(lines).split()[1]) for _ in range(2)]
             assert not any(map(_refused, ports))
-            for number in signals:
-                run.send_signal(number)
+            for name in signals:
+                run.send_signal(getattr(signal, name))
         except BaseException:
             run.kill()
             raise
@@ -191,3 +197,52 @@ def test_unused_plugin_imports_no_server_code(pytester: pytest.Pytester) -> None
             assert pubsub.OWN
     """)
     pytester.runpytest_subprocess(*_WITHOUT_TWISTED).assert_outcomes(passed=1)
+
+
+_SHARED = """
+    import pytest
+
+    @pytest.fixture(scope="session")
+    def of_run(pubsub_session_{kind}_factory):
+        return pubsub_session_{kind}_factory("max_payload: 4096")
+
+    @pytest.fixture(scope="module")
+    def of_module(pubsub_module_{kind}_factory):
+        return pubsub_module_{kind}_factory("max_payload: 8192")
+"""
+_SHARING = """
+    import os, pathlib, pytest
+
+    @pytest.mark.parametrize("number", range(2))
+    def test_it(of_run, of_module, number, request):
+        of_run.reset()
+        shared = [getattr(each, "servers", [each])[0].directory for each in (of_run, of_module)]
+        words = [os.getpid(), request.module.__name__, *shared]
+        pathlib.Path(f"{words[1]}-{number}.seen").write_text("\\n".join(map(str, words)))
+"""
+
+
+@pytest.mark.parametrize(
+    ("kind", "options"),
+    [
+        ("server", []),
+        pytest.param("server", ["-n", "2"], marks=pytest.mark.slow),
+        pytest.param("cluster", ["-n", "2", "--dist", "loadfile"], marks=pytest.mark.slow),
+    ],
+)
+def test_module_and_run_share_their_own_configurations(
+    pytester: pytest.Pytester, kind: str, options: list[str]
+) -> None:
+    if options:
+        pytest.importorskip("xdist")
+    if kind == "cluster" and library.missing():
+        pytest.skip("needs the Raft library")
+    pytester.makeconftest(_SHARED.format(kind=kind))
+    pytester.makepyfile(test_a=_SHARING, test_b=_SHARING)
+    pytester.runpytest_subprocess(*options).assert_outcomes(passed=4)
+    seen = [path.read_text().splitlines() for path in pytester.path.glob("*.seen")]
+    pids, modules, of_run, of_module = zip(*seen, strict=True)
+    # Each process has one of its own for the run, and one for each module.
+    assert len({*pids}) == len({*of_run}) == len({*zip(pids, of_run, strict=True)})
+    assert len({*zip(pids, modules, strict=True)}) == len({*of_module})
+    assert len({*pids}) == (2 if options else 1)
