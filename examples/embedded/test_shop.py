@@ -9,11 +9,17 @@ from shop import CONFIG, app
 TEA = {"id": 1, "article": "tea"}
 
 
+@pytest.fixture(scope="session")
+def server(pubsub_session_server_factory):
+    return pubsub_session_server_factory(CONFIG)
+
+
 @pytest.fixture
-def client(pubsub_server_factory, monkeypatch):
-    monkeypatch.setenv("NATS_URL", pubsub_server_factory(CONFIG).url)
+def client(server, monkeypatch):
+    monkeypatch.setenv("NATS_URL", server.url)
     with TestClient(app) as client:
         yield client
+    server.reset()
 
 
 def parcel(client, number):

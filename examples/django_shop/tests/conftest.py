@@ -3,12 +3,17 @@
 import pytest
 
 
-@pytest.fixture
-def server(pubsub_server_factory, settings):
-    """A server with the production configuration, to which the application connects."""
-    server = pubsub_server_factory(settings.BASE_DIR / "nats.conf")
-    settings.NATS_URL = server.url
-    return server
+@pytest.fixture(scope="session")
+def shared_server(pubsub_session_server_factory, pytestconfig):
+    return pubsub_session_server_factory(pytestconfig.rootpath / "nats.conf")
+
+
+@pytest.fixture(autouse=True)
+def server(shared_server, settings):
+    """Each test has an empty queue, and none reaches the server of ``runserver``."""
+    settings.NATS_URL = shared_server.url
+    yield shared_server
+    shared_server.reset()
 
 
 @pytest.fixture

@@ -5,7 +5,6 @@ import signal
 import threading
 from unittest.mock import AsyncMock, Mock
 
-import pytest
 from django.core.management import call_command
 from django.db import transaction
 from nats.aio.msg import Msg
@@ -13,8 +12,6 @@ from shop import jobs
 from shop.connection import connect
 from shop.management.commands import worker
 from shop.models import Order
-
-pytestmark = pytest.mark.usefixtures("server")
 
 
 def stored(stream):

@@ -13,22 +13,27 @@ from pubsub.embed import serve
 
 
 @pytest.fixture
-def url(settings, tmp_path):
+def server(settings, tmp_path):
     config = settings.BASE_DIR / "nats.conf"
     with serve(config, listen="127.0.0.1:-1", store_dir=tmp_path) as server:
         settings.NATS_URL = server.url
-        yield server.url
+        yield server
 
 
-def log_in(url, user, password, **options):
+def log_in(server, user, password, **options):
     return nats.connect(
-        url, user=user, password=password, allow_reconnect=False, connect_timeout=10, **options
+        server.url,
+        user=user,
+        password=password,
+        allow_reconnect=False,
+        connect_timeout=10,
+        **options,
     )
 
 
-def test_customer_hears_of_her_parcel(url, ann):
+def test_customer_hears_of_her_parcel(server, ann):
     async def listen():
-        async with await log_in(url, "ann", "secret") as client:
+        async with await log_in(server, "ann", "secret") as client:
             news = await client.subscribe(f"customers.{ann.pk}.packed")
             await client.flush()
             await sync_to_async(call_command)("worker", "--burst")
@@ -38,10 +43,10 @@ def test_customer_hears_of_her_parcel(url, ann):
     assert async_to_sync(listen)() == b"tea"
 
 
-def test_customer_can_neither_read_the_news_of_others_nor_submit_jobs(url, ann):
+def test_customer_can_neither_read_the_news_of_others_nor_submit_jobs(server, ann):
     async def trespass():
         errors = asyncio.Queue()
-        async with await log_in(url, "ann", "secret", error_cb=errors.put) as client:
+        async with await log_in(server, "ann", "secret", error_cb=errors.put) as client:
             await client.subscribe(f"customers.{ann.pk + 1}.packed")
             await client.publish("jobs.pack", b"1")
             return [str(await asyncio.wait_for(errors.get(), 10)) for _ in range(2)]
@@ -55,8 +60,8 @@ def test_customer_can_neither_read_the_news_of_others_nor_submit_jobs(url, ann):
     ("user", "password", "is_active"),
     [("ann", "guess", True), ("bob", "secret", True), ("ann", "secret", False), (None, None, True)],
 )
-def test_others_are_refused(url, ann, user, password, is_active):
+def test_others_are_refused(server, ann, user, password, is_active):
     ann.is_active = is_active
     ann.save()
     with pytest.raises(nats.errors.Error, match="Authorization Violation"):
-        asyncio.run(log_in(url, user, password))
+        asyncio.run(log_in(server, user, password))
