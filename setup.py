@@ -613,6 +613,10 @@ TEST = [
     "typer>=0.13",
     "ipykernel>=6.29",
     "uvicorn>=0.30",
+    "httpx2",
+    "Django>=5.2",
+    "gunicorn>=23",
+    "pytest-django>=4.11",
     # with FastStream, the workers of examples/work_queue
     "taskiq>=0.13",
     "taskiq-nats>=0.7",
