@@ -143,6 +143,51 @@ def test_failed_start_exits_with_1(
     wait_for(lambda: not launcher.read("twistd.pid"), "the removal of the pid file")
 
 
+#: A plugin that treats the reactor as importing Daphne does, and then needs the global one.
+_REPLACING = """
+import sys
+from twisted.internet import pollreactor, threads
+from pubsub.interfaces import Identity
+from pubsub.plugins import LazyAuthenticatorPlugin
+
+plugin = LazyAuthenticatorPlugin("replacing", 50, f"{__name__}:Plugin")
+
+def replace():
+    del sys.modules["twisted.internet.reactor"]
+    pollreactor.install()
+
+class Plugin:
+    def create(self, options):
+        replace()
+        return lambda attempt: threads.deferToThread(Identity, "ann")
+"""
+
+
+@pytest.mark.parametrize(
+    ("launcher", "config"),
+    [
+        ("twistd", ""),
+        pytest.param("server", "", marks=pytest.mark.slow),
+        pytest.param("daemon", "workers: 2", marks=[needs_linux, pytest.mark.slow]),
+    ],
+    indirect=["launcher"],
+)
+def test_plugin_that_replaces_the_reactor_works(
+    launcher: Launcher, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, config: str
+) -> None:
+    (tmp_path / "twisted" / "plugins").mkdir(parents=True)
+    (tmp_path / "twisted" / "plugins" / "replacing.py").write_text(_REPLACING)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+    launcher.start(f"{config}\nauthorization {{ plugin: replacing, timeout: 60 }}", "-l own.log")
+    launcher.ready()
+    with socket.create_connection(("127.0.0.1", launcher.port), PATIENCE) as client:
+        client.sendall(b'CONNECT {"verbose":false}\r\nPING\r\n')
+        with client.makefile("rb") as lines:
+            assert b"PONG\r\n" in lines
+    launcher.expect("own.log", "replaced Twisted's reactor by PollReactor")
+    launcher.end()
+
+
 @as_daemon
 def test_explicit_flags_of_twistd_win_even_in_a_reload(launcher: Launcher, tmp_path: Path) -> None:
     (tmp_path / "run").mkdir()
