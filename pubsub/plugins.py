@@ -13,6 +13,7 @@ from __future__ import annotations
 import importlib
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from twisted.plugin import IPlugin
@@ -31,6 +32,7 @@ from pubsub.interfaces import (
     RouterSettings,
 )
 from pubsub.part_interfaces import IServerPart, IServerPartPlugin
+from pubsub.plugin_advice import advice_for_skipped, advice_to_declare
 from pubsub.store_interfaces import (
     IEncryptionKeyPlugin,
     IExtendedStoreBackend,
@@ -60,6 +62,7 @@ __all__ = [
     "LazyStoreBackend",
     "NamedPlugins",
     "installed",
+    "remedy_for_unknown",
 ]
 
 #: the plugin files of Twisted and of this package
@@ -96,6 +99,24 @@ def installed(interface: Any) -> Iterator[Any]:
     for value in list(vars(ours).values()):
         if IPlugin.providedBy(value) and interface.providedBy(value):
             yield value
+
+
+def remedy_for_unknown(name: str, interface: Any) -> str:
+    """Return a sentence to append to the error about an unknown name, if a plugin file has an
+    object of that name that :func:`installed` does not find; otherwise ``""``."""
+    # imported here, since only this error needs it
+    import pkgutil
+
+    from twisted import plugins
+
+    files = []
+    for found in pkgutil.iter_modules(plugins.__path__):
+        if found.name not in _KNOWN:
+            # Twisted's search has logged the failure.
+            with suppress(Exception):
+                files.append(importlib.import_module(f"twisted.plugins.{found.name}"))
+    advice = advice_for_skipped(name, interface, files)
+    return advice and f". {advice}"
 
 
 def _has_others(folder: str) -> bool:
@@ -394,7 +415,10 @@ class NamedPlugins:
         if name in points:
             return self._load(points[name])
         names = ", ".join(sorted({*self._found, *points})) or "none"
-        raise BackendUnavailable(f"no {self._noun} plugin is called {name!r}; installed: {names}")
+        raise BackendUnavailable(
+            f"no {self._noun} plugin is called {name!r}; installed: {names}"
+            + remedy_for_unknown(name, self._interface)
+        )
 
     def _entry_points(self) -> dict[str, EntryPoint]:
         # imported here, because searching the installed packages takes as long as starting the
@@ -416,7 +440,8 @@ class NamedPlugins:
             ) from error
         if not interface.providedBy(plugin):
             raise BackendUnavailable(
-                f"{noun} {point.name!r}: {point.value} is no {interface.__name__}"
+                f"{noun} {point.name!r}: {point.value} is no {interface.__name__}; "
+                + advice_to_declare(plugin, interface)
             )
         return plugin
 

@@ -17,7 +17,8 @@ from pubsub.config.blocks.authorization.options import PluginInstance
 from pubsub.config.options import Options
 from pubsub.errors import BackendUnavailable, ConfigError, NotConfigured
 from pubsub.interfaces import IAuthenticator, IAuthenticatorPlugin
-from pubsub.plugins import installed
+from pubsub.plugin_advice import advice_to_declare
+from pubsub.plugins import installed, remedy_for_unknown
 from pubsub.values.places import Path, concerning
 
 if TYPE_CHECKING:
@@ -118,7 +119,10 @@ def _find(
     if name in points:
         return _load(points[name])
     names = ", ".join(sorted({*found, *points})) or "none"
-    raise BackendUnavailable(f"no authenticator plugin is called {name!r}; installed: {names}")
+    raise BackendUnavailable(
+        f"no authenticator plugin is called {name!r}; installed: {names}"
+        + remedy_for_unknown(name, IAuthenticatorPlugin)
+    )
 
 
 def _entry_points() -> dict[str, EntryPoint]:
@@ -140,7 +144,8 @@ def _load(point: EntryPoint) -> IAuthenticatorPlugin:
         ) from error
     if not IAuthenticatorPlugin.providedBy(plugin):
         raise BackendUnavailable(
-            f"authenticator {point.name!r}: {point.value} does not provide IAuthenticatorPlugin"
+            f"authenticator {point.name!r}: {point.value} does not provide IAuthenticatorPlugin; "
+            + advice_to_declare(plugin, IAuthenticatorPlugin)
         )
     return plugin
 

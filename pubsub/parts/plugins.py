@@ -10,6 +10,7 @@ from zope.interface.verify import verifyObject
 from pubsub.errors import UnfitPlugin
 from pubsub.part_interfaces import IServerPart, IServerPartPlugin
 from pubsub.parts.part import ServerPart
+from pubsub.plugin_advice import advice_to_declare
 from pubsub.plugin_objects import check_object, check_spelling, parameters
 
 if TYPE_CHECKING:
@@ -59,7 +60,11 @@ def _check(part: object, label: str) -> None:
     try:
         verifyObject(IServerPart, part)
     except Invalid as error:
-        raise UnfitPlugin(f"{label}: {error}") from error
+        text = f"{label}: {error}"
+        if not IServerPart.providedBy(part):
+            text += f"\nDerive it from {ServerPart.__module__}.ServerPart, or "
+            text += advice_to_declare(part, IServerPart)
+        raise UnfitPlugin(text) from error
     check_object(part, label, IServerPart, awaited=("open", "start", "stop", "close"))
     inherited = {
         name: names

@@ -10,7 +10,7 @@ from twisted.logger import Logger
 from pubsub.errors import BackendUnavailable
 from pubsub.interfaces import IRouter, IRouterBackend, RouterSettings
 from pubsub.plugin_objects import check_object
-from pubsub.plugins import installed
+from pubsub.plugins import installed, remedy_for_unknown
 from pubsub.router.adapters import complete_router, missing_members
 from pubsub.values.places import concerning
 
@@ -94,7 +94,8 @@ def choose(name: str, backends: Iterable[IRouterBackend]) -> IRouterBackend:
     if name != AUTO:
         found = [backend for backend in found if backend.name == name]
         if not found:
-            raise BackendUnavailable(f"there is no router {name!r}: choose one of {names}")
+            remedy = remedy_for_unknown(name, IRouterBackend)
+            raise BackendUnavailable(f"there is no router {name!r}: choose one of {names}{remedy}")
     reasons = []
     for backend in found:
         reason = backend.unavailable()
