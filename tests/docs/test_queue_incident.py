@@ -69,11 +69,9 @@ def test_one_command_completes_the_jobs_of_a_bad_deployment(
 
         with Chromium() as browser:
             page = Page(browser, cluster.leader("JOBS").http_url)
-            page.enter_login()
-            page.finish("Log in")
             page.go("overview")
             page.shows("#health h2", "Jobs are failing")
-            page.click("$G › JOBS › workers")
+            page.click("default account › JOBS › workers")
             page.lists("#reasons :is(.first, td.number)", ["KeyError: 'width'", "1,000"])
         capsys.readouterr()
         assert main(dry_run) == 0

@@ -116,6 +116,7 @@ class Dashboard:
             "server": escape(name or info.server_name),
             "name": escape(info.server_name),
             "login": "yes" if self._state.options.http_login else "",
+            "open": "yes" if self._is_open() else "",
             "about": escape(f"pubsub {VERSION}, compatible with nats-server {info.version}"),
             "links": links,
             "mqtt": "1" if self._state.mqtt is not None else "",
@@ -124,6 +125,13 @@ class Dashboard:
         text = (_STATIC / "index.html").read_text(encoding="utf-8")
         text = re.sub(r"{{(\w+)}}", lambda match: values[match[1]], text)
         return Answer(200, [text.encode("utf-8", "replace")], "text/html; charset=utf-8", _HEADERS)
+
+    def _is_open(self) -> bool:
+        """Whether the page may connect without asking, since credentials would change nothing."""
+        options = self._state.options
+        # A plugin may accept credentials without requiring them.
+        has_plugin = options.authorization.plugin or options.authorization.plugins
+        return options.http_login and not (self._state.info.auth_required or has_plugin)
 
     def answer(self, name: str, query: Query) -> Answer:
         """The answer to a request.

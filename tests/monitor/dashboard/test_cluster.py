@@ -68,7 +68,7 @@ def test_all_servers_are_shown_until_the_quorum_is_lost(chromium, tmp_path):
 
         page.log_in("ann")
         page.go("data")
-        page.shows("tbody tr", "FARFAR.>c1")
+        page.shows("tbody tr", "FARFAR.>★ c1")
         wait_for(lambda: page.texts("tbody td:last-child")[-2:] == ["3", "1"], "the lags")
         page.log_in("limited")
         page.go("overview")

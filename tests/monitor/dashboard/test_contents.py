@@ -116,7 +116,7 @@ def test_messages_are_paged_by_sequence_and_subject(
     rare = sorted(random.Random(1).sample(range(1, 2001), 30))
     app.stream("PAGED", *("rare.x" if seq in rare else "usual" for seq in range(1, 2001)))
     page.go("data")
-    page.shows("tbody tr", "2,000")
+    page.shows("td[title='2,000']", "2.00 k")
     page.click("PAGED")
     has_sequences(page, range(1976, 2001))
     for button, first in (("Older ›", 1951), ("Oldest", 1), ("‹ Newer", 26), ("Newest", 1976)):
@@ -573,6 +573,60 @@ def test_without_a_login_there_are_only_figures(page: Page, app: Application) ->
 # users
 
 
+def test_login_stays_in_its_section(page: Page) -> None:
+    page.click("Log out")
+    page.go("topology")
+    page.begin("Log in", user="ann", **{"pass": PASSWORD})
+    page.finish("Log in")
+    page.shows("#user", "ann · SHOP")
+    assert page.browser.run("location.hash") == "#topology?"
+
+
+def test_server_without_users_asks_for_no_login(tab: Page, tmp_path: Path) -> None:
+    with (
+        ChildServer(tmp_path, "http_port: -1", jetstream=True) as server,
+        closing(Application(server.url)) as app,
+    ):
+        app.stream("ORDERS", "a")
+        app(app(app.js.create_key_value(bucket="carts")).put("ann", b"tea"))
+        tab.open(server.http_url)
+        tab.click("Accounts")
+        tab.shows("tbody tr", "default account$G, for clients without another account")
+        tab.click("Streams")
+        tab.shows("tbody tr", "KV_cartsKey-value bucket “carts” · default account")
+        # One list has all streams, and looking at it connects no client.
+        assert (tab.texts("main .switch"), tab.text("#user")) == ([], "")
+        with urlopen(f"{server.http_url}/connz") as answer:
+            assert json.load(answer)["total"] == 1
+        tab.click("ORDERS")
+        tab.lists(".payload", ["hello"])
+        assert (tab.texts("nav [aria-current]"), tab.text("#user")) == (["Streams"], "")
+        tab.click("Streams", "main")
+        tab.click("KV_carts")
+        tab.lists(".messages pre", ["tea"])
+        tab.click("Buckets", "nav")
+        tab.lists("tbody .first", ["carts"])
+        assert tab.texts("main .switch a") == ["Key-value buckets", "Object stores"]
+
+        # A page that may not connect says why, and still leads to the figures.
+        tab.open(server.http_url.replace("127.0.0.1", "other.test"))
+        tab.click("Streams")
+        tab.click("ORDERS")
+        tab.shows("main", "Open the dashboard as localhost")
+        tab.click("The consumers of ORDERS")
+        tab.shows("main", "This stream has no consumers")
+
+        tab.open(server.http_url)
+        tab.click("Streams")
+        tab.begin("New stream", name="MADE")
+        tab.finish("Create")
+        tab.shows(".path", "MADE")
+        server.reload("http_port: -1, authorization { token: s3cr3t }")
+        tab.shows("main", "Authorization Violation")
+        tab.click("Connect")
+        tab.shows("#user", "Log in")
+
+
 def test_user_without_permissions_reads_and_changes_nothing(page: Page, app: Application) -> None:
     dead_letter(app, "KEPT")
     app(app(app.js.create_key_value(bucket="kept")).put("k", b"v"))
@@ -778,12 +832,12 @@ def test_credentials_file_in_operator_mode(tab: Page, tmp_path: Path) -> None:
         tab.fails("Log in", "Authorization Violation")
         enter(src=["127.0.0.0/8"], pub={"deny": ["$JS.API.STREAM.DELETE.*"]})
         tab.finish("Log in")
-        tab.click("Data")
+        tab.click("Streams")
         tab.begin("New stream", name="ONE")
         tab.finish("Create")
         tab.begin("Delete stream")
         tab.fails("Delete", DENIED)
-        tab.click("Data")
+        tab.click("Streams")
         tab.begin("New stream", name="TWO")
         tab.fails("Create", "maximum number of streams reached")
 
@@ -811,9 +865,14 @@ def test_three_servers(tab: Page, tmp_path: Path, free_port: Callable[[], int]) 
         app.stream("FAR", "x", placement={"tags": ["b"]})
         tab.begin("Log in", method="No credentials")
         tab.finish("Log in")
+        tab.click("My account, all servers")
+        tab.shows("tbody tr", "FAR.>★ b")
+        titles = ["Stream", "Replicas", "Messages", "Size", "On", "Consumers", "Lag"]
+        assert (tab.texts("th"), tab.texts("nav [aria-current]")) == (titles, ["Streams"])
         tab.click("FAR")
         tab.lists(".payload", ["hello"])
-        tab.go("data")
+        tab.click("Streams", "main")
+        tab.shows(".switch [aria-current]", "My account")
         tab.begin("New stream", name="R", num_replicas="3")
         tab.finish("Create")
         tab.begin("Publish", payload="kept")

@@ -110,7 +110,7 @@ def test_subjects_with_markup_are_a_tree(server: ChildServer, browser: Chromium)
     assert names(browser) == ["<b>orders</b>.…"]
     browser.run("document.querySelector('tbody a.first').click()")
     browser.wait("document.querySelector('tbody .first')?.textContent === 'new'")
-    path = "Accounts › $G › <b>orders</b>"
+    path = "Accounts › default account › <b>orders</b>"
     assert browser.run("document.querySelector('.path').textContent") == path
     client.close()
 
@@ -144,7 +144,7 @@ def test_waiting_key_with_markup_is_text(tmp_path: Path, chromium: Chromium) -> 
         chromium.open(f"{server.http_url}#streams")
         chromium.wait("document.querySelector('tbody a')")
         publish("$JS.API.CONSUMER.CREATE.S.c", {"stream_name": "S", "config": config})
-        chromium.run("document.querySelector('tbody a').click()")
+        chromium.run("document.querySelector('tbody a[href^=\"#consumers\"]').click()")
         chromium.wait("document.querySelector('tbody .first')?.textContent === 'c'")
         for _ in range(3):
             publish("S.<b>bold</b>", "")

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 import pubsub.monitor.dashboard.site as site_module
+from pubsub.config.blocks.authorization.options import AuthorizationOptions
 from pubsub.errors import BadMonitorQuery, ClosedState
 from pubsub.monitor.dashboard.site import LINGER, MAX_VIEWERS, Dashboard
 from pubsub.monitor.pages import ANYONE, Caller
@@ -208,3 +209,20 @@ def test_number_of_subscriptions_is_limited(dashboard: Dashboard) -> None:
     assert finished(dashboard.operate("messages", Query(b"subject=a"), OPERATOR)).code == 503
     dashboard.disconnect()
     assert all(page.aborted for page in pages)
+
+
+@pytest.mark.parametrize(
+    ("required", "changes", "expected"),
+    [
+        (False, {}, "yes"),
+        (True, {}, ""),
+        (False, {"http_login": False}, ""),
+        (False, {"authorization": AuthorizationOptions(plugin="optional")}, ""),
+    ],
+)
+def test_page_skips_the_login_only_if_there_are_no_users(
+    busy: FakeServer, dashboard: Dashboard, required: bool, changes: dict[str, Any], expected: str
+) -> None:
+    busy.info = replace(busy.info, auth_required=required)
+    busy.options = replace(busy.options, **changes)
+    assert f'data-open="{expected}"' in dashboard.document("/", ANYONE).body[0].decode()

@@ -2,18 +2,20 @@
 
 import { h } from "./dom.js";
 import { bytes, count, exact, perSecond } from "./format.js";
+import { DEFAULT_ACCOUNT, accountName } from "./names.js";
 import { PagedTable } from "./paged.js";
 import { twoLines } from "./table.js";
 
 const subjects = (account, prefix = "") =>
   `#subjects?${new URLSearchParams(prefix ? { account, prefix } : { account })}`;
 
-const about = (row) => [row.name !== row.account && row.account, row.system && "system account",
+const about = (row) => [row.account === DEFAULT_ACCOUNT ? `${DEFAULT_ACCOUNT}, for clients without another account` : row.name !== row.account && row.account,
+  row.system && "system account",
   row.streams && `${exact(row.streams)} streams, ${bytes(row.stored)}`].filter(Boolean).join(" · ") || "no streams";
 
 const columns = [
   { title: "Account", class: "name", tip: (row) => row.account,
-    show: twoLines((row) => row.name, about, (row) => subjects(row.account)) },
+    show: twoLines((row) => accountName(row.name), about, (row) => subjects(row.account)) },
   { title: "In/s", text: (row) => perSecond(row.in), sort: "in", numeric: true, tip: () => "Messages per second from clients" },
   { title: "Out/s", text: (row) => perSecond(row.out), sort: "out", numeric: true, tip: () => "Messages per second to clients" },
   { title: "Traffic", text: (row) => `${bytes(row.bytes)}/s`, sort: "bytes", numeric: true, minor: true },
@@ -59,7 +61,7 @@ export class Subjects {
     const { account = "", prefix = "" } = parameters;
     const tokens = prefix ? prefix.split(".") : [];
     const steps = tokens.map((token, index) => h("a", { href: subjects(account, tokens.slice(0, index + 1).join(".")) }, token));
-    const all = [h("a", { href: "#accounts" }, "Accounts"), h("a", { href: subjects(account) }, account), ...steps];
+    const all = [h("a", { href: "#accounts" }, "Accounts"), h("a", { href: subjects(account) }, accountName(account)), ...steps];
     this.path.replaceChildren(...all.flatMap((each, index) => (index ? [" › ", each] : [each])));
     this.deeper = (token) => subjects(account, [...tokens, token].join("."));
   }

@@ -3,16 +3,20 @@
 import { api, place } from "./api.js";
 import { h } from "./dom.js";
 import { createBucket, createStream } from "./editor.js";
-import { bytes, exact } from "./format.js";
+import { count, exact } from "./format.js";
+import { session } from "./login.js";
+import { contentsOf } from "./names.js";
 import { PagedTable, ROWS } from "./paged.js";
+import { listSwitch } from "./streamlists.js";
+import { LAG, columns as streamColumns } from "./streams.js";
 import { lagOf } from "./streamview.js";
-import { twoLines } from "./table.js";
+import { linked, twoLines } from "./table.js";
 import { View, tabs } from "./view.js";
 
 const KINDS = {
-  streams: { title: "Streams", prefix: "", open: (stream) => place("stream", { stream }), create: ["New stream", createStream] },
-  buckets: { title: "Buckets", prefix: "KV_", open: (bucket) => place("keys", { bucket }), create: ["New bucket", createBucket] },
-  stores: { title: "Object stores", prefix: "OBJ_", open: (bucket) => place("objects", { bucket }) },
+  streams: { title: "Streams", prefix: "", create: ["New stream", createStream] },
+  buckets: { title: "Key-value buckets", prefix: "KV_", create: ["New bucket", createBucket] },
+  stores: { title: "Object stores", prefix: "OBJ_" },
 };
 
 async function streamNames() {
@@ -24,23 +28,45 @@ async function streamNames() {
   }
 }
 
+const kindOf = ({ kind }) => (Object.hasOwn(KINDS, kind) ? KINDS[kind] : KINDS.streams);
+
+// The info of a stream in the form of the server's own table.
+function figures({ config, state, cluster }) {
+  const follower = ({ name, offline, current, lag }) => ({ name, lag, state: offline ? "offline" : current ? "current" : "behind" });
+  return {
+    messages: state.messages, size: state.bytes, consumers: state.consumer_count, storage: config.storage, most: Math.max(config.max_bytes, 0),
+    lag: state.consumer_count ? null : 0,
+    replicas: cluster?.name ? { leader: cluster.leader, followers: (cluster.replicas ?? []).map(follower) } : null,
+  };
+}
+
+// The columns of the section Streams that the API can fill. It cannot sort.
+const shared = (...titles) => streamColumns.filter(({ title }) => titles.includes(title)).map(({ sort, ...column }) => column);
+
+const showConsumers = linked((row) => (row.state ? exact(row.consumers) : "–"), (row) => place("stream", { stream: row.name, tab: "consumers" }));
+
 export class Catalog extends View {
+  static showsStreams = (parameters) => kindOf(parameters) === KINDS.streams;
+
   constructor(_, parameters) {
-    const kind = Object.hasOwn(KINDS, parameters.kind) ? KINDS[parameters.kind] : KINDS.streams;
-    super(parameters, [tabs(Object.entries(KINDS).map(([key, each]) => [each.title, place("data", { kind: key }), each === kind]))]);
+    const kind = kindOf(parameters);
+    const isStreams = kind === KINDS.streams;
+    super(parameters, [isStreams ? listSwitch("#data")
+      : tabs(["buckets", "stores"].map((key) => [KINDS[key].title, place("data", { kind: key }), KINDS[key] === kind]))]);
     this.kind = kind;
     this.query = {};
-    const figure = (title, text, minor) => ({ title, text: (row) => (row.state ? text(row.state) : "–"), numeric: true, minor });
-    const about = (row) => row.error ?? row.config?.description ?? row.config?.subjects?.join(", ") ?? "";
+    const about = (row) => row.error ?? [isStreams && contentsOf(row.name).about, row.config?.description ?? (isStreams && row.config?.subjects?.join(", "))]
+      .filter(Boolean).join(" · ");
+    const open = ({ name }) => {
+      const contents = contentsOf(kind.prefix + name);
+      return place(contents.section, contents.parameters);
+    };
     this.list = new PagedTable([
-      { title: "Name", class: "name", tip: about, show: twoLines((row) => row.name, about, (row) => kind.open(row.name)) },
-      { title: "Leader", text: (row) => (row.cluster?.name ? row.cluster.leader ?? "none" : "–"), minor: true },
-      figure("Messages", (state) => exact(state.messages)),
-      figure(kind === KINDS.buckets ? "Keys" : "Subjects", (state) => exact(state.num_subjects ?? 0), true),
-      figure("Size", (state) => bytes(state.bytes)),
-      figure("Consumers", (state) => exact(state.consumer_count), true),
-      { title: "Lag", text: (row) => (row.lag === undefined ? "–" : exact(row.lag)), numeric: true,
-        tip: (row) => row.lagError ?? "Messages that the slowest consumer has yet to receive or acknowledge" },
+      { title: isStreams ? "Stream" : "Name", class: "name", tip: about, show: twoLines((row) => row.name, about, open) },
+      ...shared("Replicas"),
+      ...(kind === KINDS.buckets ? [{ title: "Keys", text: (row) => (row.state ? count(row.state.num_subjects ?? 0) : "–"), numeric: true }] : []),
+      ...shared("Messages", "Size", "On"),
+      ...(isStreams ? [{ ...shared("Consumers")[0], show: showConsumers }, { ...shared("Lag")[0], tip: (row) => row.lagError ?? LAG }] : []),
     ], {
       search: "Name", empty: `There are no ${kind.title.toLowerCase()}`,
       change: (query) => {
@@ -69,16 +95,20 @@ export class Catalog extends View {
   async load() {
     const offset = Number(this.query.offset ?? 0);
     const names = await this.names(this.query.search ?? "");
-    const rows = names.slice(offset, offset + ROWS).map((name) => ({ name }));
+    const rows = names.slice(offset, offset + ROWS).map((name) => ({ name, account: session.account, lag: null }));
     this.page = { total: names.length, offset, rows };
     this.list.update(this.page);
     // not awaited: a stream without a leader must not hold up the others
     for (const row of rows) {
       api("STREAM.INFO", [this.kind.prefix + row.name]).catch((error) => ({ error: error.message, alarm: true })).then(async (info) => {
-        Object.assign(row, info);
+        Object.assign(row, info, info.state && figures(info));
+        if (row.replicas) this.list.element.classList.add("clustered");
         this.list.update(this.page);
-        if (!info.state?.consumer_count) return;
-        row.lag = await lagOf(info.config.name, info.state.consumer_count, this).catch((error) => { row.lagError = error.message; });
+        if (!row.consumers || this.kind !== KINDS.streams) return;
+        row.lag = await lagOf(info.config.name, info.state.consumer_count, this).catch((error) => {
+          row.lagError = error.message;
+          return null;
+        });
         this.list.update(this.page);
       });
     }

@@ -2,6 +2,7 @@
 
 import { h } from "./dom.js";
 import { bytes, count, duration, exact, milliseconds, perSecond } from "./format.js";
+import { accountName } from "./names.js";
 import { button, operate, operator } from "./operator.js";
 import { PagedTable } from "./paged.js";
 import { twoLines } from "./table.js";
@@ -13,7 +14,7 @@ const name = (row) => row.name || `#${row.cid}`;
 const details = (row) => [row.server, row.name && `#${row.cid}`, row.library, row.type !== "nats" && row.type, row.tls && `TLS ${row.tls}`]
   .filter(Boolean).join(" · ");
 const rtt = (row) => (row.rtt ? milliseconds(row.rtt * 1000) : "–");
-const account = (row) => (row.user ? `${row.account} / ${row.user}` : row.account);
+const account = (row) => (row.user ? `${accountName(row.account)} / ${row.user}` : accountName(row.account));
 
 export const mark = (rows) => rows.map((row) => ({ ...row, alarm: row.pending > SLOW }));
 

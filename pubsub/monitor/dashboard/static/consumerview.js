@@ -11,6 +11,7 @@ import { headerBlock } from "./headers.js";
 import { MessagePages, bounds } from "./pages.js";
 import { Reader } from "./reader.js";
 import { deadLetter, storedItem } from "./stored.js";
+import { linkToList } from "./streamlists.js";
 import { deadLetterCounts } from "./streams.js";
 import { View, link, tabs } from "./view.js";
 
@@ -70,7 +71,7 @@ function attempt(delivery, config, now) {
 export class ConsumerView extends View {
   constructor(_, parameters) {
     const { stream, consumer, tab = "details" } = parameters;
-    super(parameters, [link("Streams", "data"), link(stream, "stream", { stream, tab: "consumers" }), h("b", {}, consumer)]);
+    super(parameters, [linkToList(), link(stream, "stream", { stream, tab: "consumers" }), h("b", {}, consumer)]);
     const names = [stream, consumer];
     this.heading.after(tabs(Object.entries(TABS).map(([key, title]) => [title, place("consumer", { stream, consumer, tab: key }), key === tab])));
     this.resume = this.action("Resume", () => resume(names));

@@ -4,11 +4,13 @@ import { randomToken } from "./bytes.js";
 import { Client } from "./client.js";
 import { readCredentials } from "./credentials.js";
 import { action, choice, dialog, field, input } from "./dialog.js";
-import { h } from "./dom.js";
+import { h, setText } from "./dom.js";
+import { describeAccount } from "./names.js";
 import { address, request } from "./operator.js";
 
-// ended: why the last login is over; changed: called after each login and its end
-export const session = { client: null, user: "", account: "", ended: "", changed() {} };
+// ended: why the last login is over; changed: called after each login and its end;
+// isOpen: the server has no users, so the page connects without asking when it needs to
+export const session = { client: null, user: "", account: "", ended: "", isOpen: Boolean(document.documentElement.dataset.open), changed() {} };
 
 const METHODS = {
   Password: {
@@ -53,11 +55,29 @@ async function connect(values) {
   session.changed();
 }
 
-export async function logIn() {
-  // before the user types a secret
+async function needsCredentials() {
   const answer = await request("login");
   if (!answer.ok) throw new Error((await answer.text()).trim());
-  const first = (await answer.json()).auth_required ? "Password" : "No credentials";
+  return (await answer.json()).auth_required;
+}
+
+async function connectIfOpen() {
+  if (!await needsCredentials()) return connect({ method: "No credentials" });
+  // a reload has added users
+  session.isOpen = false;
+  return session.changed();
+}
+
+let connecting = null;
+
+// Connects to a server without users, once however many callers wait.
+export async function connectOpenly() {
+  if (!session.client) await (connecting ??= connectIfOpen().finally(() => { connecting = null; }));
+}
+
+export async function logIn() {
+  // before the user types a secret
+  const first = await needsCredentials() ? "Password" : "No credentials";
   const method = choice("method", Object.keys(METHODS), first);
   const fields = h("div", { class: "stack" }, ...METHODS[first].fields());
   method.addEventListener("change", () => fields.replaceChildren(...METHODS[method.value].fields()));
@@ -72,10 +92,25 @@ export const logOut = () => session.client?.close("You have logged out");
 
 // Takes the place of a section that needs a login, or one to another account.
 export class LoginNeeded {
-  constructor(_, { account }) {
-    this.element = h("section", { class: "panel empty" },
-      h("p", { role: "status" }, session.ended),
-      h("p", {}, `Contents and actions need a NATS user${account ? ` of the account ${account}` : ""}.`),
-      session.client ? action("Log out", logOut) : action("Log in", logIn, "main"));
+  constructor(_, { account, stream }) {
+    const status = h("p", { role: "status" }, session.ended);
+    this.element = h("section", { class: "panel empty" }, status);
+    if (session.isOpen && !session.client) {
+      // A browser on another machine is refused, but may see the figures.
+      this.connect(status, stream && h("a", { href: `#consumers?${new URLSearchParams({ account, stream })}` }, `The consumers of ${stream}`));
+      return;
+    }
+    this.element.append(h("p", {}, `Contents and actions need a NATS user${account ? ` of the ${describeAccount(account)}` : ""}.`));
+    if (!session.isOpen) this.element.append(session.client ? action("Log out", logOut) : action("Log in", logIn, "main"));
+  }
+
+  async connect(status, instead) {
+    // An operator, or a limit, may have closed the connection, and would have to do so again.
+    if (!session.ended) {
+      this.element.setAttribute("aria-busy", "true");
+      await connectOpenly().catch((error) => setText(status, error.message));
+      this.element.removeAttribute("aria-busy");
+    }
+    this.element.append(h("p", {}, instead), action("Connect", connectOpenly, "main"));
   }
 }

@@ -12,6 +12,7 @@ import { Keys } from "./keys.js";
 import { Log } from "./log.js";
 import { LoginNeeded, logIn, logOut, session } from "./login.js";
 import { Messages } from "./messages.js";
+import { accountName } from "./names.js";
 import { Objects } from "./objects.js";
 import { operator } from "./operator.js";
 import { MqttSessions } from "./mqtt.js";
@@ -30,10 +31,10 @@ const SECTIONS = {
 };
 const MENU = [["overview", "Overview"], ["connections", "Connections"], ["streams", "Streams"],
   ["accounts", "Accounts"], ...(document.documentElement.dataset.mqtt ? [["mqtt", "MQTT"]] : []),
-  ["topology", "Topology"], ["log", "Log"], ["messages", "Messages"], ["data", "Data"]];
+  ["topology", "Topology"], ["log", "Log"], ["messages", "Messages"], ["data", "Buckets", "?kind=buckets"]];
 // sections that belong to another one of the menu
 const PARTS = {
-  closed: "connections", consumers: "streams", sources: "streams", subjects: "accounts", stream: "data", consumer: "data", keys: "data", objects: "data",
+  closed: "connections", consumers: "streams", sources: "streams", subjects: "accounts", stream: "streams", consumer: "streams", keys: "data", objects: "data",
 };
 
 const main = document.getElementById("main");
@@ -112,8 +113,9 @@ function show() {
     shown = new (needsLogin && !isUser ? LoginNeeded : SECTIONS[name])(change, parameters);
     main.replaceChildren(shown.element);
     if (stream.samples.length) shown.samples?.(stream.samples);
+    const part = name === "data" && Catalog.showsStreams(parameters) ? "streams" : PARTS[name] ?? name;
     for (const link of menu.children) {
-      const current = link.hash === `#${PARTS[name] ?? name}`;
+      const current = link.hash.split("?")[0] === `#${part}`;
       if (current) {
         link.setAttribute("aria-current", "page");
         // on a phone, the menu is wider than the page
@@ -134,24 +136,19 @@ function show() {
 
 // Builds the page again, so that nothing of an earlier user remains.
 function showUser() {
-  const { client, user, account, ended } = session;
-  const isOffered = ([hash]) => client || !SECTIONS[hash].needsLogin || (operator && hash === "messages");
-  menu.replaceChildren(...MENU.filter(isOffered).map(([hash, title], index) =>
-    h("a", { href: `#${hash}`, "aria-keyshortcuts": index + 1 }, title)));
-  const label = [user, account].filter(Boolean).join(" · ");
-  if (document.documentElement.dataset.login) {
-    document.getElementById("user").replaceChildren(h("p", { title: label }, label), client ? action("Log out", logOut) : action("Log in", enter));
+  const { client, user, account, ended, isOpen } = session;
+  const isOffered = ([hash]) => client || isOpen || !SECTIONS[hash].needsLogin || (operator && hash === "messages");
+  menu.replaceChildren(...MENU.filter(isOffered).map(([hash, title, query = ""], index) =>
+    h("a", { href: `#${hash}${query}`, "aria-keyshortcuts": index + 1 }, title)));
+  const label = [user, accountName(account)].filter(Boolean).join(" · ");
+  if (document.documentElement.dataset.login && !isOpen) {
+    document.getElementById("user").replaceChildren(h("p", { title: label }, label), client ? action("Log out", logOut) : action("Log in", logIn));
   }
   if (!client) for (const open of document.querySelectorAll("dialog")) open.close();
   notify(ended);
   name = "";
   watchServers();
   show();
-}
-
-async function enter() {
-  await logIn();
-  if (session.client && !isSystemUser() && !SECTIONS[name].needsLogin) location.hash = session.client.info.jetstream ? "data" : "messages";
 }
 
 function pressed(event) {

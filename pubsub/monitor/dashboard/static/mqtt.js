@@ -1,10 +1,11 @@
 // The table of persistent MQTT sessions.
 
 import { duration, exact } from "./format.js";
+import { accountName } from "./names.js";
 import { PagedTable } from "./paged.js";
 import { twoLines } from "./table.js";
 
-const about = (row) => `${row.account} · ${exact(row.filters)} ${row.filters === 1 ? "filter" : "filters"}`;
+const about = (row) => `${accountName(row.account)} · ${exact(row.filters)} ${row.filters === 1 ? "filter" : "filters"}`;
 
 const columns = [
   { title: "Session", class: "name", tip: (row) => row.client_id, show: twoLines((row) => row.client_id, about) },

@@ -3,6 +3,7 @@
 import { h, setText } from "./dom.js";
 import { bytes, duration, exact, milliseconds, several } from "./format.js";
 import { session } from "./login.js";
+import { accountName } from "./names.js";
 import { Shares } from "./shares.js";
 import { Table, twoLines } from "./table.js";
 
@@ -41,14 +42,14 @@ const texts = (title, rows, name) => group(title, rows.flatMap((row) => (row[nam
 
 function offlineStreams(rows) {
   // the servers of a cluster report the same streams
-  const found = new Map(rows.toReversed().flatMap((row) => row.offline ?? []).map(([account, stream, reason]) => [`${account} › ${stream}`, reason]));
+  const found = new Map(rows.toReversed().flatMap((row) => row.offline ?? []).map(([account, stream, reason]) => [`${accountName(account)} › ${stream}`, reason]));
   return group("Offline streams", [...found].map(([name, reason]) => [`${name}: ${reason}`]), Math.max(found.size, ...rows.map((row) => row.total_offline ?? 0)));
 }
 
 function stuckConsumers(rows) {
   const items = rows.flatMap((row) => row.stuck ?? []).sort((a, b) => b.lag - a.lag).map(({ account, stream, name, lag, unacknowledged, idle }) => [
     `: lag ${exact(lag)}, nothing ${unacknowledged ? "acknowledged" : "delivered"} for ${duration(idle - idle % (idle < 60 ? 30 : 60))} or more`,
-    `${account} › ${stream} › ${name}`, `#consumers?${new URLSearchParams({ account, stream })}`]);
+    `${accountName(account)} › ${stream} › ${name}`, `#consumers?${new URLSearchParams({ account, stream })}`]);
   const isLocal = rows.length > 1 && rows.filter((row) => row.stuck).length === 1;
   return group(`Stuck consumers${isLocal ? " on this server" : ""}`, items, sum(rows, "total_stuck"));
 }
@@ -56,7 +57,7 @@ function stuckConsumers(rows) {
 function failingJobs(rows) {
   const items = rows.flatMap((row) => row.failing ?? []).map(({ account, stream, name, retrying, has_dead_letters: hasLetters }) => [
     `: ${[hasLetters && "new dead letters in the last 10 minutes", retrying && `${several(retrying, "job")} waiting for a retry`].filter(Boolean).join(", ")}`,
-    `${account} › ${stream} › ${name}`,
+    `${accountName(account)} › ${stream} › ${name}`,
     document.documentElement.dataset.login ? `#consumer?${new URLSearchParams({ account, stream, consumer: name, tab: hasLetters ? "dead" : "delivered" })}`
       : `#consumers?${new URLSearchParams({ account, stream })}`]);
   const isLocal = rows.length > 1 && rows.filter((row) => row.failing).length === 1;

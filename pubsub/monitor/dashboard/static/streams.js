@@ -1,15 +1,21 @@
 // The tables of streams, and of the consumers and sources of one stream.
 
+import { action } from "./dialog.js";
 import { h, setText } from "./dom.js";
+import { createStream } from "./editor.js";
 import { bytes, count, exact, perSecond } from "./format.js";
+import { connectOpenly, session } from "./login.js";
+import { DEFAULT_ACCOUNT, accountName, contentsOf } from "./names.js";
 import { PagedTable } from "./paged.js";
-import { isSystemUser } from "./servers.js";
+import { isSystemUser, servers } from "./servers.js";
 import { SourceTable } from "./sources.js";
-import { twoLines } from "./table.js";
+import { listSwitch } from "./streamlists.js";
+import { linked, twoLines } from "./table.js";
 import { tabs } from "./view.js";
 
 // A consumer that has so many messages left is behind.
 const BEHIND = 10000;
+export const LAG = "Messages that the slowest consumer has yet to receive or acknowledge";
 
 const place = (row) => new URLSearchParams({ account: row.account, stream: row.name });
 
@@ -23,12 +29,12 @@ const STATES = {
 };
 
 // The leader, and each follower with the entries that it lacks.
-function showReplicas(cell, { replicas, server }) {
-  const shown = JSON.stringify(replicas ?? server ?? "");
+function showReplicas(cell, { replicas, server, storage }) {
+  const shown = JSON.stringify(replicas ?? [server, storage]);
   if (cell.dataset.shown === shown) return;
   cell.dataset.shown = shown;
   if (!replicas) {
-    cell.replaceChildren(h("span", { class: "note" }, server ? `only on ${server}` : "only here"));
+    cell.replaceChildren(h("span", { class: "note" }, storage ? `only ${server ? `on ${server}` : "here"}` : "–"));
     return;
   }
   const { leader, followers, problem } = replicas;
@@ -50,20 +56,31 @@ function showSources(cell, row) {
 // Nobody knows the figures of a stream whose servers are missing.
 const figure = (format, name, unit = "") => (row) => (row[name] === undefined ? "–" : format(row[name]) + unit);
 
+const about = (row) => [row.full && `Full (${row.full}), rejects publishes`, contentsOf(row.name).about, accountName(row.account), row.subjects.join(", ")]
+  .filter(Boolean).join(" · ");
+
+// A user of the stream's account gets its contents, and anybody else the figures of its consumers.
+function address({ account, name }) {
+  if (session.client ? session.account !== account : !(session.isOpen && account === DEFAULT_ACCOUNT)) return `#consumers?${place({ account, name })}`;
+  const { section, parameters } = contentsOf(name);
+  return `#${section}?${new URLSearchParams({ account, ...parameters })}`;
+}
+
+const showConsumers = linked(figure(exact, "consumers"), (row) => `#consumers?${place(row)}`);
+
 export const columns = [
-  { title: "Stream", class: "name", tip: (row) => row.subjects.join(", "),
-    show: twoLines((row) => row.name, (row) => `${row.full ? `Full (${row.full}), rejects publishes · ` : ""}${row.account} · ${row.subjects.join(", ")}`, (row) => `#consumers?${place(row)}`) },
+  { title: "Stream", class: "name", tip: about, show: twoLines((row) => row.name, about, address) },
   { title: "Replicas", class: "replicas", show: showReplicas },
   { title: "Sources", class: "sources", show: showSources },
   { title: "New/s", text: figure(perSecond, "rate"), sort: "rate", numeric: true, tip: () => "New messages per second" },
   { title: "Growth", text: figure(bytes, "growth", "/s"), sort: "growth", numeric: true, minor: true },
-  { title: "Messages", text: figure(count, "messages"), sort: "messages", numeric: true },
+  { title: "Messages", text: figure(count, "messages"), sort: "messages", numeric: true, tip: figure(exact, "messages") },
   { title: "Size", text: figure(bytes, "size"), sort: "size", numeric: true, minor: true,
     tip: (row) => (row.most ? `of ${bytes(row.most)}` : "no limit") },
   { title: "On", text: (row) => (row.storage === "file" ? "disk" : row.storage ?? "–"), minor: true },
-  { title: "Consumers", text: figure(exact, "consumers"), sort: "consumers", numeric: true, minor: true },
+  { title: "Consumers", show: showConsumers, sort: "consumers", numeric: true, minor: true },
   { title: "Lag", text: (row) => (row.lag === null ? "–" : count(row.lag)), sort: "lag", numeric: true, class: "waiting",
-    tip: (row) => (row.lag === null ? "Only the leader knows this" : "Messages that the slowest consumer has yet to receive or acknowledge") },
+    tip: (row) => (row.lag === null ? "Only the leader knows this" : LAG) },
 ];
 
 const longestWaiting = ({ num_pending, longest }) => [
@@ -105,8 +122,15 @@ export class Streams {
   constructor(change) {
     this.space = h("span", { class: "note" });
     this.members = h("span", { class: "note" });
+    this.lists = listSwitch("#streams");
+    this.create = action("New stream", async () => {
+      await connectOpenly();
+      if (session.client) await createStream();
+    }, "main");
+    this.lists.hidden = this.create.hidden = true;
     this.view = new PagedTable(columns, {
-      change, order: "rate", search: "Name, account, subject", empty: "There are no streams", after: [this.space, this.members],
+      change, order: "rate", search: "Name, account, subject", empty: "There are no streams",
+      before: [this.lists], after: [this.space, this.members, this.create],
     });
     this.element = this.view.element;
   }
@@ -118,6 +142,10 @@ export class Streams {
   table(data) {
     this.view.update({ ...data, rows: mark(data.rows) });
     const { storage, cluster } = data;
+    const isUser = (session.client || session.isOpen) && !isSystemUser();
+    this.create.hidden = !isUser || !storage;
+    // A single server has all streams of the account, so a second list would repeat this one.
+    this.lists.hidden = !isUser || Boolean(storage && !cluster && servers().length < 2);
     this.element.classList.toggle("clustered", Boolean(cluster || data.rows.some((row) => row.isOwn === false)));
     setText(this.members, cluster ? members(cluster) : "");
     this.members.classList.toggle("alarm", Boolean(cluster && (!cluster.leader || cluster.offline.length)));

@@ -14,8 +14,9 @@ import { publishToStream } from "./publish.js";
 import { Reader } from "./reader.js";
 import { SourceTable, sourcesOf, summary } from "./sources.js";
 import { deadLetter, storedItem } from "./stored.js";
+import { lastList, linkToList } from "./streamlists.js";
 import { twoLines } from "./table.js";
-import { View, link, tabs } from "./view.js";
+import { View, tabs } from "./view.js";
 
 const TABS = { messages: "Messages", consumers: "Consumers", sources: "Sources", details: "Details" };
 // The messages of a wildcard are counted only among so many subjects, since the answer names each.
@@ -45,7 +46,7 @@ export async function deleteStream(stream, kind = "streams") {
   const loss = `This removes the stream ${stream} with ${several(state.messages, "message")} (${bytes(state.bytes)}) and ${several(state.consumer_count, "consumer")}.`;
   return confirmLoss(`Delete ${stream}?`, loss, "Delete", async () => {
     await api("STREAM.DELETE", [stream]);
-    location.hash = place("data", { kind });
+    location.hash = kind === "streams" ? lastList() : place("data", { kind });
     return `Deleted ${stream}`;
   });
 }
@@ -86,7 +87,7 @@ export async function lagOf(stream, total, view) {
 export class StreamView extends View {
   constructor(_, parameters) {
     const { stream, tab = "messages", search } = parameters;
-    super(parameters, [link("Streams", "data"), h("b", {}, stream)]);
+    super(parameters, [linkToList(), h("b", {}, stream)]);
     this.heading.after(tabs(Object.entries(TABS).map(([key, title]) => [title, place("stream", { stream, tab: key }), key === tab])));
     this.buttons.append(
       this.action("Publish", async () => publishToStream((await api("STREAM.INFO", [stream])).config)),

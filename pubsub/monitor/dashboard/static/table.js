@@ -68,6 +68,15 @@ export class Table {
   }
 }
 
+// A figure that links to what it counts.
+export function linked(text, href) {
+  return (cell, row) => {
+    const link = cell.firstChild ?? cell.appendChild(h("a"));
+    link.href = href(row);
+    setText(link, text(row));
+  };
+}
+
 // Two lines in one cell: a name, which may be a link, and what is less important.
 export function twoLines(first, second, href) {
   return (cell, row) => {
