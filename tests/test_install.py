@@ -6,6 +6,7 @@ Nothing is compiled or downloaded: a new environment borrows the libraries of th
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import socket
 import subprocess
@@ -22,6 +23,7 @@ from websockets.sync.client import connect
 import twisted
 from pubsub.testing.child import ChildServer
 from tests.docs.terminal import need
+from tests.docs.test_examples import PAGES
 from tests.patience import PATIENCE, wait_for
 from tests.test_packaging import ROOT, copy_tree
 
@@ -79,6 +81,14 @@ def store_a_message(port: int) -> None:
             assert any(b"did_create" in line for line in lines)
             client.sendall(b"PUB S r 5\r\nhello\r\n")
             assert any(b'"seq":1' in line for line in lines)
+
+
+def test_no_page_installs_the_bare_name() -> None:
+    """Whoever has that name on PyPI could run code on the reader's machine."""
+    bare = re.compile(r"""(?:pip install|uv add) [^`\n]*?(?<=[ "'])txpubsub(?!(?:\[\S*\])? @)""")
+    for command in ("pip install txpubsub", "uv add --dev 'txpubsub[s3]'"):
+        assert bare.search(command)
+    assert [page for page in PAGES if bare.search(page.read_text(encoding="utf-8"))] == []
 
 
 @pytest.mark.slow

@@ -19,9 +19,9 @@ from pathlib import Path
 import pytest
 
 from tests.docs.checkout import SWITCH, Checkout, fingerprint
-from tests.docs.commands import commands, documented
+from tests.docs.commands import commands, documented, for_test
 from tests.docs.terminal import Terminal, need
-from tests.docs.test_examples import ROOT
+from tests.docs.test_examples import BLOCKS, ROOT
 
 pytestmark = [
     pytest.mark.skipif(
@@ -98,6 +98,75 @@ def test_reader_installs_a_server_with_the_compiled_router(
 ) -> None:
     copy = installed(command, again=True)
     _serves(tmp_path, copy.directory / ".venv/bin/pubsub-server")
+
+
+@pytest.fixture(scope="session")
+def repository(place: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A repository in which the uncommitted changes are committed."""
+    copy = Checkout(tmp_path_factory.mktemp("repository") / "pubsub", place / "repository.log")
+    copy.copy(ROOT)
+    copy.run("git -c user.name=a -c user.email=a@b commit -qam all --allow-empty --no-gpg-sign")
+    return copy.directory
+
+
+@pytest.fixture
+def project(tmp_path: Path, log: Path) -> Checkout:
+    """An empty directory with an active virtual environment, and uv."""
+    empty = Checkout(tmp_path / "shop", log)
+    empty.directory.mkdir()
+    empty.run(f"{sys.executable} -m venv .venv; .venv/bin/pip install -q --target ../tools uv")
+    for programs in (tmp_path / "tools/bin", empty.directory / ".venv/bin"):
+        empty.prefer(programs)
+    empty.environment["UV_PYTHON_DOWNLOADS"] = "never"
+    return empty
+
+
+def _filled(command: str, repository: Path) -> str:
+    """Put this repository and this Python in the place of the reader's."""
+    return (
+        command.replace("URL", f"file://localhost{repository}")
+        .replace("/path/to/pubsub", str(repository))
+        .replace("3.11", "{}.{}".format(*sys.version_info))
+    )
+
+
+def _greets(project: Checkout) -> None:
+    """Run the first program of the page on installing."""
+    page = ROOT / "docs/howto/install.rst"
+    (program,) = [each.text for each in BLOCKS if each.page == page and each.language == "python"]
+    (project.directory / "first.py").write_text(program)
+    assert "hello" in project.run("python first.py").splitlines()
+
+
+@documented
+def test_reader_installs_into_an_empty_project(
+    command: str, project: Checkout, repository: Path
+) -> None:
+    """tests/test_debian.py does the same with a compiler."""
+    project.environment["PUBSUB_EXTENSIONS"] = "no"
+    if command.startswith("uv "):
+        project.run("uv init --bare")
+    project.run(_filled(command, repository))
+    _greets(project)
+
+
+@pytest.fixture(scope="session")
+def wheels(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return tmp_path_factory.mktemp("wheels")
+
+
+@documented
+def test_reader_installs_a_compiled_wheel(
+    command: str, project: Checkout, repository: Path, wheels: Path, tmp_path: Path
+) -> None:
+    project.environment.setdefault("CFLAGS", "-O0")
+    (project.directory / "wheels").symlink_to(wheels)
+    if command.startswith("uv ") and not any(wheels.iterdir()):
+        build = for_test("test_reader_installs_a_compiled_wheel")[0].splitlines()[0]
+        project.run(_filled(build, repository))
+    project.run(_filled(command, repository))
+    _greets(project)
+    _serves(tmp_path, project.directory / ".venv/bin/pubsub-server")
 
 
 @pytest.fixture(scope="session")

@@ -12,7 +12,6 @@ import re
 import shlex
 import shutil
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -133,13 +132,12 @@ def test_curl_asks_for_the_password_and_gets_the_debug_page(command: str, tmp_pa
 
 @documented
 def test_signal_reloads_the_only_server(command: str, tmp_path: Path) -> None:
-    (tmp_path / ".venv").symlink_to(sys.prefix)
     shutil.copy(EXAMPLES / "server.conf", tmp_path)
     outside = os.readlink("/proc/self/ns/pid")
     with Terminal(tmp_path, True) as terminal:
         # the command searches /proc, which must not show the other servers of the machine
         terminal.run(f"""INSIDE=$(readlink /proc/1/ns/pid); test "$INSIDE" != '{outside}'""")
-        terminal.type("PASSWORD=secret .venv/bin/pubsub-server -c server.conf &")
+        terminal.type("PASSWORD=secret pubsub-server -c server.conf &")
         terminal.see(READY)
         terminal.run("sed -i 's/max_payload: 1MB/max_payload: 2MB/' server.conf")
         terminal.run(command)
