@@ -35,7 +35,8 @@ def advice_for_skipped(name: str, interface: Any, files: Iterable[ModuleType]) -
     # A file usually has the class beside its instance.
     for given, module in sorted(named, key=lambda each: isinstance(each[0], type)):
         is_class = isinstance(given, type)
-        declared = {*(implementedBy(given) if is_class else providedBy(given)).flattened()}
+        declarations: Any = implementedBy if is_class else providedBy
+        declared = {*declarations(given).flattened()}
         if interface not in declared and any(i.__module__.startswith("pubsub.") for i in declared):
             # This is a plugin of another kind, and a declaration would not make it fit.
             continue
