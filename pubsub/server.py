@@ -52,6 +52,7 @@ from pubsub.parts.system import SystemAccount
 from pubsub.parts.tls import ClientListenerTls
 from pubsub.parts.websocket import WebSockets
 from pubsub.process import announcements, startup
+from pubsub.process.global_reactor import GlobalReactor
 from pubsub.process.identity import ServerIdentity
 from pubsub.router.choose import better_backends, create_router, router_settings
 from pubsub.server_interfaces import IServerControl, IServerState, IWorker, ProcessUsage
@@ -151,7 +152,7 @@ class PubSubServer:
         self.start = self.config_time = 0.0
         self.http_requests: dict[str, int] = {}
         self.usage: Callable[[], ProcessUsage] = UsageMeter()
-        self._reactor = reactor
+        self._reactor, self._global_reactor = reactor, GlobalReactor(reactor)
         self._read_options, self._on_stopped = read_options, on_stopped
         self._notifier = notifier
         self._reloads = DeferredLock()
@@ -195,6 +196,7 @@ class PubSubServer:
         self._monitoring = Monitoring(self, reactor, self._tls)
         parts = self._make_parts(options, hooks, authentication, links)
         self._parts = PartSequence(parts, self._clients)
+        self._global_reactor.keep()
 
     @property
     def _is_first(self) -> bool:
@@ -432,7 +434,10 @@ class PubSubServer:
 
         :param before_clients: called when everything except the client port is open.
         """
-        return ensureDeferred(self._open(before_clients))
+        opened = ensureDeferred(self._open(before_clients))
+        # Stores load now, and in an application the reactor may not be running yet.
+        self._global_reactor.keep()
+        return opened
 
     async def _open(self, before_clients: Callable[[], object]) -> None:
         self.start = self.config_time = time.time()
@@ -463,6 +468,8 @@ class PubSubServer:
         )
 
     def _tick(self) -> None:
+        # A reload, or a plugin's first call, may have imported something.
+        self._global_reactor.keep()
         if self._expiring is None or self._expiring.called:
             self._expiring = self.context.slices.begin(self.router.expire_responses())
         self._parts.each("tick")

@@ -49,7 +49,7 @@ LAYERS = (
     ("router_interfaces", "store_interfaces"),
     ("config", "wire", "health"),
     ("interfaces",),
-    ("part_interfaces",),
+    ("part_interfaces", "plugin_advice"),
     ("plugins", "plugin_objects"),
     ("router",),
     ("grants",),

@@ -25,7 +25,7 @@ from pubsub.jetstream.streams.config import FILE, MEMORY
 from pubsub.jetstream.usage import Usage, most_in_memory, most_on_disk
 from pubsub.plugin_objects import check_object
 from pubsub.plugin_values import checked
-from pubsub.plugins import installed
+from pubsub.plugins import installed, remedy_for_unknown
 from pubsub.process.files import check_directory
 from pubsub.store_interfaces import (
     EncryptionKeys,
@@ -143,8 +143,9 @@ def find_store(name: str) -> IStoreBackend:
     if name not in backends:
         shared = [backend.name for backend in installed(ISharedStoreBackend)]
         known = ", ".join(sorted([*backends, *shared]))
+        remedy = remedy_for_unknown(name, IStoreBackend)
         with concerning("jetstream", "backend"):
-            raise ConfigError(f"jetstream: there is no store {name!r}; installed: {known}")
+            raise ConfigError(f"jetstream: there is no store {name!r}; installed: {known}{remedy}")
     return backends[name]
 
 
@@ -340,7 +341,8 @@ def _find_plugin(interface: Any, noun: str, name: str) -> Any:
     plugins = {plugin.name: plugin for plugin in installed(interface)}
     if name not in plugins:
         known = ", ".join(sorted(plugins))
-        raise ConfigError(f"jetstream: there is no {noun} {name!r}; installed: {known}")
+        remedy = remedy_for_unknown(name, interface)
+        raise ConfigError(f"jetstream: there is no {noun} {name!r}; installed: {known}{remedy}")
     return plugins[name]
 
 

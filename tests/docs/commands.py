@@ -41,23 +41,28 @@ NOT_RUN: dict[str, dict[Part, str]] = {
         range(5),
         "needs Kubernetes; test_helm_values.py and test_deploy_examples.py run plain processes",
     ),
-    "docs/howto/install.rst": dict.fromkeys(
-        range(3),
-        "has the reader's URL; tests/test_install.py installs from a repository and a wheel",
-    ),
+    "docs/howto/install.rst": {
+        1: "needs root; tests/test_debian.py installs the same packages in a chroot",
+        2: "needs a Mac; the page says that it is untried",
+    },
 }
 
 _SHORT = "test_short_benchmark_prints_its_results"
-_INSTALL = "test_reader_installs_a_server_with_the_compiled_router"
+_INSTALL = "test_reader_installs_into_an_empty_project"
 
 #: page: a part that the session of the page leaves out: its test in test_special_commands.py,
 #: test_long_commands.py, test_queue_workers.py or test_web_examples.py
 OWN_TEST: dict[str, dict[Part, str]] = {
-    "README.md": {0: "test_reader_runs_a_server", 1: "test_reader_runs_the_tests"},
+    "README.md": {0: _INSTALL, 1: "test_reader_runs_a_server", 2: "test_reader_runs_the_tests"},
     "CONTRIBUTING.md": {
         0: "test_contributor_installs_the_tools",
         ".venv/bin/tox run -e py312-native -- tests/router": "test_contributor_runs_a_subset",
         4: "test_npm_has_the_committed_plotting_library",
+    },
+    "docs/howto/install.rst": {
+        **dict.fromkeys((0, 3, 4, 5), _INSTALL),
+        **dict.fromkeys((6, 7), "test_reader_installs_a_compiled_wheel"),
+        8: "test_reader_installs_a_server_with_the_compiled_router",
     },
     "docs/tutorial/index.rst": {0: _INSTALL, 8: "test_signal_reloads_the_only_server"},
     "docs/reference/monitoring.rst": {

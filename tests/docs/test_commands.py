@@ -193,9 +193,10 @@ def shop(blocks: list[str], start: Start) -> None:
 @session("docs/tutorial/index.rst")
 def tutorial(blocks: list[str], start: Start) -> None:
     need("nc", "apt-get install netcat-openbsd")
-    server, connect, first_messages, client, configured, authorized, check = blocks
+    server, client, first_messages, connect, configured, authorized, check = blocks
     listen, publish = first_messages.splitlines()
     with start() as terminal:
+        terminal.run("cp examples/hello.py examples/server.conf .; rm .venv examples")
         subscribe(terminal, listen, f"{server} &\nFIRST=$!")
         # the input stays open, as at a terminal
         terminal.type(f"(echo PING; sleep 60) | {connect} &")
