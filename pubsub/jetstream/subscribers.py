@@ -7,6 +7,12 @@ no reason to deliver.
 Another server announces a subscription to an imported stream under the subject of the import:
 ``>`` in the importing account becomes, for example, ``deliver.*`` in the exporting one. This server
 also knows the subscriptions of the importing account, and looks there for the original.
+
+That fails in two cases. A catch-all in an importing account counts as a subscriber if a leaf node
+connection lies between the import and the consumer, or if the import has no wildcard and the
+subscriber is on another server. And a server announces only one subscription for such a catch-all
+and for the exporting account's own subscription to exactly the imported wildcard, so the earlier
+one decides until both have ended.
 """
 
 from __future__ import annotations
