@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import sys
 from collections.abc import Callable
 from datetime import datetime
 from decimal import Decimal
@@ -152,7 +153,8 @@ def isolate(config: _Block, directory: Path, size: int, port: Callable[[str], in
         _remove(block, _ADDRESS)
         if listens:
             block["listen"] = f"127.0.0.1:{port(name)}"
-    if _block(config, "jetstream").get("backend") not in LOCAL_STORES:
+    backend = _block(config, "jetstream").get("backend")
+    if backend not in LOCAL_STORES or (backend, sys.platform) == ("sqlite", "win32"):
         _remove(_block(config, "jetstream"), "backend")
     if "parts" in config:
         config["parts"] = [

@@ -27,7 +27,7 @@ from pubsub.testing.stores import CannotReset, stored_state
 from tests.mqtt.device import Device
 from tests.patience import PATIENCE, wait_for
 
-posix = pytest.mark.skipif(sys.platform == "win32", reason="needs signals, links or workers")
+posix = pytest.mark.skipif(sys.platform == "win32", reason="needs links, workers or clusters")
 needs_raft = pytest.mark.skipif(library.missing() is not None, reason="needs the Raft library")
 needs_nats = pytest.mark.skipif(not os.environ.get("NATS_SERVER"), reason="set NATS_SERVER")
 
@@ -225,7 +225,7 @@ def options_of(text):
         ("jetstream {}", "temporary files is outside"),
         ("jetstream { store_dir: '..' }", "is outside"),
         ("jetstream { store_dir: 'a/../../b' }", "is outside"),
-        ("jetstream { store_dir: a, backend: postgresql }", "'postgresql' is outside"),
+        ("jetstream { store_dir: a, backend: custom }", "'custom' is outside"),
         ("jetstream { store_dir: a, archive { plugin: directory } }", "archive is outside"),
     ],
 )
@@ -265,6 +265,7 @@ def test_factory_replaces_the_store_that_all_servers_would_share(
     assert not (tmp_path / "nats").exists()
 
 
+@posix
 @needs_raft
 def test_cluster_revives_its_killed_paused_and_separated_servers(tmp_path):
     with ChildCluster(tmp_path, DECLARED.replace("replicas: 1", "replicas: 3")) as cluster:
