@@ -135,7 +135,6 @@ REACTOR = (
 
 #: Public functions that nothing in the package calls, and their callers.
 CALLED_FROM_OUTSIDE = {
-    "monitoring_port": "programs with a server inside",
     "UserRefused": "plugins written for the first release; deprecated",
 }
 
