@@ -23,6 +23,7 @@ from twisted.logger import Logger
 
 from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.jetstream.advisories import Advisories
+from pubsub.jetstream.catalog.absences import Absences
 from pubsub.jetstream.lifecycle.fence import Fence
 from pubsub.jetstream.lifecycle.members import CatalogMembers
 from pubsub.jetstream.replicas.assignments import Assignments
@@ -122,6 +123,7 @@ class ClusteredJetStream:
         self.homes = Assignments(meta, site, accounts, service.singles, owners.fetch)
         self.room = Room(self.homes, service.usage)
         self.lag = LagWatch(self.homes)
+        self.absences = Absences(meta, server.clock)
         service.entry.admission.distance = lambda: cast("LinkFlush", service.flush).distance()
         self._start_routing(dispatchers, owners.fetch_once)
 
@@ -171,6 +173,11 @@ class ClusteredJetStream:
 
         sources = self._handovers.links.sources(is_far=True)
         return Fence(account.clock, sources, warn, lambda: account.late_drops.add(stream))
+
+    @property
+    def is_suspended(self) -> bool:
+        """Whether this server leaves all requests to the others."""
+        return self._is_silent
 
     def keep_silent(self, silent: bool) -> None:
         """Leave all requests to the other servers, or take a share of them."""

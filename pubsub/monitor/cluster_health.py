@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.clustered import ClusteredJetStream
     from pubsub.steps import Steps
 
-__all__ = ["meta_problem", "stream_problems"]
+__all__ = ["absence_problem", "meta_problem", "stream_problems"]
 
 
 def meta_problem(cluster: ClusteredJetStream) -> HealthProblem | None:
@@ -34,10 +34,19 @@ def meta_problem(cluster: ClusteredJetStream) -> HealthProblem | None:
         return health.JETSTREAM_OFF.problem("JetStream meta layer is not running")
     if meta.group is None or not meta.leader:
         text = "JetStream has not established contact with a meta leader"
-        return health.NO_META_LEADER.problem(text)
+        # Neither routes nor other servers help one that was removed, or is suspended otherwise.
+        return (health.JETSTREAM_OFF if cluster.is_suspended else health.NO_META_LEADER).problem(
+            text
+        )
     if not (meta.is_current and meta.group.is_current):
         return health.CATCHING_UP.problem("JetStream is not current with the meta leader")
     return health.CATCHING_UP.problem("JetStream is still recovering meta layer")
+
+
+def absence_problem(cluster: ClusteredJetStream) -> HealthProblem | None:
+    """The warning about members that have been offline for long."""
+    text = cluster.absences.warning()
+    return health.STREAM_UNAVAILABLE.problem(text) if text else None
 
 
 def stream_problems(

@@ -210,7 +210,7 @@ def _of_cluster(
     cluster: ClusteredJetStream, problems: Sequence[HealthProblem], options: HealthzOptions
 ) -> Steps[list[HealthFinding]]:
     """The findings about the whole server, and then those about its streams."""
-    from pubsub.monitor.cluster_health import meta_problem, stream_problems
+    from pubsub.monitor.cluster_health import absence_problem, meta_problem, stream_problems
 
     found = [_about_streams(each) for each in problems if not each.account]
     if (meta := meta_problem(cluster)) is not None:
@@ -218,6 +218,8 @@ def _of_cluster(
         text = f"{meta.text}: {reasons}" if reasons else meta.text
         others = [each for each in found if each.condition is not meta.condition]
         found = [HealthFinding(meta.condition, text, "JETSTREAM"), *others]
+    if not options.account and (absence := absence_problem(cluster)) is not None:
+        found.append(_about_streams(absence))
     if not options.meta_only:
         assigned = yield from stream_problems(cluster, options.account, options.stream)
         found += [_about_streams(each) for each in problems if each.account]

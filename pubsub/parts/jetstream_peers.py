@@ -150,6 +150,13 @@ class JetStreamPeers:
         ]
         return names + [peer.name for key, peer in self._linked() if self._is_unheard(key, peer)]
 
+    def silent(self, online: Collection[str]) -> list[str]:
+        """The names of the linked servers with JetStream in this domain whose ids are not among
+        these. The connections of a frozen server stay open for a long time."""
+        domain = self._state.options.jetstream.domain
+        linked = (peer for key, peer in self._linked() if key not in online)
+        return [peer.name for peer in linked if peer.jetstream and peer.domain == domain]
+
     def has_met_others(self) -> bool:
         """Whether there are other servers, and no announcement is on its way.
 

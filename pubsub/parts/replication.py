@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from random import Random
 from typing import TYPE_CHECKING
 
@@ -109,6 +109,7 @@ class Replication:
         self.founding.tick()
         if (cluster := self._service.cluster) is not None:
             cluster.lag.tick()
+            cluster.absences.tick()
             if self._migration is None and self._state.options.leafnodes.remotes:
                 self._migration = LeaderMigration(self._access, self._state, cluster.homes)
         if self._migration is not None and not self._is_leaving:
@@ -172,12 +173,21 @@ class Replication:
         """The routes, gateways and servers from which an announcement may still come."""
         return self._peers.unreached()
 
+    def silent(self, online: Collection[str]) -> Sequence[str]:
+        """The names of the connected servers of the domain whose ids are not among these."""
+        return self._peers.silent(online)
+
+    def has_streams(self) -> bool:
+        """Whether any store has a stream or a replica, even one that cannot be opened."""
+        service = self._service
+        if service.cluster is not None and any(service.cluster.homes.owners()):
+            return True
+        return any(service.singles) or any(each.streams for each in service.accounts.values())
+
     def is_isolated(self) -> bool:
         """Whether it has no streams, and has met none of the servers that it should."""
-        service = self._service
         if self._is_isolated:
-            has_streams = any(service.singles) or any(a.streams for a in service.accounts.values())
-            may_serve = has_streams or self._peers.has_met_others()
+            may_serve = self.has_streams() or self._peers.has_met_others()
             self._is_isolated = not may_serve and bool(self.unreached())
         return self._is_isolated
 

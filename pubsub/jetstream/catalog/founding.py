@@ -10,12 +10,19 @@ two clusters meet, and its own has none                    it joins the other, o
 it has no cluster, and another server has one              it joins that
 no server has ever been a member, each has reached all its the server with the first name
 routes and gateways, and all name the same founder         founds a group of one
+all know only the id of their cluster and have no data,    the same, for a new cluster with a
+and the rest is as in the last rule                        higher id
 ========================================================== ====================================
 
 So a server that has lost its disk founds nothing while a server that may know better is away. Nor
 does it serve alone before it has reached any other: its new streams could not be kept. One with
 imported replicas waits for as many servers as their cluster had, since its own may be behind. The
 meta leader adds the record of each server that announces its group.
+
+Empty servers pass the id of a dead cluster on to each other, and would wait for its catalog for
+ever. They begin another cluster, and never a later generation: their volumes may only be unmounted,
+or a member may be missing from their routes, and a later generation would supersede those streams.
+A member of an earlier release never names a founder, so it counts as having data.
 """
 
 from __future__ import annotations
@@ -23,6 +30,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
+from math import inf
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import ensureDeferred, succeed
@@ -56,11 +64,15 @@ _HURRIED = (0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.4)
 _PASSING = 4.0
 #: Seconds between two attempts to open the Raft log or the group.
 _AGAIN = 1.0
+#: Seconds for which all servers have to be empty before they give their cluster up. A member that
+#: is not among their routes has dialled them several times by then.
+_EMPTY = 5.0
 
 _TWO_CLUSTERS = (
     "JetStream is suspended: {names} belong to another JetStream cluster, and both have streams. "
     "Nothing is merged or deleted. Remove the routes or gateways between the two, or give each its "
-    "own domain"
+    "own domain. If volumes are returning to a cluster that was bootstrapped without them, return "
+    "all of them"
 )
 _UNABLE = "JetStream is suspended, as it cannot be a part of a cluster: {error}"
 _DUPLICATE = (
@@ -70,6 +82,10 @@ _DUPLICATE = (
 _REMOVED = (
     "JetStream is suspended: this server was removed from the cluster. Its streams are kept. To "
     "rejoin, restart it at least five minutes after its removal"
+)
+_BARRED = (
+    "JetStream is suspended: this server was removed from the cluster. Its streams are kept. It "
+    "rejoins five minutes after its removal, without a restart; stop it if it should stay out"
 )
 _OUTDATED = (
     "JetStream is suspended: its cluster has level {needs}, and this release has level {has}. "
@@ -95,7 +111,12 @@ _IMPORTED = (
 _UNKNOWN = (
     "JetStream waits for the catalog of its cluster. Start the other servers. If the catalog or a "
     "majority of servers is permanently lost, request $JS.API.META.RESCUE in the system account "
-    "(nats server cluster rescue), which can discard catalog changes"
+    "(nats server cluster rescue), which can discard catalog changes. If no server has any data "
+    "left, they bootstrap a new cluster when each has reached all its routes and gateways"
+)
+_ABANDONED = (
+    "JetStream cluster {old:016x} has no catalog and no stream on any of {names}, so they "
+    "bootstrap a new, empty cluster. If their volumes are only missing, stop them and mount those"
 )
 _WAITING = (
     "JetStream waits to form a cluster: {reason}. Each server of routes and gateways has to be "
@@ -142,6 +163,7 @@ class Founding:
         )
         self.is_clustered = self._was_member = remembered.was_member
         self._membership, self._imported = remembered.membership, remembered.imported
+        self._has_damaged_catalog = remembered.has_damaged_catalog
         self._identity, self._level = 0, LEVEL
         self._upgrade = ClusterUpgrade(meta)
         #: why it cannot take part
@@ -149,6 +171,8 @@ class Founding:
         self._has_been_current = self._is_busy = self._is_closed = False
         #: the servers whose records are being written
         self._adding: set[int] = set()
+        #: since when all servers have seemed to be empty members
+        self._empty_since = inf
         self._announced: Hello | None = None
         self._considering: IDelayedCall | None = None
         self._hurrying: list[IDelayedCall] = []
@@ -250,7 +274,9 @@ class Founding:
             self._was_member,
             self._inability,
             self._founder() if self._may_found() else "",
-            meta.is_known and bool(catalog.accounts or catalog.tombstones),
+            # a catalog may be damaged, or older than the streams beside it
+            (meta.is_known and bool(catalog.accounts or catalog.tombstones))
+            or (self._membership is not None and self._site.has_streams()),
             (position.term, position.index) if position is not None else (0, 0),
             meta.leader,
             tuple(self.presence.duplicates),
@@ -262,9 +288,41 @@ class Founding:
         )
 
     def _may_found(self) -> bool:
+        if self._was_member:
+            return self._clock.seconds() >= self._empty_since + _EMPTY
         # the founder records the identity of each Raft log
-        is_new = not self._was_member and self.meta.host is not None
-        return is_new and not self._site.unreached() and not self._lacking()
+        return self.meta.host is not None and not self._site.unreached() and not self._lacking()
+
+    def _is_empty(self) -> bool:
+        """Whether this server has nothing but its membership. A catalog without streams does not
+        count once the server has left its group, as when it has yielded to another cluster."""
+        meta, catalog = self.meta, self.meta.catalog
+        if meta.is_known or catalog.accounts or catalog.tombstones or self._has_damaged_catalog:
+            return False
+        if self._membership is None or self._inability or meta.log is None or meta.group is None:
+            return False
+        has_entries = any(each.entries for each in meta.log.recovered.values())
+        return not (has_entries or meta.group.log_range[1] or self._site.has_streams())
+
+    def _watch_emptiness(self) -> None:
+        """Only a server itself knows that it is empty, and says so by naming a founder. It does
+        not while another one shows data, so that no founder overlooks a server that it cannot
+        hear."""
+        peers = self.presence.peers.values()
+        if (
+            self._is_empty()
+            and peers
+            and all(hello.membership and not hello.refusal for hello in peers)
+            and not any(hello.has_streams or any(hello.progress) for hello in peers)
+            and not (self.presence.duplicates or self._absent())
+        ):
+            self._empty_since = min(self._empty_since, self._clock.seconds())
+        else:
+            self._empty_since = inf
+
+    def _absent(self) -> list[str]:
+        """The routes, gateways and servers that may have data, and do not say so at present."""
+        return sorted({*self._site.unreached(), *self._site.silent(self.presence.ids())})
 
     def _lacking(self) -> int:
         """The number of servers that imported replicas still wait for."""
@@ -282,8 +340,10 @@ class Founding:
             return
         self.presence.require(self.meta.level)
         self._upgrade.find_outdated(self.presence.peers.values())
+        self._watch_emptiness()
         meta, own = self.meta, self._hello()
-        self._has_been_current |= meta.is_current
+        # A server that rejoins may be current before all others have noticed the end of its ban.
+        self._has_been_current |= meta.is_current and not self._is_removed()
         members = self.members()
         present = [hello for hello in members if hello.record.key not in own.removed]
         meta.reports = {hello.record.key: hello.report for hello in (own, *present)}
@@ -337,18 +397,28 @@ class Founding:
             return
         if self._lacking():
             return
-        if best is not None:
-            if best != self._membership:
+        is_named = bool(able) and {hello.founder for hello in (own, *able)} == {own.id}
+        if best is None:
+            if is_named and not self.presence.duplicates:
+                group = secrets.randbits(63) + 1
+                self._run(self._found(MetaMembership(group, group)))
+        elif best != self._membership:
+            if not self._may_find_streams(best):
                 self._run(self._join(best))
-            elif self.meta.group is None and self._clock.seconds() >= self._reopening:
-                self._open(best)
-            elif self._files.lacks_membership:
-                self._run(self._remember(best))
-        elif (
-            able and not self.presence.duplicates and {h.founder for h in (own, *able)} == {own.id}
-        ):
-            group = secrets.randbits(63) + 1
-            self._run(self._found(MetaMembership(group, group)))
+        elif is_named:
+            self._run(self._found_anew(best))
+        elif self.meta.group is None and self._clock.seconds() >= self._reopening:
+            self._open(best)
+        elif self._files.lacks_membership:
+            self._run(self._remember(best))
+
+    def _may_find_streams(self, other: MetaMembership) -> bool:
+        """Whether it is too early to yield to another cluster: after a start, the first streams of
+        its own may be in entries that are not applied yet."""
+        own, group, position = self._membership, self.meta.group, self.meta.position
+        if own is None or own.cluster == other.cluster or group is None or position is None:
+            return False
+        return bool(position.index < group.committed)
 
     def _open(self, membership: MetaMembership) -> None:
         meta, self._reopening = self.meta, self._clock.seconds() + _AGAIN
@@ -432,10 +502,20 @@ class Founding:
             else "JetStream cluster"
         )
         self._log.info("Bootstrapping {what} {id:016x}", what=what, id=membership.cluster)
-        others = self.members() if self._was_member else self._able()
+        others = self.members() if membership.generation else self._able()
         await self.meta.found(membership, [hello.record for hello in (self._hello(), *others)])
         self._membership, self._was_member, self._has_been_current = membership, True, False
         await self._remember(membership)
+
+    async def _found_anew(self, old: MetaMembership) -> None:
+        names = sorted([self._server.server_name, *(hello.record.name for hello in self._able())])
+        self._log.warn(_ABANDONED, old=old.cluster, names=", ".join(names))
+        # Of two clusters without streams, every release joins the one with the higher id.
+        group = old.cluster + 1 + secrets.randbits(32)
+        new = MetaMembership(group, group)
+        # Otherwise a start after a crash would take the new catalog for that of a former cluster.
+        await self._remember(new)
+        await self._found(new)
 
     async def _remember(self, membership: MetaMembership) -> None:
         await self._server.defer_to_thread(self._files.write_membership, membership, self.meta.name)
@@ -475,7 +555,7 @@ class Founding:
         if self._is_duplicate() and self._logged == _DUPLICATE.format(name=self.meta.name):
             return self._logged
         if self._is_removed():
-            return _REMOVED
+            return _BARRED
         if level := self._missed_level():
             return _OUTDATED.format(needs=level, has=self._level)
         if rivals := self._rivals(self._announced or self._hello()):
@@ -501,7 +581,8 @@ class Founding:
         if names := sorted(record.name for record in apart if record.level < LEVEL_2):
             return _DOMAIN_TOO_EARLY.format(names=", ".join(names))
         if self._membership is not None and not self.meta.is_known:
-            return _UNKNOWN
+            absent = self._absent() if self._is_empty() else ()
+            return f"{_UNKNOWN}; it has not reached {', '.join(absent)}" if absent else _UNKNOWN
         if not self.is_clustered or self._membership is not None:
             return ""
         if unreached := self._site.unreached():

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import TYPE_CHECKING
 
 from zope.interface import Interface
@@ -25,6 +25,12 @@ class IFoundingServer(Interface):
 
     def unreached() -> Sequence[str]:
         """The routes, gateways and servers from which an announcement may still come."""
+
+    def silent(online: Collection[str]) -> Sequence[str]:
+        """The names of the connected servers of the domain whose ids are not among these."""
+
+    def has_streams() -> bool:
+        """Whether any store has a stream or a replica, even one that cannot be opened."""
 
     def is_isolated() -> bool:
         """Whether it has no streams, and has reached none of the servers that it should."""

@@ -542,6 +542,9 @@ class MetaGroup:
         assert self.host is not None
         self._forget()
         await self._enqueue(for_each((), id))
+        if not membership.generation:
+            # A new cluster inherits no servers from one that this server has left.
+            self.catalog = Catalog()
         known = self.catalog.servers
         for record in (*known.values(), *servers):
             known[record.key] = record._replace(adopted=False)

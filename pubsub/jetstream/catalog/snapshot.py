@@ -132,6 +132,7 @@ class Remembered(NamedTuple):
     snapshot: CatalogSnapshot | None
     #: the number of servers that may have copies of its imported streams, itself included
     imported: int = 0
+    has_damaged_catalog: bool = False
 
 
 def has_been_member(disk: Disk, directory: str) -> bool:
@@ -202,7 +203,8 @@ class MetaFiles:
             own = snapshot.membership
             if membership is None or membership.precedes(own):
                 membership, name = own, snapshot.name
-        return Remembered(True, membership, name, snapshot)
+        is_damaged = snapshot is None and _CATALOG in self.disk.list(self.directory)
+        return Remembered(True, membership, name, snapshot, has_damaged_catalog=is_damaged)
 
     def _unless_damaged(self, name: str, read: Callable[[], _T]) -> _T | None:
         try:

@@ -1,0 +1,79 @@
+"""Warns about members that stay offline, as after a scale-down without ``peer-remove``.
+
+They still count for the quorum of the meta group. If no stream is on them, nothing else shows that
+the next restart stops the JetStream API. No server is removed automatically, since it may return.
+"""
+
+from __future__ import annotations
+
+import shlex
+from typing import TYPE_CHECKING
+
+from twisted.logger import Logger
+
+from pubsub.jetstream.catalog.info import quorum, voters
+
+if TYPE_CHECKING:
+    from twisted.internet.interfaces import IReactorTime
+
+    from pubsub.jetstream.catalog.meta import MetaGroup
+
+__all__ = ["Absences"]
+
+#: Seconds for which a member may be offline without a warning; a restart takes less.
+_RESTART = 30.0
+
+_WARNING = (
+    "JetStream has members that have been offline for over {seconds:g} s: {names}. The meta group "
+    "has {online} of {voters} voters online, and {margin}. Start them, or remove those that are "
+    "gone for good, as a user of the system account: {commands}"
+)
+
+
+class Absences:
+    """Knows since when this server has been missing each member."""
+
+    _log = Logger()
+
+    def __init__(self, meta: MetaGroup, clock: IReactorTime) -> None:
+        self._meta, self._clock = meta, clock
+        self._since: dict[int, float] = {}
+        self._logged: list[str] = []
+
+    def tick(self) -> None:
+        """Look at the members, and log a change; called every second."""
+        meta, now = self._meta, self._clock.seconds()
+        offline = (key for key in meta.catalog.servers if not meta.is_online(key))
+        self._since = {key: self._since.get(key, now) for key in offline}
+        if (names := self._names()) != self._logged:
+            if not names:
+                self._log.info("JetStream: {names} returned or left", names=", ".join(self._logged))
+            elif warning := self.warning():
+                self._log.warn("{warning}", warning=warning)
+            else:
+                return
+            self._logged = names
+
+    def _names(self) -> list[str]:
+        meta, latest = self._meta, self._clock.seconds() - _RESTART
+        keys = (key for key, since in self._since.items() if since < latest)
+        return sorted(filter(None, (meta.name_of(key) for key in keys if not meta.is_online(key))))
+
+    def warning(self) -> str:
+        """Return ``""`` if no member has been offline for long. So does a server without a quorum:
+        it has an error instead, may be the one that is cut off, and can remove nothing."""
+        meta, names = self._meta, self._names()
+        voting = voters(meta)
+        online = sum(map(meta.is_online, voting))
+        spare = online - quorum(meta)
+        if not names or spare < 0:
+            return ""
+        margin = f"can take {spare} more failure{'s' * (spare != 1)}"
+        return _WARNING.format(
+            seconds=_RESTART,
+            names=", ".join(names),
+            online=online,
+            voters=len(voting),
+            margin=margin if spare else f"{margin}: the next restart interrupts the JetStream API",
+            commands="; ".join(f"nats server cluster peer-remove {shlex.quote(n)}" for n in names),
+        )
