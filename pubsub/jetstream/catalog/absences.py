@@ -47,7 +47,7 @@ class Absences:
         self._since = {key: self._since.get(key, now) for key in offline}
         if (names := self._names()) != self._logged:
             if not names:
-                self._log.info("JetStream: {names} returned or left", names=", ".join(self._logged))
+                self._log.info("JetStream: the offline members have returned, or were removed")
             elif warning := self.warning():
                 self._log.warn("{warning}", warning=warning)
             else:

@@ -38,6 +38,7 @@ from twisted.logger import Logger
 
 from pubsub.consensus.interfaces import ConsensusError
 from pubsub.consensus.library import EngineUnavailable
+from pubsub.consensus.members import FIRST_ENTRY
 from pubsub.jetstream.catalog.meta import MetaGroup
 from pubsub.jetstream.catalog.presence import Hello, Presence
 from pubsub.jetstream.catalog.snapshot import MetaMembership
@@ -301,8 +302,9 @@ class Founding:
             return False
         if self._membership is None or self._inability or meta.log is None or meta.group is None:
             return False
-        has_entries = any(each.entries for each in meta.log.recovered.values())
-        return not (has_entries or meta.group.log_range[1] or self._site.has_streams())
+        # The log of a founder that has crashed before it led ends just before the first entry.
+        ends = (each.base[0] + len(each.entries) for each in meta.log.recovered.values())
+        return max([meta.group.log_range[1], *ends]) < FIRST_ENTRY and not self._site.has_streams()
 
     def _watch_emptiness(self) -> None:
         """Only a server itself knows that it is empty, and says so by naming a founder. It does
@@ -322,7 +324,9 @@ class Founding:
 
     def _absent(self) -> list[str]:
         """The routes, gateways and servers that may have data, and do not say so at present."""
-        return sorted({*self._site.unreached(), *self._site.silent(self.presence.ids())})
+        names = {*self._site.unreached(), *self._site.silent(self.presence.ids())}
+        # Behind a gateway, the killed process of a restarted server is remembered for a minute.
+        return sorted(names - {hello.record.name for hello in self.presence.peers.values()})
 
     def _lacking(self) -> int:
         """The number of servers that imported replicas still wait for."""
