@@ -87,6 +87,7 @@ class Machine:
     """One server of a cluster, over all its restarts.
 
     :ivar config: the text of its configuration, which the next start reads.
+    :ivar volume: its disk while that is unmounted.
     :ivar skew: seconds by which its wall clock is wrong.
     :ivar processes: all so far. They are kept so that no finalizer runs at an unseeded moment.
     """
@@ -97,6 +98,7 @@ class Machine:
         self.config = config
         self.network = network
         self.disk = _Disk()
+        self.volume: _Disk | None = None
         self.skew = 0.0
         self._slowness = 0.0, ""
         self.slow_operations: Sequence[str] = ()
@@ -203,6 +205,17 @@ class Machine:
         """Kill the process, and replace the disk by an empty one."""
         self.crash()
         self.disk = _Disk()
+
+    def unmount(self) -> None:
+        """Like :meth:`wipe`, but keep the disk for :meth:`mount`."""
+        self.volume = self.volume or self.disk
+        self.wipe()
+
+    def mount(self) -> None:
+        """Kill the process, and bring the unmounted disk back."""
+        assert self.volume is not None
+        self.crash()
+        self.disk, self.volume = self.volume, None
 
     def slow_disk(
         self, operations: Sequence[str], seconds: float = math.inf, under: str = ""

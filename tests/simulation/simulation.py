@@ -19,7 +19,8 @@
 No server may log an exception either. ``workloads`` and ``model`` check what clients see, and
 ``watch`` what happens inside the servers; ``trials`` has 17 and 18, and ``routine`` 19.
 ``mqtt.simulation`` has the invariants 10 to 16, for devices, ``fleet.simulation`` 20 to 24, and
-``jobs`` 25 to 27, for retries and dead letters. ``late_arrivals`` has 28 to 30.
+``jobs`` 25 to 27, for retries and dead letters. ``late_arrivals`` has 28 to 30, and ``volumes`` 31
+and 32.
 """
 
 from __future__ import annotations

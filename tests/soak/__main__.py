@@ -48,6 +48,7 @@ SEARCHES = {
     "fleet": (8, f"tests.simulation --fleet {_TIMED}"),
     "oracle-cluster": (6, f"tests.oracle --servers 3 {_TIMED}"),
     "retries": (4, f"tests.simulation --retries {_TIMED}"),
+    "volumes": (2, f"tests.simulation --volumes {_TIMED}"),
     "oracle": (4, f"tests.oracle {_TIMED}"),
     "interleavings": (4, f"tests.jetstream.store.interleavings {_TIMED}"),
     **{

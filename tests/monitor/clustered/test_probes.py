@@ -11,12 +11,13 @@ import pytest
 
 from pubsub.config.build import configure
 from pubsub.health import CHANGE_REJECTED, PART_FAILED, HealthCheck
+from pubsub.jetstream.catalog import absences, operations
 from pubsub.jetstream.replicas import lag_watch
 from pubsub.monitor.dashboard.servers import own_server
 from pubsub.store_interfaces import StoreProblem
 from tests.consensus.kit import needs_engine
 from tests.finished import finished
-from tests.jetstream.catalog.kit import formed
+from tests.jetstream.catalog.kit import formed, logged
 from tests.jetstream.clustered.looking import clustered
 from tests.monitor.clustered.pages import error, get
 from tests.simulation.cluster import Cluster
@@ -133,6 +134,59 @@ def test_streams_on_a_dead_server_are_warnings_on_the_others() -> None:
         dead.start()
         assert errors_within(cluster, 12, others) == set()
         assert [*map(warnings, cluster)] == [set()] * 3
+
+
+def test_members_that_stay_offline_are_a_warning_until_they_are_removed() -> None:
+    def texts(path: str = "/healthz") -> list[str]:
+        code, page = get(cluster["n1"], path)
+        assert code == 200
+        return [each["warning"] for each in page.get("warnings", ())]
+
+    def remove(name: str) -> None:
+        assert cluster.client("n1", "SYS").request("SERVER.REMOVE", {"peer": name})["success"]
+        cluster.advance(2)
+
+    with Cluster(5) as cluster:
+        cluster.patch.setattr(absences, "_RESTART", 6.0)
+        for name in ("n4", "n5"):
+            cluster[name].stop()
+        cluster.advance(5)
+        assert texts() == [], "they may only be restarting"
+        cluster.advance(5)
+        (text,) = texts()
+        assert "n4, n5. The meta group has 3 of 5 voters online, and can take 0 more fail" in text
+        assert text.endswith("peer-remove n4; nats server cluster peer-remove n5")
+        assert logged(cluster, text) == ["n1", "n2", "n3"]
+        assert (failing(cluster["n1"]), texts("/healthz?js-meta-only=true")) == ({}, [text])
+        remove("n5")
+        assert "n4. The meta group has 3 of 4 voters online, and can take 0 more" in texts()[0]
+        cluster["n4"].start()
+        formed(cluster)
+        assert texts() == []
+        cluster.add().start()
+        formed(cluster)
+        cluster["n4"].crash()
+        cluster.advance(9)
+        assert "4 of 5 voters online, and can take 1 more failure. " in texts()[0]
+        remove("n4")
+        assert texts() == []
+
+
+@pytest.mark.parametrize("is_empty", [False, True])
+def test_a_server_that_starts_soon_after_its_removal_says_so_and_rejoins(is_empty: bool) -> None:
+    with Cluster(3) as cluster:
+        cluster.patch.setattr(operations, "_BARRED", 6 * 10**9)
+        machine = cluster["n3"]
+        machine.wipe() if is_empty else machine.crash()
+        formed(cluster)
+        assert cluster.client("n1", "SYS").request("SERVER.REMOVE", {"peer": "n3"})["success"]
+        # By the clock of this follower, the ban lasts longer than by that of the leader.
+        cluster.others(formed(cluster), machine)[0].skew = -3
+        machine.start()
+        cluster.advance(3)
+        assert "It rejoins five minutes after its removal, without a restart" in error(machine)
+        assert failing(machine) == {"startup": "jetstream_off", "alert": "jetstream_off"}
+        cluster.until(lambda: not failing(machine), 10)
 
 
 def test_a_slow_disk_passes_the_startup_probe_when_it_has_caught_up(cluster: Cluster) -> None:
