@@ -29,4 +29,4 @@ def test_a_history_keeps_all_invariants(seed):
 
 @pytest.mark.parametrize(("invariant", "control"), [*enumerate(VOLUME_CONTROLS, 31)])
 def test_a_history_exposes_a_control(invariant, control):
-    assert is_exposed(VOLUME_CONTROLS[control], f"invariant {invariant}", short, range(1, 10))
+    assert is_exposed(VOLUME_CONTROLS[control], f"invariant {invariant}", short, range(3, 12))

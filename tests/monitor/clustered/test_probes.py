@@ -174,18 +174,23 @@ def test_members_that_stay_offline_are_a_warning_until_they_are_removed() -> Non
 
 @pytest.mark.parametrize("is_empty", [False, True])
 def test_a_server_that_starts_soon_after_its_removal_says_so_and_rejoins(is_empty: bool) -> None:
-    with Cluster(3) as cluster:
+    with Cluster(4) as cluster:
         cluster.patch.setattr(operations, "_BARRED", 6 * 10**9)
         machine = cluster["n3"]
         machine.wipe() if is_empty else machine.crash()
         formed(cluster)
         assert cluster.client("n1", "SYS").request("SERVER.REMOVE", {"peer": "n3"})["success"]
-        # By the clock of this follower, the ban lasts longer than by that of the leader.
-        cluster.others(formed(cluster), machine)[0].skew = -3
+        leader = formed(cluster)
         machine.start()
         cluster.advance(3)
         assert "It rejoins five minutes after its removal, without a restart" in error(machine)
         assert failing(machine) == {"startup": "jetstream_off", "alert": "jetstream_off"}
+        # This follower misses the return, and its clock says that the ban is not over.
+        late = cluster.others(leader, machine)[0]
+        late.skew = -30
+        cluster.block([leader], [late])
+        cluster.until(lambda: machine.meta.is_current, 10)
+        cluster.heal()
         cluster.until(lambda: not failing(machine), 10)
 
 
