@@ -123,7 +123,7 @@ class ClusteredJetStream:
         self.homes = Assignments(meta, site, accounts, service.singles, owners.fetch)
         self.room = Room(self.homes, service.usage)
         self.lag = LagWatch(self.homes)
-        self.absences = Absences(meta, server.clock)
+        self.absences = Absences(meta)
         service.entry.admission.distance = lambda: cast("LinkFlush", service.flush).distance()
         self._start_routing(dispatchers, owners.fetch_once)
 

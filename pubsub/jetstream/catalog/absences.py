@@ -14,37 +14,36 @@ from twisted.logger import Logger
 from pubsub.jetstream.catalog.info import quorum, voters
 
 if TYPE_CHECKING:
-    from twisted.internet.interfaces import IReactorTime
-
     from pubsub.jetstream.catalog.meta import MetaGroup
 
 __all__ = ["Absences"]
 
 #: Seconds for which a member may be offline without a warning; a restart takes less.
-_RESTART = 30.0
+_RESTART = 30
 
 _WARNING = (
-    "JetStream has members that have been offline for over {seconds:g} s: {names}. The meta group "
+    "JetStream has members that have been offline for over {seconds} s: {names}. The meta group "
     "has {online} of {voters} voters online, and {margin}. Start them, or remove those that are "
     "gone for good, as a user of the system account: {commands}"
 )
 
 
 class Absences:
-    """Knows since when this server has been missing each member."""
+    """Knows for how long this server has been missing each member."""
 
     _log = Logger()
 
-    def __init__(self, meta: MetaGroup, clock: IReactorTime) -> None:
-        self._meta, self._clock = meta, clock
-        self._since: dict[int, float] = {}
+    def __init__(self, meta: MetaGroup) -> None:
+        self._meta = meta
+        #: by server, the ticks in a row that have found it offline
+        self._ticks: dict[int, int] = {}
         self._logged: list[str] = []
 
     def tick(self) -> None:
         """Look at the members, and log a change; called every second."""
-        meta, now = self._meta, self._clock.seconds()
+        meta = self._meta
         offline = (key for key in meta.catalog.servers if not meta.is_online(key))
-        self._since = {key: self._since.get(key, now) for key in offline}
+        self._ticks = {key: self._ticks.get(key, 0) + 1 for key in offline}
         if (names := self._names()) != self._logged:
             if not names:
                 self._log.info("JetStream: the offline members have returned, or were removed")
@@ -55,8 +54,8 @@ class Absences:
             self._logged = names
 
     def _names(self) -> list[str]:
-        meta, latest = self._meta, self._clock.seconds() - _RESTART
-        keys = (key for key, since in self._since.items() if since < latest)
+        meta = self._meta
+        keys = (key for key, ticks in self._ticks.items() if ticks > _RESTART)
         return sorted(filter(None, (meta.name_of(key) for key in keys if not meta.is_online(key))))
 
     def warning(self) -> str:

@@ -30,7 +30,6 @@ from __future__ import annotations
 import secrets
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
-from math import inf
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import ensureDeferred, succeed
@@ -173,7 +172,7 @@ class Founding:
         #: the servers whose records are being written
         self._adding: set[int] = set()
         #: since when all servers have seemed to be empty members
-        self._empty_since = inf
+        self._empty_since: float | None = None
         self._announced: Hello | None = None
         self._considering: IDelayedCall | None = None
         self._hurrying: list[IDelayedCall] = []
@@ -290,7 +289,8 @@ class Founding:
 
     def _may_found(self) -> bool:
         if self._was_member:
-            return self._clock.seconds() >= self._empty_since + _EMPTY
+            since = self._empty_since
+            return since is not None and self._clock.seconds() >= since + _EMPTY
         # the founder records the identity of each Raft log
         return self.meta.host is not None and not self._site.unreached() and not self._lacking()
 
@@ -311,16 +311,17 @@ class Founding:
         not while another one shows data, so that no founder overlooks a server that it cannot
         hear."""
         peers = self.presence.peers.values()
-        if (
+        are_empty = (
             self._is_empty()
             and peers
             and all(hello.membership and not hello.refusal for hello in peers)
             and not any(hello.has_streams or any(hello.progress) for hello in peers)
             and not (self.presence.duplicates or self._absent())
-        ):
-            self._empty_since = min(self._empty_since, self._clock.seconds())
-        else:
-            self._empty_since = inf
+        )
+        if not are_empty:
+            self._empty_since = None
+        elif self._empty_since is None:
+            self._empty_since = self._clock.seconds()
 
     def _absent(self) -> list[str]:
         """The routes, gateways and servers that may have data, and do not say so at present."""

@@ -147,7 +147,7 @@ def test_members_that_stay_offline_are_a_warning_until_they_are_removed() -> Non
         cluster.advance(2)
 
     with Cluster(5) as cluster:
-        cluster.patch.setattr(absences, "_RESTART", 6.0)
+        cluster.patch.setattr(absences, "_RESTART", 6)
         for name in ("n4", "n5"):
             cluster[name].stop()
         cluster.advance(5)
