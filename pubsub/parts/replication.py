@@ -180,7 +180,7 @@ class Replication:
     def has_streams(self) -> bool:
         """Whether any store has a stream or a replica, even one that cannot be opened."""
         service = self._service
-        if service.cluster is not None and any(service.cluster.homes.owners()):
+        if service.cluster is not None and any(home.replica for home in service.cluster.homes):
             return True
         return any(service.singles) or any(each.streams for each in service.accounts.values())
 

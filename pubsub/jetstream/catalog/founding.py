@@ -306,19 +306,19 @@ class Founding:
         ends = (each.base[0] + len(each.entries) for each in meta.log.recovered.values())
         return max([meta.group.log_range[1], *ends]) < FIRST_ENTRY and not self._site.has_streams()
 
+    def _sees_no_data(self) -> bool:
+        """Whether this server is empty, and each online one is a member that shows no data."""
+        return self._is_empty() and all(
+            hello.membership and not (hello.refusal or hello.has_streams or any(hello.progress))
+            for hello in self.presence.peers.values()
+        )
+
     def _watch_emptiness(self) -> None:
         """Only a server itself knows that it is empty, and says so by naming a founder. It does
         not while another one shows data, so that no founder overlooks a server that it cannot
         hear."""
-        peers = self.presence.peers.values()
-        are_empty = (
-            self._is_empty()
-            and peers
-            and all(hello.membership and not hello.refusal for hello in peers)
-            and not any(hello.has_streams or any(hello.progress) for hello in peers)
-            and not (self.presence.duplicates or self._absent())
-        )
-        if not are_empty:
+        presence = self.presence
+        if not (presence.peers and self._sees_no_data()) or presence.duplicates or self._absent():
             self._empty_since = None
         elif self._empty_since is None:
             self._empty_since = self._clock.seconds()
@@ -586,7 +586,7 @@ class Founding:
         if names := sorted(record.name for record in apart if record.level < LEVEL_2):
             return _DOMAIN_TOO_EARLY.format(names=", ".join(names))
         if self._membership is not None and not self.meta.is_known:
-            absent = self._absent() if self._is_empty() else ()
+            absent = self._absent() if self._sees_no_data() else ()
             return f"{_UNKNOWN}; it has not reached {', '.join(absent)}" if absent else _UNKNOWN
         if not self.is_clustered or self._membership is not None:
             return ""
