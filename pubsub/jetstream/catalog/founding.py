@@ -23,6 +23,8 @@ Empty servers pass the id of a dead cluster on to each other, and would wait for
 ever. They begin another cluster, and never a later generation: their volumes may only be unmounted,
 or a member may be missing from their routes, and a later generation would supersede those streams.
 A member of an earlier release never names a founder, so it counts as having data.
+
+This is one file because each rule relies on what the rules before it have excluded.
 """
 
 from __future__ import annotations
@@ -163,7 +165,6 @@ class Founding:
         )
         self.is_clustered = self._was_member = remembered.was_member
         self._membership, self._imported = remembered.membership, remembered.imported
-        self._has_damaged_catalog = remembered.has_damaged_catalog
         self._identity, self._level = 0, LEVEL
         self._upgrade = ClusterUpgrade(meta)
         #: why it cannot take part
@@ -298,7 +299,8 @@ class Founding:
         """Whether this server has nothing but its membership. A catalog without streams does not
         count once the server has left its group, as when it has yielded to another cluster."""
         meta, catalog = self.meta, self.meta.catalog
-        if meta.is_known or catalog.accounts or catalog.tombstones or self._has_damaged_catalog:
+        has_catalog = meta.is_known or self._files.has_damaged_catalog
+        if has_catalog or catalog.accounts or catalog.tombstones:
             return False
         if self._membership is None or self._inability or meta.log is None or meta.group is None:
             return False

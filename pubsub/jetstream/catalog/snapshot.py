@@ -132,7 +132,6 @@ class Remembered(NamedTuple):
     snapshot: CatalogSnapshot | None
     #: the number of servers that may have copies of its imported streams, itself included
     imported: int = 0
-    has_damaged_catalog: bool = False
 
 
 def has_been_member(disk: Disk, directory: str) -> bool:
@@ -178,6 +177,12 @@ class MetaFiles:
         self.imported_path = f"{directory}/{_IMPORTED}"
         self._framing = framing
         self._sound: set[str] = set()
+        self._damaged: set[str] = set()
+
+    @property
+    def has_damaged_catalog(self) -> bool:
+        """Whether :meth:`recall` could not read that file, and it has not been replaced since."""
+        return _CATALOG in self._damaged - self._sound
 
     @property
     def lacks_catalog(self) -> bool:
@@ -203,14 +208,14 @@ class MetaFiles:
             own = snapshot.membership
             if membership is None or membership.precedes(own):
                 membership, name = own, snapshot.name
-        is_damaged = snapshot is None and _CATALOG in self.disk.list(self.directory)
-        return Remembered(True, membership, name, snapshot, has_damaged_catalog=is_damaged)
+        return Remembered(True, membership, name, snapshot)
 
     def _unless_damaged(self, name: str, read: Callable[[], _T]) -> _T | None:
         try:
             return read()
         except ValueError as error:
             self._sound.discard(name)
+            self._damaged.add(name)
             self._log.error(
                 "{path} is unreadable: {error}. It will be fetched from the other servers",
                 path=f"{self.directory}/{name}",
