@@ -177,6 +177,12 @@ class MetaFiles:
         self.imported_path = f"{directory}/{_IMPORTED}"
         self._framing = framing
         self._sound: set[str] = set()
+        self._damaged: set[str] = set()
+
+    @property
+    def has_damaged_catalog(self) -> bool:
+        """Whether :meth:`recall` could not read that file, and it has not been replaced since."""
+        return _CATALOG in self._damaged - self._sound
 
     @property
     def lacks_catalog(self) -> bool:
@@ -209,6 +215,7 @@ class MetaFiles:
             return read()
         except ValueError as error:
             self._sound.discard(name)
+            self._damaged.add(name)
             self._log.error(
                 "{path} is unreadable: {error}. It will be fetched from the other servers",
                 path=f"{self.directory}/{name}",
