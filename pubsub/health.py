@@ -113,7 +113,7 @@ JETSTREAM_OFF = _row(
     "jetstream_off",
     (STARTUP, ALERT),
     "JetStream could not start, is suspended, or waits to join its cluster.",
-    "Start the servers, or correct the configuration or the store, that the error names.",
+    "Follow the error: it names the servers to start or wait for, or what to correct.",
 )
 NO_META_LEADER = _row(
     "no_meta_leader",
@@ -206,6 +206,14 @@ STREAM_UNAVAILABLE = _row(
     (),
     "A replica, a declared stream or MQTT sessions wait for other servers.",
     "Start or repair those servers, or peer-remove the ones that are gone for good.",
+)
+MEMBER_OFFLINE = _row(
+    "member_offline",
+    (),
+    "A member of the cluster has been offline for 30 seconds, so the meta group can take fewer"
+    " failures.",
+    "Start it. If it is gone for good, as after a scale-down, run the peer-remove command that the"
+    " warning names.",
 )
 API_OVERLOADED = _row(
     "api_overloaded",

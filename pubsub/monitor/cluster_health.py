@@ -46,7 +46,7 @@ def meta_problem(cluster: ClusteredJetStream) -> HealthProblem | None:
 def absence_problem(cluster: ClusteredJetStream) -> HealthProblem | None:
     """The warning about members that have been offline for long."""
     text = cluster.absences.warning()
-    return health.STREAM_UNAVAILABLE.problem(text) if text else None
+    return health.MEMBER_OFFLINE.problem(text) if text else None
 
 
 def stream_problems(

@@ -140,6 +140,7 @@ def test_members_that_stay_offline_are_a_warning_until_they_are_removed() -> Non
     def texts(path: str = "/healthz") -> list[str]:
         code, page = get(cluster["n1"], path)
         assert code == 200
+        assert {each["condition"] for each in page.get("warnings", ())} <= {"member_offline"}
         return [each["warning"] for each in page.get("warnings", ())]
 
     def remove(name: str) -> None:
