@@ -99,7 +99,7 @@ def encode_messages(
 ):
     """Add the records of existing messages; return how many were added."""
     cdef bint in_files = hasattr(store, "log")
-    cdef dict messages = None if in_files else store._messages
+    cdef object messages = None if in_files else store._messages
     cdef size_t used = len(out)
     cdef size_t room = used
     cdef size_t stored
@@ -115,14 +115,14 @@ def encode_messages(
             if used >= size or reads <= 0:
                 break
             seq = key
+            if block is None or seq // length != number:
+                number = seq // length
+                block = <BlockFields?>store._index.readable(number)
+                sizes, places = block.size, block.place
+            if seq % length >= block.room:
+                break
+            place = places.data.as_ulonglongs[seq % length]
             if in_files:
-                if block is None or seq // length != number:
-                    number = seq // length
-                    block = <BlockFields?>store._index.readable(number)
-                    sizes, places = block.size, block.place
-                if seq % length >= block.room:
-                    break
-                place = places.data.as_ulonglongs[seq % length]
                 stored = sizes.data.as_uints[seq % length] + UNCOUNTED
                 if not reader.read(place, stored, size - used, &record) or record.seq != seq:
                     break
@@ -130,7 +130,8 @@ def encode_messages(
                     filled = reader.segment << 32 | reader.start
                     reads -= 1
             else:
-                reader.copy(messages[key], &record)
+                reader.copy(messages[place], &record)
+                record.seq = seq
             stored = record_size(record.slen, record.hlen, record.plen)
             if used + stored > room:
                 room = used + stored + room // 2

@@ -1,4 +1,5 @@
 # cython: language_level=3
+from cpython.array cimport array
 from libc.stdint cimport uint32_t, uint64_t
 
 from pubsub.jetstream.native.records cimport Record
@@ -25,4 +26,5 @@ cdef class LogTail:
 
 
 cdef class MemoryTail(LogTail):
-    cdef dict messages
+    cdef list messages
+    cdef array vacant

@@ -5,12 +5,13 @@ Between ``begin`` and ``end`` the buffer is longer than its contents, so no othe
 log.
 """
 
+from cpython.array cimport resize_smart
 from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_Resize
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from libc.stdint cimport uint32_t, uint64_t
+from libc.string cimport memcpy
 
-from pubsub.store_interfaces import StoredMessage
-
-
+from pubsub.jetstream.native.packed cimport PackedHead
 from pubsub.jetstream.native.records cimport ALL_SYNCED, UNCOUNTED, Record, record_size, write_record
 
 cdef enum:
@@ -78,13 +79,13 @@ cdef class MemoryTail(LogTail):
     """Stores messages in memory: the compiled version of ``MemoryStream.append``."""
 
     cdef int begin(self, object store, size_t expected) except -1:
-        """Load the dictionary of messages."""
-        self.messages = store._messages
+        """Load the list of messages."""
+        self.messages, self.vacant = store._messages, store._vacant
         return 0
 
     cdef int end(self) except -1:
-        """Release the dictionary."""
-        self.messages = None
+        """Release the list."""
+        self.messages = self.vacant = None
         return 0
 
     cdef size_t counted(self, Record* record) noexcept:
@@ -92,15 +93,24 @@ cdef class MemoryTail(LogTail):
         return <size_t>record.slen + record.hlen + record.plen + IN_MEMORY
 
     cdef uint64_t prepare(self, Record* record) except? 0:
-        """Store a message. If it is not added to the index, the next one overwrites it."""
-        cdef const char* payload = record.headers + record.hlen
-        seq = record.seq
-        # the constructor of a named tuple is Python code
-        self.messages[seq] = tuple.__new__(StoredMessage, (
-            seq, record.time, record.subject[:record.slen], record.headers[:record.hlen],
-            payload[:record.plen],
-        ))
-        return 0
+        """Store a message; return its place."""
+        cdef PackedHead head = PackedHead(record.time, record.slen, record.hlen)
+        cdef size_t rest = <size_t>record.hlen + record.plen
+        cdef bytes packed = PyBytes_FromStringAndSize(NULL, sizeof(head) + record.slen + rest)
+        cdef char* out = PyBytes_AS_STRING(packed)
+        cdef Py_ssize_t last = len(self.vacant) - 1
+        cdef uint64_t place
+        memcpy(out, &head, sizeof(head))
+        memcpy(out + sizeof(head), record.subject, record.slen)
+        memcpy(out + sizeof(head) + record.slen, record.headers, rest)
+        if last < 0:
+            self.messages.append(packed)
+            return len(self.messages) - 1
+        # A vacant place is always within the list, since both are only replaced together.
+        place = self.vacant.data.as_uints[last]
+        resize_smart(self.vacant, last)
+        self.messages[place] = packed
+        return place
 
     cdef void append(self, Record* record) noexcept:
         """Do nothing: ``prepare`` has stored the message."""

@@ -12,6 +12,7 @@ from libc.stdint cimport uint32_t, uint64_t
 from libc.stdlib cimport free, realloc
 from libc.string cimport memcpy
 
+from pubsub.jetstream.native.packed cimport PackedHead
 from pubsub.jetstream.native.records cimport Record, read_record
 
 cdef extern from *:
@@ -149,23 +150,22 @@ cdef class RecordReader:
         return 0
 
     cdef int copy(self, object message, Record* record) except -1:
-        """Copy a StoredMessage into the buffer. The record is valid until the next one is read."""
-        cdef bytes subject = message.subject
-        cdef bytes headers = message.headers
-        cdef bytes payload = message.payload
-        cdef size_t size = len(subject) + len(headers) + len(payload)
+        """Copy a message of a stream in memory into the buffer; the caller sets its sequence. The
+        record is valid until the next one is read."""
+        cdef bytes packed = <bytes?>message
+        cdef PackedHead head
+        # Only ``MemoryStream`` and ``MemoryTail`` make these objects, so the lengths are right.
+        cdef size_t size = len(packed) - sizeof(head)
+        memcpy(&head, <const char*>packed, sizeof(head))
         self.length = 0
         self.make_room(size)
-        record.seq = message.seq
-        record.time = message.time
-        record.slen = <int>len(subject)
-        record.hlen = <int>len(headers)
-        record.plen = <int>len(payload)
+        record.time = head.time
+        record.slen = <int>head.slen
+        record.hlen = <int>head.hlen
+        record.plen = <int>(size - head.slen - head.hlen)
         record.subject = self.data
         record.headers = self.data + record.slen
-        memcpy(self.data, <const char*>subject, record.slen)
-        memcpy(self.data + record.slen, <const char*>headers, record.hlen)
-        memcpy(self.data + record.slen + record.hlen, <const char*>payload, record.plen)
+        memcpy(self.data, <const char*>packed + sizeof(head), size)
         memcpy(self.data + size, b"\r\n", CRLF)
         return 0
 

@@ -9,7 +9,7 @@ from pubsub.jetstream.native.records cimport Record
 
 cdef class StoredRecords:
     cdef object store
-    # the StoredMessages by their sequences, if they are in memory
+    # the packed messages by their places, if they are in memory
     cdef object messages
     cdef bint in_memory
     cdef RecordReader reader

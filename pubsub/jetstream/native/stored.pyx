@@ -71,7 +71,8 @@ cdef class StoredRecords:
         if self.subject_at(seq) == 0:
             return False
         if self.in_memory:
-            self.reader.copy(self.messages[seq], record)
+            self.reader.copy(self.messages[self.places.data.as_ulonglongs[seq % BLOCK]], record)
+            record.seq = seq
         else:
             size = self.sizes.data.as_uints[seq % BLOCK] + UNCOUNTED
             if not self.reader.read(
@@ -108,7 +109,8 @@ cdef class StoredRecords:
         if size == 0:
             return False
         if self.in_memory:
-            self.reader.copy(self.messages[seq], record)
+            self.reader.copy(self.messages[place], record)
+            record.seq = seq
             return True
         cdef uint64_t end = place + size
         if not self.reader.has(place, size):

@@ -75,6 +75,11 @@ class MessageIndex:
         """Whether no message is missing between the first and the last one."""
         return self.messages == self.last_seq - self.first_seq + 1
 
+    @property
+    def vacant_rows(self) -> int:
+        """The sequences without a message that blocks have room for, besides those of one block."""
+        return max((len(self._blocks) - 1) * BLOCK - self.messages, 0)
+
     # changes
 
     def append(self, subject: bytes, size: int, place: int) -> int:

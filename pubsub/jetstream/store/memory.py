@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import struct
+from array import array
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
+from itertools import compress
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import succeed
@@ -38,6 +41,9 @@ __all__ = ["MemoryBackend", "MemoryConsumer", "MemoryStore", "MemoryStream"]
 #: the bytes that nats-server counts for each message in addition to its text
 _OVERHEAD = 16
 _UNLIMITED = 2**30
+#: The time of a message, and the lengths of its subject and its headers; the three texts follow.
+#: ``native/packed.pxd`` has the same.
+_HEAD = struct.Struct("=QII")
 
 
 @implementer(IConsumerStore)
@@ -77,7 +83,11 @@ class _Unproposed:
 
 @implementer(IReplicatedStream)
 class MemoryStream(ReplicatedStream):
-    """The messages of one stream, as Python objects."""
+    """The messages of one stream.
+
+    Each is a single ``bytes`` in one list, at the position that the index has as its place. A tuple
+    of its fields in a dictionary would take five times the memory of a small message.
+    """
 
     lost: Sequence[int] = ()
     damage = ""
@@ -91,21 +101,34 @@ class MemoryStream(ReplicatedStream):
         self.last_time = 0
         self.commit_queue = CommitQueue()
         self._index = MessageIndex(first_seq)
-        self._messages: dict[int, StoredMessage] = {}
+        #: the packed messages by their places, and the places that have ``b""`` instead
+        self._messages: list[bytes] = []
+        self._vacant = array("I")
         self._consumers: dict[str, MemoryConsumer | FileConsumer] = {}
         #: the consumers whose progress has changed since the last commit
         self._progressed: dict[str, FileConsumer] = {}
 
-    def discard_with(self, discard: Callable[[dict[Any, Any]], object]) -> None:
-        """Call a function with large dictionaries that are not needed any more."""
+    def discard_with(self, discard: Callable[[Any], object]) -> None:
+        """Call a function with large dictionaries and lists that are not needed any more."""
         self._index.discard = discard
+
+    @property
+    def holes(self) -> int:
+        """About how many removed messages have left a gap between others, which is still empty."""
+        return min(len(self._vacant), self._index.vacant_rows)
 
     # changes
 
     def append(self, time: int, subject: bytes, headers: bytes, payload: bytes) -> int:
         """Store a message; return its sequence."""
-        seq = self._index.append(subject, self.size_of(subject, headers, payload), 0)
-        self._messages[seq] = StoredMessage(seq, time, subject, headers, payload)
+        packed = b"".join((_HEAD.pack(time, len(subject), len(headers)), subject, headers, payload))
+        if self._vacant:
+            place = self._vacant.pop()
+            self._messages[place] = packed
+        else:
+            place = len(self._messages)
+            self._messages.append(packed)
+        seq = self._index.append(subject, self.size_of(subject, headers, payload), place)
         self.last_time = time
         return seq
 
@@ -115,9 +138,11 @@ class MemoryStream(ReplicatedStream):
 
     def remove(self, seq: int, erase: bool = False) -> bytes:
         """Remove a message; return its subject, ``b""`` if it does not exist."""
+        block = self._index._blocks.get(seq // blocks.BLOCK)
         subject = self._index.remove(seq)
-        if subject:
-            del self._messages[seq]
+        if subject and block is not None:
+            self._messages[block.place[seq % blocks.BLOCK]] = b""
+            self._vacant.append(block.place[seq % blocks.BLOCK])
             if self._unproposed is not None and erase:
                 self._unproposed.erases = True
                 self._add_record(records.ERASED, b"", records.pack_ranges((seq,)))
@@ -127,35 +152,51 @@ class MemoryStream(ReplicatedStream):
 
     def remove_all(self, seqs: Sequence[int]) -> None:
         """Remove several messages, which are in the order of the stream."""
-        self._index.remove_all(seqs)
         self._forget_all(seqs)
+        self._index.remove_all(seqs)
 
     def remove_each(self, seqs: Sequence[int], firsts: bool = True) -> None:
         """Do the same, see :meth:`IndexedStream.remove_each`."""
-        self._forget_each(seqs, firsts)
         self._forget_all(seqs)
+        self._forget_each(seqs, firsts)
 
     def _forget_all(self, seqs: Sequence[int]) -> None:
-        for seq in seqs:
-            del self._messages[seq]
+        """Free existing messages, while the index still has their places."""
+        messages, by_number = self._messages, self._index._blocks
+        if len(seqs) == self._index.messages:
+            self._messages, self._vacant = [], array("I")
+        else:
+            for seq in seqs:
+                place = by_number[seq // blocks.BLOCK].place[seq % blocks.BLOCK]
+                messages[place] = b""
+                self._vacant.append(place)
         if self._unproposed is not None:
             self._unproposed.removed += seqs
 
     def remove_before(self, seq: int) -> int:
         """Remove all messages below a sequence; return how many were removed."""
-        before, first = self._messages, self.first_seq
-        removed = self._index.remove_before(seq)
-        if removed > self.messages:
-            kept = self._index.each_from(None, seq)
-            self._messages = {each: before[each] for each in kept}
-            self._index.discard(before)
-        else:
-            gone: Iterable[int] = range(first, self.first_seq)
-            if self.first_seq - first > len(before):
-                # a gap between sequences can be huge
-                gone = [each for each in before if each < seq]
-            for each in gone:
-                before.pop(each, None)
+        index, before, gone = self._index, self._messages, array("I")
+        if seq <= index.first_seq:
+            return 0
+        # The work follows the smaller part: the removed messages, or those that stay.
+        keeps_most = seq <= index.last_seq and 2 * index.count(None, seq) >= index.messages
+        for start, block in index.blocks_from(index.first_seq) if keeps_most else ():
+            if start >= seq:
+                break
+            rows = slice(max(index.first_seq - start, 0), min(seq - start, blocks.BLOCK))
+            gone.extend(compress(block.place[rows], block.subject[rows]))
+        removed = index.remove_before(seq)
+        if keeps_most:
+            for place in gone:
+                before[place] = b""
+            self._vacant += gone
+            return removed
+        self._messages, self._vacant = [], array("I")
+        for each in index.each_from(None, seq):
+            places, at = index._blocks[each // blocks.BLOCK].place, each % blocks.BLOCK
+            self._messages.append(before[places[at]])
+            places[at] = len(self._messages) - 1
+        index.discard(before)
         return removed
 
     def update(self, config: bytes) -> None:
@@ -180,12 +221,24 @@ class MemoryStream(ReplicatedStream):
 
     def load(self, seq: int) -> StoredMessage | None:
         """Load a message by its sequence."""
-        return self._messages.get(seq)
+        block, at = self._index._blocks.get(seq // blocks.BLOCK), seq % blocks.BLOCK
+        if block is None or at >= block.room or not block.subject[at]:
+            return None
+        packed = self._messages[block.place[at]]
+        time, subject, headers = _HEAD.unpack_from(packed)
+        subject += _HEAD.size
+        headers += subject
+        fields = seq, time, packed[_HEAD.size : subject], packed[subject:headers], packed[headers:]
+        # The constructor of a named tuple is Python code.
+        return tuple.__new__(StoredMessage, fields)
 
     def time_of(self, seq: int) -> int:
         """The time when a message was stored."""
-        message = self._messages.get(seq)
-        return 0 if message is None else message.time
+        block, at = self._index._blocks.get(seq // blocks.BLOCK), seq % blocks.BLOCK
+        if block is None or at >= block.room or not block.subject[at]:
+            return 0
+        time: int = _HEAD.unpack_from(self._messages[block.place[at]])[0]
+        return time
 
     # consumers
 
@@ -307,9 +360,7 @@ class MemoryStream(ReplicatedStream):
         """Return the index of the last entry at once."""
         return succeed(self.applied.index if self.applied else 0)
 
-    def peek(self, seq: int) -> StoredMessage | None:
-        """Load a message by its sequence."""
-        return self._messages.get(seq)
+    peek = load
 
     # shutdown
 
