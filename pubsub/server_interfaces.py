@@ -52,6 +52,10 @@ class ProcessUsage:
     #: the bytes that the process may use; 0 if that is unknown
     memory_limit: int = 0
 
+    def lowest_limit(self, option: int) -> int:
+        """``memory_limit``, or the option of that name if it is lower; 0 if both are unknown."""
+        return min((each for each in (self.memory_limit, option) if each > 0), default=0)
+
 
 class IListenerState(Interface):
     """The state of one listener."""

@@ -264,6 +264,8 @@ class Options:
     max_connections_per_user: int = 0
     #: whether a slow client of this server also slows down the publishers of other servers
     stall_remote_publishers: bool = False
+    #: bytes; 0 for the maximum of the cgroup, -1 for no limit
+    memory_limit: int = 0
 
     @property
     def mqtt_replicas(self) -> int:

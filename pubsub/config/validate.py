@@ -20,6 +20,9 @@ from pubsub.values.origins import Origin
 
 __all__ = ["validate"]
 
+#: A lower ``memory_limit`` is a mistake, such as a missing unit.
+_LEAST_MEMORY = 64_000_000
+
 
 def validate(options: Options, source: Places | None = None) -> None:
     """Run the checks that need several options.
@@ -61,6 +64,12 @@ def _sizes(options: Options, source: Places) -> None:
             f"({options.max_pending})",
             "max_payload",
             "max_pending",
+        )
+    if 0 < options.memory_limit < _LEAST_MEMORY:
+        raise source.error(
+            f"memory_limit ({options.memory_limit} bytes) is less than the server itself needs; "
+            "write at least 64MB, or -1 for no limit",
+            "memory_limit",
         )
 
 

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
     from pubsub.consensus.interfaces import IGroup
     from pubsub.interfaces import IStreamHook
+    from pubsub.jetstream.memory_budget import MemoryRoom
     from pubsub.jetstream.streams.config import StreamConfig
     from pubsub.router.internal import Entrance
     from pubsub.steps import Steps
@@ -188,6 +189,13 @@ class IReplication(Interface):
     def describe() -> dict[str, Any]:
         """``ClusterInfo``, as answers contain it."""
 
+    def memory_room(size: int, excess: float) -> MemoryRoom:
+        """The least room in the memory budgets of the other replicas.
+
+        :param size: the memory that the stream takes here at present.
+        :param excess: the share of a budget by which it may be exceeded.
+        """
+
     def consumer_added(name: str) -> None:
         """Announce the leader of a new consumer."""
 
@@ -241,6 +249,7 @@ class IStreamAccount(Interface):
     clock_watch = Attribute("ClockWatch: that of the server")
     failed = Attribute("set[str]: the names of the streams in which a commit or dead letter failed")
     open_batches = Attribute("OpenBatches: those of all streams of the server")
+    memory = Attribute("MemoryBudget: that of the server")
 
     def requester() -> object:
         """The handler of the link whose message the account's client is receiving."""

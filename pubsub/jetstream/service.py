@@ -33,6 +33,7 @@ from pubsub.jetstream.lifecycle.owners import StreamOwners
 from pubsub.jetstream.lifecycle.singles import SingleStreams, problems_of
 from pubsub.jetstream.lifecycle.unserved import UnservedStream
 from pubsub.jetstream.limits import API_LEVEL
+from pubsub.jetstream.memory_watch import MemoryWatch
 from pubsub.jetstream.streams.config import FILE
 from pubsub.jetstream.subscribers import Subscribers
 from pubsub.jetstream.usage import Usage
@@ -140,6 +141,7 @@ class JetStream:
         self._strict = strict
         self._hook = hook
         self._slices = Slices(server.clock)
+        self.memory = MemoryWatch(usage.memory, self._slices, now)
         self._clock_watch = ClockWatch(server.clock, now, self._slices)
         self._faults = RateLimitedLog(server.clock.seconds, "streams")
         self.rejections = LimitRejections(server.clock.seconds)
@@ -262,6 +264,7 @@ class JetStream:
         """
         problems = [problem for store in self._open_stores() for problem in problems_of(store)]
         problems += self.disk.problems()
+        problems += self.memory.problems()
         problems += self.entry.problems()
         problems += self.rejections.problems()
         problems += self.singles.problems()

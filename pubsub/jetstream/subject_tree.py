@@ -78,6 +78,8 @@ class TokenTree:
         #: the lists for last tokens; most have only one subject
         self._alike: dict[int, bytes | dict[bytes, None]] = {}
         self._count = 0
+        #: the bytes of all subjects, and the number of nodes below the root
+        self.text_size = self.branches = 0
         #: what all subjects begin with; nothing if one has an empty token, which no pattern matches
         self._shared = b""
 
@@ -94,6 +96,7 @@ class TokenTree:
             pairs = enumerate(zip(subject, self._shared, strict=False))
             self._shared = subject[: next((at for at, (a, b) in pairs if a != b), len(subject))]
         self._count += 1
+        self.text_size += len(subject)
         self._add_to_node(subject)
         key = _last_token(subject)
         alike = self._alike.setdefault(key, subject)
@@ -109,6 +112,7 @@ class TokenTree:
             child = node.children.get(token)
             if child is None:
                 child = node.children[token] = _Node()
+                self.branches += 1
                 if depth < len(tokens) or b"." in rest:
                     child.tail = subject
                     return
@@ -129,7 +133,9 @@ class TokenTree:
         while path and node.tail is None and not node.ends and not node.children:
             node = path.pop()
             del node.children[tokens[len(path)]]
+            self.branches -= 1
         self._count -= 1
+        self.text_size -= len(subject)
         key = _last_token(subject)
         alike = self._alike[key]
         if isinstance(alike, dict) and len(alike) > 1:

@@ -11,6 +11,7 @@ from twisted.logger import Logger
 from pubsub.container import memory_limit, parse_gomemlimit
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.memory_budget import MemoryBudget
 from pubsub.jetstream.streams.config import FILE, MEMORY, StreamConfig
 from pubsub.jetstream.streams.open_batches import OpenBatches
 from pubsub.values.jetstream import JetStreamLimits
@@ -47,6 +48,7 @@ class Usage:
 
     :ivar distant: the bytes that other servers have stored for the same account.
     :ivar open_batches: the messages that wait in memory for the end of their batch.
+    :ivar memory: the budget for what streams keep in memory; only that of the server is used.
     """
 
     def __init__(self, most: Mapping[str, int]) -> None:
@@ -57,6 +59,7 @@ class Usage:
         self.distant = {FILE: 0, MEMORY: 0}
         self.distant_reserved = {FILE: 0, MEMORY: 0}
         self.open_batches = OpenBatches()
+        self.memory = MemoryBudget()
 
     def free_space(self, storage: str) -> int:
         """The number of bytes that may still be stored."""

@@ -196,8 +196,9 @@ def _client_problems(state: IServerState) -> Iterator[HealthProblem]:
         text = f"the TLS certificate expired at {rfc3339(state.tls_not_after)}"
         yield health.CERTIFICATE_EXPIRED.problem(text)
     usage = state.usage()
-    if 0 < usage.memory_limit * _MAX_MEMORY_SHARE < usage.rss:
-        text = f"the process uses {usage.rss >> 20} of {usage.memory_limit >> 20} MiB of memory"
+    limit = usage.lowest_limit(state.options.memory_limit)
+    if 0 < limit * _MAX_MEMORY_SHARE < usage.rss:
+        text = f"the process uses {usage.rss >> 20} of {limit >> 20} MiB of memory"
         yield health.MEMORY_LOW.problem(text)
 
 

@@ -5,6 +5,7 @@ A server without JetStream does not load its modules.
 
 from __future__ import annotations
 
+from functools import cached_property
 from typing import TYPE_CHECKING, TypeAlias, cast
 
 from twisted.internet.defer import Deferred, ensureDeferred, succeed
@@ -12,6 +13,7 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from pubsub.errors import ConfigError
+from pubsub.monitor.usage import UsageMeter
 from pubsub.parts.part import ServerPart
 
 if TYPE_CHECKING:
@@ -227,9 +229,16 @@ class Streams(_JetStreamPart):
             self.service.keep_silent(suspended)
         self._pass_on_requests(suspended)
 
+    @cached_property
+    def _meter(self) -> UsageMeter:
+        """Not that of the server, whose CPU time is the average since its last call."""
+        return UsageMeter()
+
     def tick(self) -> None:
-        """Look at the disk, and for other JetStreams."""
+        """Look at the disk and the memory, and for other JetStreams."""
         if self.service is not None:
+            usage = self._meter()
+            self.service.memory.tick(usage.rss, usage.lowest_limit(self._options.memory_limit))
             self.service.disk.tick(self.replication.meta if self.replication else None)
         if self.replication is not None:
             self.replication.tick()
@@ -264,6 +273,7 @@ class Streams(_JetStreamPart):
     def _create(
         self, options: Options, shared: IStore | None = None, shards: Shards | None = None
     ) -> JetStream:
+        from pubsub.parts.memory import limit_memory
         from pubsub.parts.mqtt_rules import register_stream_rules
         from pubsub.parts.stores import create_jetstream
 
@@ -272,6 +282,7 @@ class Streams(_JetStreamPart):
         service = create_jetstream(
             options.jetstream, self._access, self._hook, shared, flags, shards
         )
+        limit_memory(service, options)
         service.has_peers = _is_clustered(options)
         service.is_addressed = self._is_addressed
         service.reserved = self.reserved
@@ -345,12 +356,14 @@ class Streams(_JetStreamPart):
 
     def _limit_space(self) -> None:
         """Apply the limits for all streams to later requests and messages."""
+        from pubsub.parts.memory import limit_memory
         from pubsub.parts.stores import server_limits, space_limits
 
         assert self.service is not None, "JetStream is on"
         options = self._options.jetstream
         limits = server_limits(options, self._options.feature_flags)
         self.service.change_server_limits(limits, space_limits(options, self.service.usage))
+        limit_memory(self.service, self._options)
 
     def _end_turn(self) -> Deferred[None]:
         """Stop JetStream, if this server has the shared streams."""

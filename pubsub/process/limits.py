@@ -6,12 +6,55 @@ import contextlib
 import os
 import sys
 
-__all__ = ["grow_descriptor_table", "raise_descriptor_limit"]
+from pubsub.container import _groups, _numbers
+
+__all__ = [
+    "claim_memory",
+    "grow_descriptor_table",
+    "hard_limit",
+    "raise_descriptor_limit",
+    "release_free_memory",
+]
 
 #: Used if the hard limit is unlimited, since the kernel refuses values above a limit of its own.
 _ENOUGH = 1 << 20
 #: The descriptors to make room for: half a megabyte of the kernel's memory.
 _USUAL = 1 << 16
+
+
+class _Memory:
+    """Whether the memory of this process belongs to a server, and not to a program around it."""
+
+    is_claimed = False
+
+
+def claim_memory() -> None:
+    """Declare that this process runs only a server, so that the limit of its cgroup applies."""
+    _Memory.is_claimed = True
+
+
+def hard_limit(option: int) -> int:
+    """The bytes of memory that the server must stay below; 0 for no limit.
+
+    :param option: the value of ``memory_limit``.
+    """
+    if option:
+        return max(option, 0)
+    names = "memory.max", "memory.limit_in_bytes"
+    groups = _groups("memory") if _Memory.is_claimed else ()
+    limits = [each for group in groups for each in _numbers(group, *names)]
+    return min((each for each in limits if each < 2**62), default=0)
+
+
+def release_free_memory() -> None:
+    """Let glibc return the free parts of its heap to the system. It keeps them otherwise, and they
+    count for the limit, although Python takes the memory for small objects from elsewhere."""
+    if sys.platform == "linux":
+        import ctypes
+
+        # musl has no such function, and needs none.
+        if (trim := getattr(ctypes.CDLL(None), "malloc_trim", None)) is not None:
+            trim(ctypes.c_size_t(0))
 
 
 def grow_descriptor_table(limit: int) -> None:
@@ -30,6 +73,8 @@ def raise_descriptor_limit() -> int:
     Each connection needs a descriptor, and the soft limit is 1024 on many systems. Returns the
     resulting limit, 0 if it is unknown. A limit that cannot be raised is not an error.
     """
+    # Only a process that runs nothing but a server changes its limits.
+    claim_memory()
     if sys.platform == "win32":
         return 0
     import resource

@@ -188,7 +188,7 @@ def test_reloadable_options_are_those_of_nats_server() -> None:
     assert attributes == set(
         """
         client_advertise cluster leafnodes websocket mqtt jetstream hooks mappings max_connections
-        max_connections_per_user stall_remote_publishers
+        max_connections_per_user stall_remote_publishers memory_limit
         max_payload max_control_line max_connect_line feature_flags max_metric_series http_users
         streams buckets stamp_sender http_gateway
         http_debug http_login http_login_origins log_stalls

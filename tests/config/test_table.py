@@ -22,7 +22,7 @@ TOP_LEVEL = """
     feature_flags gateway host http http_base_path http_port https https_port jetstream
     lame_duck_duration lame_duck_grace_period leaf leafnodes listen log_file log_max_num
     log_size_limit logfile logfile_max_num logfile_size_limit logtime logtime_utc mappings maps
-    max_connections_per_user stall_remote_publishers
+    max_connections_per_user stall_remote_publishers memory_limit
     max_closed_clients max_conn max_connect_line max_connections max_control_line max_payload
     max_pending
     max_sub_tokens max_subs max_subscription_tokens max_subscriptions max_traced_msg_len

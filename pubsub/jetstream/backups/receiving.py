@@ -22,8 +22,11 @@ from pubsub.jetstream.backups.formats import BackupReader
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
 from pubsub.jetstream.fields import InvalidField
 from pubsub.jetstream.lifecycle.operations import check_restored
+from pubsub.jetstream.memory_budget import MemoryShare
 from pubsub.jetstream.names import random_name
 from pubsub.jetstream.streams.fetching import first_time_fetched
+from pubsub.jetstream.streams.memory_costs import Holdings
+from pubsub.jetstream.streams.memory_share import out_of_memory
 from pubsub.steps import awaited
 from pubsub.store_interfaces import StoredMessage, StoreFailed
 from pubsub.wire.s2 import InvalidS2
@@ -114,6 +117,7 @@ class Restore:
         )
         #: the bytes that the account counts for the messages so far
         self._taken = 0
+        self._memory: MemoryShare | None = None
         #: the chunks that were not answered yet, and their bytes
         self._queued = self._queued_bytes = 0
         self.received = 0
@@ -133,6 +137,20 @@ class Restore:
             self._account.check_space(storage, more, self._config.num_replicas)
         self._account.stored(storage, more, self._config.num_replicas)
         self._taken = size
+        if more > 0 and self._account.memory.is_active:
+            self._take_memory()
+
+    def _take_memory(self) -> None:
+        """The same for the memory budget: a backup may come from a larger server."""
+        account, store = self._account, self._filler.store
+        assert store is not None, "it has messages"
+        if self._memory is None:
+            holdings = partial(Holdings, store)
+            self._memory = MemoryShare(account.memory, account.name, self._config.name, holdings)
+        before = self._memory.size
+        self._memory.count()
+        if self._memory.size > before and account.memory.room().free < 0:
+            raise out_of_memory(account)
 
     def _hold(self) -> None:
         """Stop the timeout while the server processes a chunk."""
@@ -236,6 +254,8 @@ class Restore:
         self._ended = True
         self._account.restores -= 1
         self._take_space(0)
+        if self._memory is not None:
+            self._memory.close()
         self._hold()
         self._account.client.unsubscribe(self._sid)
 

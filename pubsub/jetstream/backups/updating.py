@@ -40,6 +40,7 @@ from pubsub.jetstream.origins.names import index_name, read_source
 from pubsub.jetstream.streams.config import MEMORY
 from pubsub.jetstream.streams.fetching import load_now, retrying
 from pubsub.jetstream.streams.headers import SOURCE
+from pubsub.jetstream.streams.space import NewMessage, Space
 from pubsub.router.subjects import is_publishable
 from pubsub.steps import awaited
 from pubsub.store_interfaces import StoredMessage
@@ -156,6 +157,13 @@ class _Changes(StreamFiller):
         self._check()
         size = sum(store.size_of(each.name, each.headers, each.payload) for each in entries)
         self._account.check_space(config.storage, size, config.num_replicas)
+        if stream.memory.budget.is_active:
+            Space(stream).check_memory(
+                [
+                    NewMessage(subject, store.size_of(subject, headers, payload), {}, headers)
+                    for subject, _, _, headers, payload in entries
+                ]
+            )
         positions: dict[str, int] = {}
         try:
             for subject, time, seq, headers, payload in entries:

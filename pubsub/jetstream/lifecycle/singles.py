@@ -73,7 +73,8 @@ class SingleStreams:
     def of(self, account: str) -> UnservedStreams:
         """The streams of an account that do not run."""
         if account not in self.unserved:
-            self.unserved[account] = UnservedStreams(self._usage, partial(self._reloaded, account))
+            serve = partial(self._reloaded, account)
+            self.unserved[account] = UnservedStreams(self._usage, serve, account)
         return self.unserved[account]
 
     def find(self, account: str, name: str) -> UnservedStream | None:

@@ -23,9 +23,11 @@ from twisted.internet.defer import Deferred, ensureDeferred, succeed
 
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
+from pubsub.jetstream.memory_budget import MemoryShare
 from pubsub.jetstream.store.capabilities import files_of
 from pubsub.jetstream.store.interfaces import IMarkableStream
 from pubsub.jetstream.streams import protection
+from pubsub.jetstream.streams.memory_costs import Holdings
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
@@ -62,6 +64,8 @@ class UnservedStream:
     is_deleting: bool = False
     #: whether it is offline only until its store has been read again
     is_stale: bool = False
+    #: what its store takes of the memory budget
+    memory: MemoryShare | None = None
 
     def check_deletion(self) -> None:
         """Raise ``ApiError`` if it is protected."""
@@ -76,8 +80,10 @@ class UnservedStreams:
     :param serve: gets the name of a stream that is not stale any more.
     """
 
-    def __init__(self, server: Usage, serve: Callable[[str], object] = len) -> None:
-        self._server, self._serve = server, serve
+    def __init__(
+        self, server: Usage, serve: Callable[[str], object] = len, account: str = ""
+    ) -> None:
+        self._server, self._serve, self._account = server, serve, account
         self._streams: dict[str, UnservedStream] = {}
 
     def __len__(self) -> int:
@@ -110,13 +116,22 @@ class UnservedStreams:
             return
         if self._streams.get(stream.name) is stream and not (stream.stopping or stream.is_deleting):
             stream.is_stale, stream.reason = False, ""
-            self._server.stored[stream.storage] -= stream.size
+            self._release(stream)
             self._count(stream)
             self._serve(stream.name)
 
     def _count(self, stream: UnservedStream) -> None:
         stream.size = stream.store.size if stream.store is not None else 0
         self._server.stored[stream.storage] += stream.size
+        if stream.store is not None:
+            holdings = partial(Holdings, stream.store)
+            stream.memory = MemoryShare(self._server.memory, self._account, stream.name, holdings)
+            stream.memory.count()
+
+    def _release(self, stream: UnservedStream) -> None:
+        self._server.stored[stream.storage] -= stream.size
+        if stream.memory is not None:
+            stream.memory.close()
 
     def stop(self, stream: Stream, reason: str = "") -> Deferred[None]:
         """Add a running stream. The Deferred fires when it has stopped.
@@ -150,7 +165,7 @@ class UnservedStreams:
     def pop(self, name: str) -> UnservedStream:
         """Remove a stream, whose store belongs to the caller then."""
         stream = self._streams.pop(name)
-        self._server.stored[stream.storage] -= stream.size
+        self._release(stream)
         return stream
 
     def check(self, name: str) -> None:

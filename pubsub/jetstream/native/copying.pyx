@@ -5,11 +5,12 @@ An ordinary message is the next one of its consumer, has no headers with instruc
 limit. All others are left to ``OriginReader``.
 """
 
-from libc.stdint cimport int64_t, uint64_t
+from libc.stdint cimport INT64_MAX, int64_t, uint64_t
 from libc.string cimport memchr, memcmp, memcpy
 
 from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_Resize
 
+from pubsub.jetstream.streams import memory_costs
 from pubsub.jetstream.streams.config import NEW
 
 from pubsub.jetstream.native.index_tail cimport IndexTail
@@ -17,6 +18,8 @@ from pubsub.jetstream.native.log_tail cimport LogTail, MemoryTail
 from pubsub.jetstream.native.records cimport Record
 from pubsub.jetstream.native.subjects cimport Subject
 from pubsub.router.native.batches cimport Entry, MessageBatch, text_of
+
+cdef int64_t KEY_COST = memory_costs.KEY, MESSAGE_COST = memory_costs.MESSAGE
 
 cdef extern from "string.h" nogil:
     void* memmem(const void*, size_t, const void*, size_t)
@@ -117,6 +120,9 @@ cdef class CompiledCopies:
     cdef int64_t max_msgs_per_subject
     # the size of the stream above which the limits of the account have to be checked
     cdef int64_t ceiling
+    # the memory that messages may still take in this batch; the intake checks those that need more
+    cdef int64_t free_memory
+    cdef bint in_memory
     cdef bint refuses
     # subjects that exceed their limit after the run, and whether the stream may exceed one
     cdef dict crowded
@@ -138,7 +144,8 @@ cdef class CompiledCopies:
         self.convert = convert
         self.converted = {}
         self.index = IndexTail()
-        self.log = LogTail() if hasattr(self.store, "log") else MemoryTail()
+        self.in_memory = not hasattr(self.store, "log")
+        self.log = MemoryTail() if self.in_memory else LogTail()
         self.crowded = {}
         self.changed = bytearray()
 
@@ -214,6 +221,8 @@ cdef class CompiledCopies:
         self.max_msgs_per_subject = config.max_msgs_per_subject or -1
         self.refuses = config.discard == NEW
         self.ceiling = self.intake.space.ceiling()
+        memory = self.stream.memory
+        self.free_memory = max(memory.free(), 0) if memory.budget.is_active else INT64_MAX
         return 0
 
     cdef int begin_run(self, size_t expected) except -1:
@@ -283,6 +292,7 @@ cdef class CompiledCopies:
         cdef bytes subject
         cdef uint64_t place
         cdef bint full
+        cdef int64_t cost
         record.subject = text_of(entry) + entry.sid_len
         record.slen = entry.slen
         record.headers = record.subject + entry.slen + entry.rlen
@@ -321,6 +331,10 @@ cdef class CompiledCopies:
         if <int64_t>(self.index.size + counted) > self.ceiling or (full and self.refuses):
             return False
         known = self.index.find(record.subject, record.slen)
+        cost = KEY_COST + record.slen if known == NULL else 0
+        cost += MESSAGE_COST + <int64_t>counted if self.in_memory else 0
+        if cost > self.free_memory:
+            return False
         if (
             self.max_msgs_per_subject >= 0 and known != NULL
             and <int64_t>known.messages >= self.max_msgs_per_subject
@@ -333,6 +347,7 @@ cdef class CompiledCopies:
         self.index.last_seq = record.seq - 1
         self.index.append(known, record.subject, record.slen, counted, place)
         self.log.append(&record)
+        self.free_memory -= cost
         self.time = record.time
         self.full = self.full or full
         return True

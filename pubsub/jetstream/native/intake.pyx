@@ -14,6 +14,7 @@ This is one file because all steps of a run share those fields, without a call b
 
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import render_moment
+from pubsub.jetstream.streams import memory_costs
 from pubsub.jetstream.streams.config import INTEREST, NEW
 from pubsub.jetstream.streams.headers import MSG_ID, read_ttl
 from pubsub.jetstream.streams.schedules import first_firing, is_target
@@ -21,7 +22,7 @@ from pubsub.jetstream.streams.schedules import first_firing, is_target
 from cpython.array cimport array, resize_smart
 from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_Resize
 from cpython.list cimport PyList_GET_SIZE
-from libc.stdint cimport int64_t, uint32_t, uint64_t
+from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
 from libc.string cimport memchr, memcmp, memcpy, memset
 
 from pubsub.jetstream.native.answers cimport PackedAnswers
@@ -63,6 +64,8 @@ cdef enum:
 REMEMBERED = 100_000
 # Any increment of ``Wishes`` can be added to a total up to this one without an overflow.
 cdef int64_t LARGEST_TOTAL = 8_000_000_000_000_000_000
+cdef int64_t KEY_COST = memory_costs.KEY, ID_COST = memory_costs.ID, TTL_COST = memory_costs.TTL
+cdef int64_t MESSAGE_COST = memory_costs.MESSAGE
 cdef bytes ROLLUP_END = b"Nats-Rollup: sub\r\n\r\n"
 
 
@@ -137,6 +140,9 @@ cdef class CompiledIntake:
     cdef int64_t ceiling
     # the bytes up to that at the start of the turn
     cdef int64_t free_space
+    # the memory that messages may still take in this turn; the intake checks those that need more
+    cdef int64_t free_memory
+    cdef bint in_memory
     # the Duplicates of the intake; None until a message of the turn has an id
     cdef object duplicates
     cdef HashParts known_ids
@@ -212,7 +218,8 @@ cdef class CompiledIntake:
         self.allows_rollups = config.allow_rollup_hdrs and not config.deny_purge
         self.rolled = {}
         self.index = IndexTail()
-        self.log = LogTail() if hasattr(self.store, "log") else MemoryTail()
+        self.in_memory = not hasattr(self.store, "log")
+        self.log = MemoryTail() if self.in_memory else LogTail()
         self.max_msg_size = config.max_msg_size
         self.max_msgs = config.max_msgs or -1
         self.max_bytes = config.max_bytes or -1
@@ -341,6 +348,8 @@ cdef class CompiledIntake:
         """Read what may have changed since the last turn."""
         self.ceiling = self.intake.space.ceiling()
         self.free_space = self.ceiling - <int64_t>self.stream.counted
+        memory = self.stream.memory
+        self.free_memory = max(memory.free(), 0) if memory.budget.is_active else INT64_MAX
         if self.scheduled:
             self.schedules = self.intake.scheduler.subjects
         if self.wanted is not None and self.selection != self.stream.selection:
@@ -568,6 +577,7 @@ cdef class CompiledIntake:
         cdef Subject* known
         cdef bytes message_id = b""
         cdef Reached limits
+        cdef int64_t cost
         ttl = firing = None
         if wishes.ttl.length and (ttl := self.find_ttl(wishes)) is None:
             return False
@@ -590,7 +600,8 @@ cdef class CompiledIntake:
             if fast or not self.add_increment(record, wishes, known):
                 return False
         counted = self.log.counted(record)
-        if <int64_t>(self.index.size + counted) > self.ceiling:
+        cost = self.cost_of(record, known, counted, len(message_id), ttl is not None)
+        if <int64_t>(self.index.size + counted) > self.ceiling or cost > self.free_memory:
             return False
         if firing is None and self.ends_schedule(known):
             return False
@@ -613,6 +624,7 @@ cdef class CompiledIntake:
         ):
             return False
         self.put(record, known, counted, limits, message_id)
+        self.free_memory -= cost
         if ttl is not None:
             self.ttls.append((record.seq, ttl))
         if firing is not None:
@@ -620,6 +632,17 @@ cdef class CompiledIntake:
         if wishes.has_increment:
             self.cache_total(self.index.recent, self.total)
         return True
+
+    cdef inline int64_t cost_of(
+        self, Record* record, Subject* known, size_t counted, size_t id_length, bint has_ttl
+    ) noexcept:
+        """The memory that a message takes if it replaces none, as in ``Space``."""
+        return (
+            (KEY_COST + record.slen if known == NULL else 0)
+            + (MESSAGE_COST + <int64_t>counted if self.in_memory else 0)
+            + (ID_COST + <int64_t>id_length if id_length else 0)
+            + (TTL_COST if has_ttl else 0)
+        )
 
     cdef inline bint needs_new_run(self, Record* record, Wishes* wishes) except -1:
         """Whether a message depends on the work at the end of the run, or that is much already."""
@@ -859,6 +882,8 @@ cdef class CompiledIntake:
         """
         cdef size_t total = 0
         cdef size_t count = 0
+        cdef size_t counted, id_length
+        cdef int64_t cost = 0
         cdef Subject* known
         cdef Record record
         cdef set ids = set()
@@ -884,7 +909,10 @@ cdef class CompiledIntake:
                     <uint64_t>subjects[subject] + (0 if known == NULL else known.messages)
                 ):
                     return 0
-            total += self.log.counted(&record)
+            counted = self.log.counted(&record)
+            id_length = len(given_of(message).get(MSG_ID, b"")) if ids else 0
+            cost += self.cost_of(&record, known, counted, id_length, False)
+            total += counted
             count += 1
         # Python code applies the limits after each of these messages. The result differs if a later
         # message replaces one that made the stream too large.
@@ -897,7 +925,10 @@ cdef class CompiledIntake:
                 return 0
             if 0 <= self.max_bytes < <int64_t>(self.index.size + total):
                 return 0
-        return total if <int64_t>(self.index.size + total) <= self.ceiling else 0
+        if <int64_t>(self.index.size + total) > self.ceiling or cost > self.free_memory:
+            return 0
+        self.free_memory -= cost
+        return total
 
     cdef bint load(self, message, Record* record) except -1:
         """Load a ``WaitingMessage``; return whether it is small enough.

@@ -43,6 +43,8 @@ cdef class TokenTree:
     cdef uint32_t free_leaves
     cdef uint32_t top_node
     cdef uint32_t free_nodes
+    # the bytes of all subjects
+    cdef size_t text_size
     # what all subjects begin with; None before the first one
     cdef bytes shared
     cdef uint32_t find(self, const char* text, size_t length, uint32_t h) noexcept

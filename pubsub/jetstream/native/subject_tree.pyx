@@ -443,6 +443,7 @@ cdef class TokenTree:
             raise MemoryError("no memory for subjects")
         memcpy(leaf.text, text, length)
         leaf.length = <uint32_t>length
+        self.text_size += length
         link(&self.by_text, slot, h)
         if self.by_last.count:
             prefetch_memory(link_of(&self.by_last, head_of(&self.by_last, last)[0]))
@@ -458,6 +459,7 @@ cdef class TokenTree:
             remove_from_node(self, slot)
             remove_from_alike(self, slot)
             PyMem_Free(leaf.text)
+            self.text_size -= leaf.length
         memset(leaf, 0, sizeof(Leaf))
         leaf.next = self.free_leaves
         self.free_leaves = slot

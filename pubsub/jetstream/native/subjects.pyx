@@ -218,6 +218,18 @@ cdef class SubjectTable:
     def has_old_numbers(self):
         return self.by_number.count != self.tree.by_text.count
 
+    @property
+    def text_size(self):
+        return self.tree.text_size
+
+    @property
+    def vacant(self):
+        return self.tree.top - self.tree.used
+
+    @property
+    def branches(self):
+        return self.tree.by_token.count
+
     def get(self, bytes text not None):
         return shown(self, self.find(text, len(text), 0))
 

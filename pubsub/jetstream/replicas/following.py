@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from pubsub.gojson import InvalidJson, decode_object
 from pubsub.jetstream.fields import InvalidField
+from pubsub.jetstream.memory_budget import MemoryShare
 from pubsub.jetstream.streams.config import StreamConfig
+from pubsub.jetstream.streams.memory_costs import Holdings
 from pubsub.jetstream.streams.notes import MessageNotes, as_long_as
 from pubsub.store_interfaces import ICompressingStore, StoreFailed
 
@@ -24,8 +27,8 @@ class Following:
     :ivar notes: complete for the store; ``None`` if they begin again with the next :meth:`update`.
     """
 
-    def __init__(self, site: ReplicaSite, storage: str) -> None:
-        self._site = site
+    def __init__(self, site: ReplicaSite, storage: str, account: str) -> None:
+        self._site, self._account = site, account
         self._storage = storage
         self.config: StreamConfig | None = None
         self.has_local_reads = False
@@ -35,6 +38,9 @@ class Following:
         self._record = b""
         #: the bytes that count for the limits of the server
         self._stored = self._reserved = 0
+        #: the store that counts for the memory budget, and its share
+        self._counted: IStreamStore | None = None
+        self._memory: MemoryShare | None = None
 
     def begin(self, notes: MessageNotes | None = None) -> None:
         """Begin again, as the store is another one, or has changed without entries."""
@@ -60,6 +66,22 @@ class Following:
         usage.stored[self._storage] += stored - self._stored
         usage.reserved[self._storage] += reserved - self._reserved
         self._stored, self._reserved = stored, reserved
+        if (counted := None if is_running else store) is not self._counted:
+            self._change_share(counted)
+        if self._memory is not None and usage.memory.is_active:
+            self._memory.count()
+
+    def _change_share(self, store: IStreamStore | None) -> None:
+        if self._memory is not None:
+            self._memory.close()
+        self._counted, self._memory = store, None
+        if store is not None:
+            budget, holdings = self._site.usage.memory, partial(self._holdings, store)
+            self._memory = MemoryShare(budget, self._account, store.name, holdings)
+
+    def _holdings(self, store: IStreamStore) -> Holdings:
+        notes = self.notes
+        return Holdings(store) if notes is None else Holdings(store, notes.ids, notes.ttls)
 
     def complete(self, store: IStreamStore) -> None:
         """Read in the background what the notes lack, for as long as they are these."""

@@ -22,6 +22,7 @@ from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
 from pubsub.jetstream.interfaces import IReplication
 from pubsub.jetstream.replicas import info
+from pubsub.jetstream.replicas.room import ReplicaBudgets
 
 if TYPE_CHECKING:
     from pubsub.consensus.interfaces import IGroup
@@ -76,6 +77,7 @@ class Leadership:
         #: fires when the account can run the stream again
         self._released: Deferred[None] = succeed(None)
         self._described: tuple[object, dict[str, Any]] = None, {}
+        self.memory_room = ReplicaBudgets(replica).room
         hosted.stream.replicate(self)
 
     def start(self, notes: MessageNotes) -> Deferred[None]:

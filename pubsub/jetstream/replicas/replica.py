@@ -63,6 +63,7 @@ if TYPE_CHECKING:
     from twisted.python.failure import Failure
 
     from pubsub.consensus.interfaces import IGroup, IHost, Position
+    from pubsub.jetstream.catalog.meta import Report
     from pubsub.jetstream.interfaces import IAdvisories
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.jetstream.lifecycle.host import HostedStream
@@ -120,6 +121,8 @@ class ReplicaSite(NamedTuple):
     #: on their way have arrived
     conceal: Callable[[JetStreamAccount, HostedStream], Deferred[Any]]
     handovers: HandoverSite
+    #: returns the last report of another server; ``None`` if it is offline
+    report_of: Callable[[int], Report | None] = lambda key: None
 
 
 @implementer(IStateMachine, IReplicaObserver, IRecoveringReplica)
@@ -171,7 +174,7 @@ class Replica:
         self._first_term = 0
         #: the store, once it has left the group
         self.single: IReplicatedStream | None = None
-        self._following, self._reads = Following(site, storage), LocalReads(self)
+        self._following, self._reads = Following(site, storage, account_name), LocalReads(self)
         self._handover = Handover(self)
         #: Own entries that were not applied yet. A stream must not start before them.
         self._proposed = 0

@@ -7,6 +7,9 @@ refuse all messages, so it hands over to a follower that has room. Far above, it
 A leader with a full disk hands over if the servers with room are a quorum. Otherwise it stays: it
 refuses messages with an error and accepts purges, while a successor would use up the reserves of
 its followers, and then commit nothing at all.
+
+Memory is different, since a follower beyond its hard limit is killed. So a leader refuses what does
+not fit into the memory budget of any online replica, and handing over would not help.
 """
 
 from __future__ import annotations
@@ -17,16 +20,17 @@ from typing import TYPE_CHECKING
 from twisted.logger import Logger
 
 from pubsub.consensus.interfaces import server_of
+from pubsub.jetstream.memory_budget import MemoryRoom
 from pubsub.jetstream.streams.config import FILE, MEMORY
 from pubsub.store_interfaces import IReservingStore, StoreProblem
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.catalog.meta import MetaGroup
+    from pubsub.jetstream.catalog.meta import MetaGroup, Report
     from pubsub.jetstream.replicas.assignments import Assignments
     from pubsub.jetstream.replicas.replica import Replica
     from pubsub.jetstream.usage import Usage
 
-__all__ = ["Room", "has_room"]
+__all__ = ["ReplicaBudgets", "Room", "has_room"]
 
 #: The part of its limit that a successor may have used. A leader stops a little below the limit,
 #: and a report is a moment old.
@@ -113,6 +117,34 @@ class Room:
             return 0
         roomy = [key for key in replica.servers if has_room(meta, key, replica.storage, share)]
         return server_of(replica.group.successor(roomy)) if roomy else 0
+
+
+class ReplicaBudgets:
+    """The memory budgets of the other servers of a stream, as its leader sees them.
+
+    A report is up to a second old, and a stream can fill a small budget in that time. So whatever
+    the stream has gained or lost here since a report counts for that server, too.
+    """
+
+    def __init__(self, replica: Replica) -> None:
+        self._replica = replica
+        #: by server: its last report, and the memory of the stream when that was first seen
+        self._seen: dict[int, tuple[Report, int]] = {}
+
+    def room(self, size: int, excess: float) -> MemoryRoom:
+        """See :meth:`pubsub.jetstream.interfaces.IReplication.memory_room`."""
+        site, least = self._replica.site, MemoryRoom()
+        for key in self._replica.servers:
+            report = site.report_of(key)
+            if report is None or (most := report.memory_budget) < 0:
+                continue
+            seen = self._seen.get(key)
+            if seen is None or seen[0] is not report:
+                seen = self._seen[key] = report, size
+            free = most + int(most * excess) - report.memory_used - (size - seen[1])
+            if free < least.free:
+                least = MemoryRoom(free, site.name_of(key))
+        return least
 
 
 def has_room(meta: MetaGroup, key: int, storage: str, share: float = _ROOMY) -> bool:

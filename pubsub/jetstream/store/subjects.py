@@ -67,6 +67,10 @@ class SubjectTable:
     :ivar numbers: the highest number so far. A subject that returns gets a new one.
     """
 
+    #: The number of removed subjects whose memory only new subjects of this table can use again.
+    #: The compiled version has those.
+    vacant = 0
+
     def __init__(self, numbers: int = 0) -> None:
         self.numbers = numbers
         self._by_text: dict[bytes, IndexedSubject] = {}
@@ -81,6 +85,16 @@ class SubjectTable:
     def has_old_numbers(self) -> bool:
         """Whether a subject has several numbers, see :meth:`load`."""
         return len(self._by_number) != len(self._by_text)
+
+    @property
+    def text_size(self) -> int:
+        """The bytes of all subjects."""
+        return self._tree.text_size
+
+    @property
+    def branches(self) -> int:
+        """The number of nodes in their tree."""
+        return self._tree.branches
 
     def get(self, text: bytes) -> IndexedSubject | None:
         """The subject with a text."""

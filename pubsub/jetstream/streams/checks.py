@@ -143,7 +143,7 @@ class Checks:
         check_sealed(stream.config)
         check_max_msg_size(headers, payload, stream)
         _check_size(subject, headers, payload)
-        interest = self._retention.has_interest(subject)
+        interest, has_budget = self._retention.has_interest(subject), stream.memory.budget.is_active
         if interest:
             if stream.quota is not None:
                 stream.quota.admit(subject, headers, given.get(h.ROLLUP, b""), StagedUsage())
@@ -153,6 +153,10 @@ class Checks:
                 space.check([NewMessage(subject, size, given)])
             if stream.config.discard == NEW:
                 self._retention.admit(subject, size, rollup=bool(given.get(h.ROLLUP)))
+            if has_budget:
+                space.check_memory([NewMessage(subject, size, given, headers)])
+        elif has_budget:
+            self._intake.space.check_memory((), [given])
         return interest
 
     def _hook(

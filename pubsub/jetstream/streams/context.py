@@ -16,6 +16,7 @@ from pubsub.jetstream.streams.arrivals import Arrivals, by_subject
 from pubsub.jetstream.streams.commits import Commits
 from pubsub.jetstream.streams.epochs import StreamEpochs
 from pubsub.jetstream.streams.ids import MessageIds
+from pubsub.jetstream.streams.memory_share import StreamMemory
 from pubsub.jetstream.streams.notices import Notices
 from pubsub.jetstream.streams.selection import Selection
 from pubsub.jetstream.streams.timeline import SKEW, Setback, Timeline
@@ -100,6 +101,7 @@ class StreamContext(StreamView):
         #: set by the retention, if the configuration has one
         self.quota: PrefixQuota | None = None
         self.ids = MessageIds(self)
+        self.memory = StreamMemory(self)
         self.count()
 
     def add_reader(
@@ -208,7 +210,9 @@ class StreamContext(StreamView):
         return self.timeline.seq_at(time, self.present())
 
     def count(self) -> None:
-        """Report the change of the stored bytes to the account."""
+        """Report the change of the stored bytes to the account, and that of the memory."""
+        if self.memory.budget.is_active:
+            self.memory.count()
         size = self.store.size
         if size != self.counted:
             if size < self.counted:
@@ -337,5 +341,6 @@ class StreamContext(StreamView):
         """Stop waiting for commits, and release the storage of the account."""
         self.closed = True
         self.commits.stop()
+        self.memory.close()
         self.account.stored(self.config.storage, -self.counted, self.config.num_replicas)
         self.counted = 0

@@ -71,6 +71,8 @@ class Duplicates:
         self._start = 0
         #: the number of rows after the last removal
         self._length = 0
+        #: the bytes of the ids in the rows before ``_measured``; those of expired rows are empty
+        self._text_size = self._measured = 0
 
     def find(self, message_id: bytes, now: int) -> int:
         """The sequence of the message with this id; 0 if there is none within the window."""
@@ -153,6 +155,8 @@ class Duplicates:
         :param last: the id of the last message that remains.
         """
         end = bisect_right(self._seqs, last_seq)
+        self._text_size -= sum(map(len, self._ids[end : self._measured]))
+        self._measured = min(self._measured, end)
         # an earlier use of a removed id has expired
         for message_id in self._ids[end:]:
             self._known.pop(message_id, None)
@@ -175,14 +179,24 @@ class Duplicates:
         ):
             if known.get(ids[row]) == seqs[row]:
                 del known[ids[row]]
+            if row < self._measured:
+                self._text_size -= len(ids[row])
             ids[row] = b""
             row += 1
         if self._stored is not None and (row == len(ids) or seqs[row] > self._last_stored):
             self._stored = None
         if 2 * row > len(ids):
             del seqs[:row], times[:row], ids[:row]
-            row = 0
+            self._measured, row = max(self._measured - row, 0), 0
         self._start, self._length = row, len(ids)
+
+    def measure(self) -> tuple[int, int]:
+        """The number of ids in memory, and their bytes."""
+        ids = self._ids
+        if self._measured < len(ids):
+            self._text_size += sum(map(len, ids[self._measured :]))
+            self._measured = len(ids)
+        return len(ids) - self._start, self._text_size
 
     def clear(self) -> Steps[None]:
         """Remove all ids in steps, as it takes long to free the memory of millions."""

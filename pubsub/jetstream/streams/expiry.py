@@ -66,6 +66,7 @@ class Expiry:
         self._unmarked: dict[int, bytes] = {}
         self._timer: IDelayedCall | None = None
         self.ttls = MessageTtls()
+        stream.memory.expiry = self
         #: by the start of a span: all its messages before this one are removed or kept
         self._aging: dict[int, int] = {}
         #: the messages with times in the future, whose TTLs have to be read again; ``None``

@@ -112,13 +112,14 @@ class Groups:
             except Duplicate:
                 raise ApiError(errors.ATOMIC_PUBLISH_CONTAINS_DUPLICATE_MESSAGE) from None
         size_of, wanted = stream.store.size_of, self._retention.has_interest
-        intake.space.check(
-            [
-                NewMessage(each[0], size_of(*each[:3]), each[3])
-                for each in checked
-                if wanted(each[0])
-            ]
-        )
+        new = [
+            NewMessage(each[0], size_of(*each[:3]), each[3], each[1])
+            for each in checked
+            if wanted(each[0])
+        ]
+        intake.space.check(new)
+        if stream.memory.budget.is_active:
+            intake.space.check_memory(new, [each[3] for each in checked if not wanted(each[0])])
         # ``keep`` applies the limits to all messages, so it has to store the earlier ones, too.
         ordinary = (
             intake.republisher is None
@@ -158,8 +159,11 @@ class Groups:
             headers = h.without_headers(headers, [h.REQUEST_INFO])
         headers, payload, given = staging.check(subject, headers, payload, given, now)
         interest = self._retention.has_interest(subject)
+        new = [NewMessage(subject, staging.size, given, headers)] if interest else []
         if interest:
-            intake.space.check([NewMessage(subject, staging.size, given)])
+            intake.space.check(new)
+        if self._stream.memory.budget.is_active:
+            intake.space.check_memory(new, () if interest else [given])
         return intake.keep(subject, headers, payload, now, given, interest=interest)
 
     def _send(self, reply: bytes, answer: bytes) -> None:

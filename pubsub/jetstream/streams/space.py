@@ -1,4 +1,5 @@
-"""Checks new messages against the storage limits of the account and the server.
+"""Checks new messages against the storage limits of the account and the server, and against the
+memory budgets.
 
 A message needs only the space by which its stream grows: its size, less that of the messages that
 the limits of the stream or its own headers then remove. One that frees as much as it takes is
@@ -13,8 +14,15 @@ from itertools import chain, islice
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.filters import SubjectFilter
+from pubsub.jetstream.memory_budget import OVERDRAFT
+from pubsub.jetstream.store.indexed import IndexedStream
+from pubsub.jetstream.store.memory import MemoryStream
 from pubsub.jetstream.streams import headers as h
+from pubsub.jetstream.streams import memory_costs
 from pubsub.jetstream.streams.config import NEW
+from pubsub.jetstream.streams.memory_share import out_of_memory
+from pubsub.jetstream.streams.overdraft import may_overdraw
+from pubsub.jetstream.streams.prefix_index import is_delete_marker
 from pubsub.jetstream.streams.prefixes import prefix_of
 from pubsub.store_interfaces import StoreFailed
 
@@ -31,6 +39,9 @@ _UNLIMITED = 2**62
 _SUBJECTS = 8192
 #: The number of messages that are searched at once.
 _MESSAGES = 64
+#: The number of removed messages that count for the memory of each new one. One in a file frees
+#: none unless it is the last of its subject, so there is no other end to the search.
+_REPLACED = 256
 
 
 class NewMessage(NamedTuple):
@@ -41,6 +52,7 @@ class NewMessage(NamedTuple):
     size: int
     #: the instructions in its headers
     given: Mapping[bytes, bytes]
+    headers: bytes = b""
 
 
 class Space:
@@ -85,6 +97,73 @@ class Space:
         needed = growth if growth > 0 else account.free_space(storage, replicas)
         account.check_space(storage, needed, replicas)
 
+    def check_memory(
+        self, messages: Sequence[NewMessage], skipped: Sequence[Mapping[bytes, bytes]] = ()
+    ) -> None:
+        """Check that messages fit into the memory budgets of all replicas.
+
+        :param skipped: the instructions of messages that no consumer needs, whose ids are kept.
+        :raises pubsub.jetstream.errors.ApiError: a budget would be exceeded.
+        """
+        stream, store = self._stream, self._stream.store
+        subjects = {message.subject for message in messages}
+        new = [each for each in subjects if store.subject_state(each) is None]
+        growth = self._cost(messages, new, skipped)
+        if not growth or growth <= (room := stream.memory.room()).free:
+            return
+        replaces = False
+        for freed in islice(self._freed(messages, subjects), _REPLACED * len(messages)):
+            growth, replaces = growth - freed, True
+            if growth <= max(room.free, 0):
+                return
+        overwrites = bool(messages) and not new and stream.config.max_msgs_per_subject > 0
+        if replaces or overwrites or self._relieve(messages, adds_keys=bool(new)):
+            room = stream.memory.room(OVERDRAFT)
+        if growth > room.free:
+            raise out_of_memory(stream.account, room.server)
+
+    def _cost(
+        self,
+        messages: Sequence[NewMessage],
+        new_subjects: Sequence[bytes],
+        skipped: Sequence[Mapping[bytes, bytes]],
+    ) -> int:
+        """The memory that messages take if they replace none."""
+        store, size = self._stream.store, 0
+        if isinstance(store, IndexedStream):
+            size += memory_costs.KEY * len(new_subjects) + sum(map(len, new_subjects))
+        for message in messages:
+            if isinstance(store, MemoryStream):
+                size += memory_costs.MESSAGE + message.size
+            if message.given.get(h.TTL) and not is_delete_marker(message.headers):
+                size += memory_costs.TTL
+        for given in chain([message.given for message in messages], skipped):
+            if message_id := given.get(h.MSG_ID):
+                size += memory_costs.ID + len(message_id)
+        return size
+
+    def _freed(self, messages: Sequence[NewMessage], subjects: set[bytes]) -> Iterator[int]:
+        """The memory of each message that the new ones remove, with its subject if that goes."""
+        store, removed = self._stream.store, Counter[bytes]()
+        outcome = _Outcome(self._stream, messages, store.size + sum(each.size for each in messages))
+        size = outcome.size
+        for seq in outcome.remove_replaced():
+            freed, size = size - outcome.size, outcome.size
+            freed = freed + memory_costs.MESSAGE if isinstance(store, MemoryStream) else 0
+            subject = store.subject_of(seq) if isinstance(store, IndexedStream) else b""
+            if subject and subject not in subjects and (known := store.subject_state(subject)):
+                removed[subject] += 1
+                if removed[subject] == known.messages:
+                    freed += memory_costs.KEY + len(subject)
+            yield freed
+
+    def _relieve(self, messages: Sequence[NewMessage], *, adds_keys: bool) -> bool:
+        """Whether all messages delete a key, or are dead letters that take a job's place."""
+        return bool(messages) and all(
+            (not adds_keys and is_delete_marker(headers)) or may_overdraw(self._stream, headers)
+            for *_, headers in messages
+        )
+
 
 class _Outcome:
     """The stream as it will be with new messages.
@@ -104,14 +183,14 @@ class _Outcome:
         self._removed: set[int] = set()
         self.size = size
 
-    def remove_replaced(self) -> Iterator[None]:
-        """Subtract the messages that will be removed from ``size``, one for each item."""
+    def remove_replaced(self) -> Iterator[int]:
+        """Subtract the messages that will be removed from ``size``, and yield their sequences."""
         for seq in self._replaced():
             if seq not in self._removed:
                 self._removed.add(seq)
                 new = self._new.get(seq)
                 self.size -= stored_size(self._store, seq) if new is None else new.size
-                yield
+                yield seq
 
     def _replaced(self) -> Iterator[int]:
         # The limits come before the rollup of the same message, but after those of earlier ones.
@@ -120,7 +199,7 @@ class _Outcome:
         return chain(*steps) if len(self._new) == 1 and not self._quota else chain(*reversed(steps))
 
     def _by_headers(self) -> Iterator[int]:
-        for subject, _, given in self._new.values():
+        for subject, _, given, _ in self._new.values():
             rollup = given.get(h.ROLLUP, b"").lower()
             if rollup == b"all":
                 yield from self._stored(None)

@@ -44,6 +44,16 @@ ROWS = (
         flag=Flag(("workers",), "<number>"),
     ),
     Option(
+        "memory_limit",
+        K.SIZE,
+        "Hard limit of memory, which gives keys, message ids and memory streams a budget; 0 for "
+        "the maximum of the cgroup (an embedded server then has none), -1 for no budget",
+        unit="bytes",
+        minimum=-1,
+        own=True,
+        reloadable=True,
+    ),
+    Option(
         "pid_file",
         K.STRING,
         "File to store PID",

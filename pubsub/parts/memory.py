@@ -1,0 +1,34 @@
+"""Gives JetStream the memory budget that follows from the options and the cgroup."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from twisted.logger import Logger
+
+from pubsub.container import usable_cores
+from pubsub.jetstream.memory_budget import budget_for
+from pubsub.process.limits import hard_limit, release_free_memory
+
+if TYPE_CHECKING:
+    from pubsub.config.options import Options
+    from pubsub.jetstream.service import JetStream
+
+__all__ = ["limit_memory"]
+
+_log = Logger()
+
+
+def limit_memory(service: JetStream, options: Options) -> None:
+    """Apply the hard limit of memory, at the start and at each reload."""
+    service.memory.release = release_free_memory
+    limit, budget = hard_limit(options.memory_limit), service.usage.memory
+    most = budget_for(limit, options.workers if options.workers > 0 else usable_cores())
+    if limit and most != budget.most:
+        _log.info(
+            "JetStream: under the memory limit of {limit} MiB, keys, message ids and memory "
+            "streams have a budget of {most} MiB",
+            limit=limit >> 20,
+            most=most >> 20,
+        )
+    budget.configure(limit, most)
