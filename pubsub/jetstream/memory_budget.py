@@ -20,17 +20,22 @@ __all__ = ["OVERDRAFT", "UNLIMITED", "MemoryBudget", "MemoryRoom", "MemoryShare"
 OVERDRAFT = 0.1
 #: The memory of a process without streams.
 _PROCESS = 64 * 1024 * 1024
+#: What the Raft library and the recent entries of its logs add to that.
+_MEMBER = 24 * 1024 * 1024
 #: More bytes than any machine has.
 UNLIMITED = 2**62
 
 
-def budget_for(limit: int, processes: int = 1) -> int:
+def budget_for(limit: int, processes: int = 1, *, is_member: bool = False) -> int:
     """The budget under a hard limit, which all workers share; -1 if the limit is 0.
 
     A third stays free for connections, for messages in flight, and for a filtered purge, which
     needs memory before it frees any. Under a tight limit, small streams still have to work.
+
+    :param is_member: whether the server may replicate streams.
     """
-    return max(limit * 2 // 3 - _PROCESS * processes, limit // 16) if limit else -1
+    own = _PROCESS * processes + _MEMBER * is_member
+    return max(limit * 2 // 3 - own, limit // 16) if limit else -1
 
 
 class MemoryRoom(NamedTuple):

@@ -23,7 +23,8 @@ def limit_memory(service: JetStream, options: Options) -> None:
     """Apply the hard limit of memory, at the start and at each reload."""
     service.memory.release = release_free_memory
     limit, budget = hard_limit(options.memory_limit), service.usage.memory
-    most = budget_for(limit, options.workers if options.workers > 0 else usable_cores())
+    workers = options.workers if options.workers > 0 else usable_cores()
+    most = budget_for(limit, workers, is_member=bool(options.cluster.port or options.gateway.port))
     if limit and most != budget.most:
         _log.info(
             "JetStream: under the memory limit of {limit} MiB, keys, message ids and memory "

@@ -1,4 +1,5 @@
-"""The servers of the rows. They have the default options, besides addresses and credentials."""
+"""The servers of the rows. They have the default options, besides addresses and credentials,
+and the memory limit that a container would give them."""
 
 import json
 import socket
@@ -25,6 +26,8 @@ DISTANT, OVERSEAS = 0.08, 0.15
 #: Each application has a user, since this server checks a shared password only once.
 _USERS = 300
 _DOMAIN = "hub"
+#: The memory of a small container. nats-server has no option for it, and takes what it needs.
+SMALL = 256 * 1024 * 1024
 _MEMBERS = ("n1", "n2", "n3")
 
 
@@ -57,7 +60,7 @@ class Deployment(ExitStack):
         self._proxies = self.enter_context(Proxies())
         self.servers, self.places, self.authority = {}, {}, ""
 
-    def start(self, name, config, *, slow_disk=False):
+    def start(self, name, config, *, slow_disk=False, small=False):
         """Start a server. Unless it is a leaf node, it has JetStream."""
         directory = self.directory / name
         directory.mkdir(parents=True)
@@ -66,6 +69,8 @@ class Deployment(ExitStack):
         mqtt = 0 if is_leaf or "gateway" in config else free_port()
         if not is_leaf:
             config["jetstream"] = {"store_dir": str(directory / "store"), "domain": _DOMAIN}
+        if small and self.is_ours:
+            config["memory_limit"] = SMALL
         if mqtt:
             config["mqtt"] = {"listen": _address(mqtt)}
         command = (*_with_slow_syncs(), *self._command) if slow_disk else self._command
@@ -193,11 +198,13 @@ def _regions(deployment, round_trip):
 LAYOUTS = {
     "single": _single,
     "single-slow-disk": partial(_single, slow_disk=True),
+    "small": partial(_single, small=True),
     "tls": _tls,
     "passwords": _passwords,
     "workers": _workers,
     "cluster": _cluster,
     "cluster-slow-disk": partial(_cluster, slow_disk=True),
+    "cluster-small": partial(_cluster, small=True),
     "regions": partial(_regions, round_trip=DISTANT),
     "continents": partial(_regions, round_trip=OVERSEAS),
 }

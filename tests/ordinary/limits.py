@@ -50,6 +50,9 @@ NEAR = {
     "jetstream.disk_watch: _HARMLESS _HANGING": "bulk-slow-disks tenants-slow-disks",
     "consensus.limits: HostLimits": "bulk-member bulk-slow-disks",
     "consensus.flow: _LEAST_WINDOW _HORIZON": "bulk-member",
+    "jetstream.memory_budget: _PROCESS _MEMBER": (
+        "registry-small cache-small invoices-small registry-small-member cache-small-member"
+    ),
     # connections and logins
     "transport.accepting: _MOST _MOST_SHARED": "devices-local applications-workers",
     "transport.tcp: BACKLOG": "devices-local",
@@ -88,6 +91,8 @@ OUT_OF_REACH = {
     "mqtt.clients.subscriptions: MAX_FILTERS": _MEMORY,
     "mqtt.pieces: _MOST _MOST_BYTES": _MEMORY,
     "transport.websocket: MAX_REQUESTS": _MEMORY,
+    "jetstream.memory_budget: OVERDRAFT": "It applies only beyond the memory budget.",
+    "parts.replication: _ENTRY_SHARE": _FAULT,
     "jetstream.lifecycle.members: PATIENCE": _FAULT,
     "mqtt.channel: SILENCE": _FAULT,
     "cluster.leafnodes.protocol: OUTAGE_TIMEOUT": _FAULT,

@@ -5,6 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from pubsub.jetstream.extensions import COMPILED
+from pubsub.jetstream.memory_budget import budget_for
+from pubsub.jetstream.streams import memory_costs
+from tests.ordinary.deployments import SMALL
 from tests.ordinary.limits import NEAR, OUT_OF_REACH
 from tests.ordinary.rows import BESIDE, ORIGINS, ROWS, WORK
 from tests.ordinary.verdict import Figures, faults
@@ -41,6 +45,20 @@ def test_each_row_has_a_layout():
     """The command goes through the layouts, so it would leave out a row with another one."""
     layouts = (_HERE / "deployments.py").read_text().partition("LAYOUTS = ")[2]
     assert {row.layout for row in ROWS} == {*re.findall(r'"([\w-]+)":', layouts)}
+
+
+@pytest.mark.skipif(not COMPILED, reason="keys take more memory without the compiled modules")
+@pytest.mark.parametrize(
+    "row", [row for row in ROWS if "small" in row.layout], ids=lambda r: r.name
+)
+def test_the_rows_of_a_small_container_are_just_below_its_budget(row):
+    each = {
+        "registry": memory_costs.KEY + len(f"$KV.{row.name}.device-{0:012}"),
+        "cache": memory_costs.MESSAGE + 16 + len(f"{row.name}.999") + 100,
+        "invoices": memory_costs.ID + len(f"invoice-{0:014}"),
+    }
+    budget = budget_for(SMALL, is_member=row.layout.startswith("cluster"))
+    assert 0.9 < row.sizes["count"] * each[row.client] / budget < 0.97
 
 
 @pytest.mark.parametrize(

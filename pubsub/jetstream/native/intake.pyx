@@ -295,6 +295,7 @@ cdef class CompiledIntake:
                     self.batches.release()
                     self.waiting.release()
                     text = self.leave_to_intake(entry)
+                    self.load_memory()
                     if entry.rlen and text:
                         answers.add(reply, entry.rlen, 0, text, len(text))
                     if self.intake.held is not None or seconds() >= end:
@@ -348,13 +349,18 @@ cdef class CompiledIntake:
         """Read what may have changed since the last turn."""
         self.ceiling = self.intake.space.ceiling()
         self.free_space = self.ceiling - <int64_t>self.stream.counted
-        memory = self.stream.memory
-        self.free_memory = max(memory.free(), 0) if memory.budget.is_active else INT64_MAX
+        self.load_memory()
         if self.scheduled:
             self.schedules = self.intake.scheduler.subjects
         if self.wanted is not None and self.selection != self.stream.selection:
             self.wanted.clear()
             self.selection = self.stream.selection
+        return 0
+
+    cdef int load_memory(self) except -1:
+        """Read the room in the memory budgets."""
+        memory = self.stream.memory
+        self.free_memory = max(memory.free(), 0) if memory.budget.is_active else INT64_MAX
         return 0
 
     cdef const char* look_ahead(self, const char* at, const char* end) except NULL:

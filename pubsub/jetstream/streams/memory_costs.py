@@ -5,8 +5,8 @@ bytes in 64-bit CPython, each without the text itself. The test of this module c
 what is allocated.
 
 Keys and messages that are removed from between others leave gaps, which only similar ones can fill.
-A gap counts half. So a filtered purge makes room for all streams, but not so much that another one
-could take the whole budget again, on top of the gaps.
+A gap counts two thirds. So a filtered purge makes room for all streams, but not so much that
+another one could take the whole budget again, on top of the gaps.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 __all__ = ["ID", "KEY", "MESSAGE", "TTL", "Holdings"]
 
 #: A subject in the index, and a node of its tree: ``devices.ID.state`` takes one for each id.
-KEY, _BRANCH = (122, 40) if COMPILED else (500, 400)
+KEY, _BRANCH = (122, 40) if COMPILED else (450, 400)
 #: A ``Nats-Msg-Id`` in the duplicate window.
 ID = 210
 #: The expiry time of a message with ``Nats-TTL``.
@@ -53,11 +53,13 @@ class Holdings(NamedTuple):
             index = store.message_index
             table = index.table
             size = KEY * len(table) + table.text_size + _BRANCH * table.branches
-            size += KEY * table.vacant // 2
+            if table.vacant:
+                usual = KEY + _ROW + min(table.text_size // max(len(table), 1), _POOLED)
+                size += usual * table.vacant * 2 // 3
             if isinstance(store, MemoryStream):
                 size += index.size + MESSAGE * index.messages + _ROW * index.vacant_rows
                 usual = min(index.size // max(index.messages, 1) + MESSAGE - _ROW, _POOLED)
-                size += usual * store.holes // 2
+                size += usual * store.holes * 2 // 3
         if ids is not None:
             count, text_size = ids.measure()
             size += ID * count + text_size

@@ -36,6 +36,7 @@ var figures = struct {
 
 var works = map[string]func(){
 	"applications": applications, "bulk": bulk, "burst": burst, "bystander": bystander,
+	"cache": cache, "invoices": invoices, "registry": registry,
 	"consumers": consumers, "feed": feed, "gets": gets, "histories": histories, "jobs": jobs,
 	"service": service, "stored-feed": storedFeed, "watches": watches, "webhooks": webhooks,
 }

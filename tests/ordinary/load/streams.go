@@ -20,13 +20,17 @@ func streamConfig() jetstream.StreamConfig {
 func newStream() jetstream.Stream { return must(atHome().CreateStream(usual, streamConfig())) }
 
 // load publishes without waiting, up to the library's window, and reports each outcome.
-func load(js jetstream.JetStream, count int, subject func(int) string, report func(error)) {
+func load(js jetstream.JetStream, count int, subject func(int) string, report func(error), more ...func(int) jetstream.PublishOpt) {
 	data, futures := payload(job.Size+1<<20), make(chan jetstream.PubAckFuture, count)
 	go func() {
 		defer close(futures)
 		for i := range count {
 			message := data[i*job.Size%(1<<20):][:job.Size]
-			future, err := js.PublishAsync(subject(i), message, jetstream.WithStallWait(silence))
+			options := []jetstream.PublishOpt{jetstream.WithStallWait(silence)}
+			for _, option := range more {
+				options = append(options, option(i))
+			}
+			future, err := js.PublishAsync(subject(i), message, options...)
 			if err != nil {
 				return
 			}

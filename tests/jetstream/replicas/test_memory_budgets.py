@@ -1,0 +1,82 @@
+"""Followers apply everything, so a leader respects their memory budgets."""
+
+import pytest
+
+from pubsub.jetstream.memory_budget import MemoryRoom
+from pubsub.jetstream.replicas.room import ReplicaBudgets
+from tests.consensus.kit import needs_engine
+from tests.jetstream.catalog.kit import health
+from tests.jetstream.replicas.recovering import converge
+from tests.simulation.cluster import Cluster
+
+pytestmark = needs_engine
+
+_MOST = 20_000
+
+
+def _budget(machine):
+    return machine.server.jetstream.usage.memory
+
+
+def _limit(cluster, machine):
+    _budget(machine).configure(1 << 28, _MOST)
+    cluster.advance(2.5)
+
+
+def _fill(client, prefix="S.a"):
+    """Return the first error. All this takes less than the time between two reports."""
+    answers = (client.publish(f"{prefix}.{i:0900}") for i in range(60))
+    return next((each["error"]["description"] for each in answers if "error" in each), "")
+
+
+@pytest.mark.parametrize(
+    ("storage", "is_control"), [("file", False), ("memory", False), ("file", True)]
+)
+def test_a_leader_without_a_budget_stops_at_that_of_a_follower(monkeypatch, storage, is_control):
+    if is_control:
+        monkeypatch.setattr(ReplicaBudgets, "room", lambda *_: MemoryRoom())
+    with Cluster(3) as cluster:
+        client = cluster.client()
+        client.stream(num_replicas=3, storage=storage)
+        small = cluster.others(cluster.leader_of())[0]
+        _limit(cluster, small)
+        error = _fill(client)
+        state = converge(cluster)
+        if is_control:
+            assert (error, len(state.messages)) == ("", 60)
+            assert _budget(small).used > 2 * _MOST
+            return
+        assert error.endswith(f"the memory budget of server {small.name}")
+        assert 0.8 * _MOST < _budget(small).used < 1.1 * _MOST
+        assert "memory budget" in health(small)
+        # Its own stream counts what the follower has counted until now.
+        before = _budget(small).used
+        client.request("STREAM.LEADER.STEPDOWN.S", {"placement": {"preferred": small.name}})
+        assert cluster.leader_of() is small
+        assert (_budget(small).used, len(_budget(small).shares)) == (before, 1)
+        assert _fill(client, "S.b") == error
+        client.request("STREAM.LEADER.STEPDOWN.S")
+        cluster.advance(2)
+        assert client.request("STREAM.PURGE.S", {"filter": "S.a.>"})["purged"]
+        assert "error" not in client.publish(f"S.c.{0:0900}")
+        client.request("STREAM.DELETE.S")
+        cluster.advance(2)
+        assert (_budget(small).used, _budget(small).shares) == (0, {})
+
+
+def test_a_full_server_stops_only_the_streams_that_it_has_and_gets_no_new_ones():
+    with Cluster(3) as cluster:
+        client = cluster.client()
+        client.stream(num_replicas=1)
+        client.stream("R", num_replicas=3)
+        full = cluster.leader_of()
+        _limit(cluster, full)
+        assert _fill(client)
+        cluster.advance(2)
+        assert _fill(client, "R.a").endswith(full.name)
+        for name in "ABCDEF":
+            assert client.stream(name, num_replicas=1)["cluster"]["leader"] != full.name
+        assert _fill(client, "A.a") == ""
+        full.crash()
+        cluster.advance(10)
+        assert _fill(cluster.client(cluster.others(full)[0]), "R.a") == ""

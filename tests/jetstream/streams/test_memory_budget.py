@@ -1,0 +1,262 @@
+"""Under a hard limit, writes that add keys, ids or messages in memory stop at a budget."""
+
+import pytest
+from twisted.logger import capturedLogs, formatEvent
+
+from pubsub.jetstream.memory_budget import budget_for
+from pubsub.jetstream.store.indexed import IndexedStream
+from pubsub.jetstream.streams.intake import Intake
+from tests.jetstream.backups.copies import back_up, restore
+from tests.jetstream.store.disk import TestDisk
+from tests.jetstream.world import SlowClock, World, file_store
+
+_MIB = 1 << 20
+_VALUE = b"v" * 50
+_BUCKET = {"max_msgs_per_subject": 1, "discard": "new", "allow_rollup_hdrs": True}
+_REFUSAL = {
+    "code": 503,
+    "err_code": 10023,
+    "description": "insufficient resources: keys, message ids and memory streams have used up the "
+    "memory budget of server test",
+}
+
+
+@pytest.fixture
+def world(backend):
+    """Its streams in files keep no messages in memory, with either router."""
+    return World(files=file_store)
+
+
+def limit(world, most=20_000):
+    world.jetstream.usage.memory.configure(256 * _MIB, most)
+    return world.jetstream.usage.memory
+
+
+def key(i):
+    return f"S.{i % 2}.{i:04}", _VALUE
+
+
+def fill(world, message=key):
+    """Publish in turns of many messages; return how many were stored before the first refusal."""
+    answers = []
+    for first in range(0, 1000, 100):
+        for i in range(first, first + 100):
+            subject, payload, *headers = message(i)
+            answers.append(world.begin(subject, payload, headers))
+        world.advance()
+        errors = [answer.json.get("error") for (answer,) in answers]
+        if any(errors):
+            assert errors[-1] == _REFUSAL
+            return errors.index(_REFUSAL)
+    return None
+
+
+def state(world, name="S"):
+    return world.request(f"STREAM.INFO.{name}")["state"]
+
+
+_GROWTH = {
+    "keys": (_BUCKET, key),
+    "long keys": ({}, lambda i: (f"S.{i:01000}", b"")),
+    "messages in memory": ({"storage": "memory"}, lambda i: ("S.a", _VALUE)),
+    "ids": ({}, lambda i: ("S.a", b"", f"Nats-Msg-Id: {i:04}")),
+    "long ids": ({}, lambda i: ("S.a", b"", f"Nats-Msg-Id: {i:01000}")),
+    "ids without interest": (
+        {"retention": "interest"},
+        lambda i: ("S.a", b"", f"Nats-Msg-Id: {i}"),
+    ),
+    "TTLs": ({"allow_msg_ttl": True}, lambda i: ("S.a", b"", "Nats-TTL: 1h")),
+}
+
+
+@pytest.mark.parametrize("most", [20_000, -1])
+@pytest.mark.parametrize("kind", _GROWTH)
+def test_growth_stops_at_the_budget_and_only_if_there_is_one(world, kind, most):
+    config, message = _GROWTH[kind]
+    budget = limit(world, most)
+    world.stream(**config)
+    assert (fill(world, message) is None) == (most < 0)
+    if most > 0:
+        assert 0.9 * most < budget.used < 1.03 * most
+        world.request("STREAM.DELETE.S")
+        assert (budget.used, budget.shares) == (0, {})
+
+
+def test_all_streams_share_it_but_messages_in_files_need_none(world):
+    world.stream(**_BUCKET)
+    world.stream("T", max_msgs=3)
+    world.publish("T.a")
+    limit(world)
+    fill(world)
+    assert world.publish(f"T.{'b' * 20}")["error"] == _REFUSAL
+    assert fill(world, lambda i: ("T.a", bytes(1000))) is None
+
+
+@pytest.mark.parametrize("storage", ["file", "memory"])
+def test_reads_acknowledgements_overwrites_and_deletions_go_on(world, storage):
+    world.stream(storage=storage, **_BUCKET)
+    world.consumer()
+    limit(world)
+    count = fill(world)
+    (delivered,) = world.pull()
+    assert world.send(delivered.reply, b"+ACK")
+    for i in range(count):
+        assert "error" not in world.publish(*key(i))
+    assert "error" not in world.publish(key(0)[0], 4 * _VALUE, "Nats-Msg-Id: 1")
+    assert "error" not in world.publish(key(1)[0], b"", "KV-Operation: PURGE", "Nats-Rollup: sub")
+    assert world.publish("S.new", b"", "KV-Operation: DEL")["error"] == _REFUSAL
+    assert world.request("STREAM.MSG.DELETE.S", {"seq": state(world)["first_seq"]})["success"]
+
+
+def test_growing_overwrites_end_at_the_overdraft_and_others_never(world):
+    world.stream(storage="memory", **_BUCKET)
+    budget = limit(world)
+    count = fill(world)
+    assert 0 < fill(world, lambda i: (key(i % count)[0], 10 * _VALUE)) < count
+    assert budget.most < budget.used <= 1.1 * budget.most
+    limit(world, 1000)
+    assert "error" not in world.publish(*key(count - 1))
+
+
+@pytest.mark.parametrize("storage", ["file", "memory"])
+def test_a_stream_that_discards_as_much_as_it_gets_goes_on_above_the_budget(world, storage):
+    world.stream(storage=storage, max_msgs=10)
+    for i in range(10):
+        world.publish(*key(9000 + i))
+    limit(world, 100)
+    assert fill(world) is None
+
+
+@pytest.mark.parametrize("request_", [None, {"filter": "S.1.>"}, {"keep": 10}])
+@pytest.mark.parametrize("storage", ["file", "memory"])
+def test_a_purge_makes_room_for_this_stream_and_for_others(world, storage, request_):
+    world.stream(storage=storage, **_BUCKET)
+    world.stream("T")
+    limit(world)
+    count = fill(world)
+    assert world.request("STREAM.PURGE.S", request_)["purged"]
+    assert "error" not in world.publish("T.a")
+    assert fill(world, lambda i: key(5000 + i)) > 0.4 * count
+
+
+def test_a_batch_is_stored_or_refused_as_a_whole(world):
+    world.stream(allow_atomic=True)
+    limit(world, 2000)
+
+    def batch(name, count):
+        for number in range(1, count + 1):
+            headers = [f"Nats-Batch-Id: {name}", f"Nats-Batch-Sequence: {number}"]
+            commit = ["Nats-Batch-Commit: 1"] * (number == count)
+            answers = world.send(f"S.{name}{number}", b"", headers + commit)
+        return answers[0].json
+
+    assert batch("a", 30)["error"] == _REFUSAL
+    assert batch("b", 2)["seq"] == 2
+
+
+@pytest.mark.parametrize("kind", ["mirror", "sources"])
+def test_a_copy_pauses_and_then_misses_nothing(world, kind):
+    world.stream()
+    for i in range(100):
+        world.publish("S.a", b"%d" % i)
+    limit(world, 3000)
+    origin = {"mirror": {"name": "S"}} if kind == "mirror" else {"sources": [{"name": "S"}]}
+    world.request("STREAM.CREATE.C", {"name": "C", "storage": "memory", **origin})
+    for _ in range(5):
+        world.advance(1)
+    assert 0 < state(world, "C")["messages"] < 100
+    assert _REFUSAL["description"] in str(world.request("STREAM.INFO.C")[kind])
+    limit(world, _MIB)
+    for _ in range(100):
+        world.advance(1)
+    assert state(world, "C")["messages"] == state(world, "C")["last_seq"] == 100
+
+
+@pytest.mark.parametrize("most", [5000, _MIB])
+def test_a_restore_has_to_fit(world, most):
+    config = world.stream()["config"]
+    for i in range(100):
+        world.publish(*key(i))
+    other = World(files=file_store)
+    budget = limit(other, most)
+    last = restore(other, back_up(world)[0], config)[-1]
+    assert (_REFUSAL["description"] in str(last)) == (most == 5000)
+    assert (budget.used > 5000, len(budget.shares)) == ((True, 1) if most == _MIB else (False, 0))
+
+
+def test_a_server_that_starts_above_its_budget_serves_reads_and_purges():
+    disk = TestDisk()
+    world = World(files=lambda clock: file_store(clock, disk))
+    world.stream(**_BUCKET)
+    assert fill(world) is None
+    world.close()
+    world = World(files=lambda clock: file_store(clock, disk), clock=SlowClock())
+    assert limit(world).used > 5 * 20_000
+    assert world.publish("S.new")["error"] == _REFUSAL
+    assert world.request("STREAM.MSG.GET.S", {"last_by_subj": key(7)[0]})["message"]["seq"] == 8
+    assert "error" not in world.publish(*key(7))
+    assert world.request("STREAM.PURGE.S")["purged"] == 1000
+    assert "error" not in world.publish("S.new")
+
+
+def test_the_expired_ids_of_an_idle_stream_make_room(world):
+    world.stream()
+    world.stream("T")
+    limit(world)
+    fill(world, _GROWTH["ids"][1])
+    for seconds, is_refused in (100, True), (30, False):
+        world.advance(seconds)
+        world.jetstream.memory.tick(0, 0)
+        world.advance()
+        assert ("error" in world.publish(f"T.{'a' * 200}")) == is_refused
+
+
+def test_the_log_warns_early_and_once_and_names_the_largest_streams(world):
+    watch, released = world.jetstream.memory, []
+    watch.release = lambda: released.append(True)
+    for name, size in ("T", 100_000), ("S", 770_000):
+        world.stream(name, storage="memory")
+        world.publish(f"{name}.a", bytes(size))
+
+    def logged(resident=0):
+        with capturedLogs() as events:
+            for _ in range(3):
+                watch.tick(resident, 100 * _MIB)
+                world.advance(1)
+        return [*map(formatEvent, events)]
+
+    largest = "The largest streams in memory: A > S (0.7 MiB), A > T (0.1 MiB)"
+    assert logged(79 * _MIB) == []
+    assert logged(81 * _MIB) == [f"The process uses 81 of 100 MiB of memory. {largest}"]
+    assert not world.jetstream.problems()
+    limit(world, _MIB)
+    (line,) = logged()
+    assert "memory budget of 1 MiB" in line
+    assert line.endswith(largest)
+    (problem,) = world.jetstream.problems()
+    assert (problem.condition.name, problem.condition.fails) == ("memory_low", ())
+    assert not released
+    world.request("STREAM.PURGE.S")
+    assert logged() == ["JetStream: the memory budget has room again"]
+    assert released
+    assert not world.jetstream.problems()
+
+
+@pytest.mark.parametrize("backend", ["native"], indirect=True)
+def test_compiled_code_stores_what_fits_and_overwrites_above_the_budget(world, monkeypatch):
+    world.stream(**_BUCKET)
+    limit(world, _MIB)
+    monkeypatch.setattr(Intake, "answer", None)
+    monkeypatch.setattr(IndexedStream, "subject_state", None)
+    assert fill(world) is None
+    limit(world, 100)
+    assert fill(world) is None
+
+
+@pytest.mark.parametrize(
+    ("limit_", "workers", "most"), [(768, 1, 448), (768, 3, 320), (96, 1, 6), (256, 8, 16)]
+)
+@pytest.mark.parametrize("backend", ["python"], indirect=True)
+def test_a_third_of_the_limit_stays_free_besides_the_processes(limit_, workers, most):
+    assert budget_for(limit_ * _MIB, workers) == most * _MIB
+    assert budget_for(0, workers) == -1

@@ -1,0 +1,67 @@
+"""Which limits of memory give JetStream a budget."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from pubsub import container
+from pubsub.config.build import configure
+from pubsub.errors import ConfigError
+from pubsub.jetstream.usage import Usage
+from pubsub.parts.memory import limit_memory
+from pubsub.process import limits
+from tests.consensus.kit import needs_engine
+from tests.jetstream.catalog.kit import logged
+from tests.simulation.cluster import Cluster
+
+_MIB = 1 << 20
+_HARD = {"memory.max": 768 * _MIB}
+
+
+@pytest.mark.parametrize(
+    ("files", "text", "is_embedded", "most"),
+    [
+        (_HARD, "", False, 448 * _MIB),
+        ({"memory.limit_in_bytes": 768 * _MIB}, "", False, 448 * _MIB),
+        (_HARD, "workers: 2", False, 384 * _MIB),
+        (_HARD, "memory_limit: 384MB", False, 192 * _MIB),
+        (_HARD, "memory_limit: -1", False, -1),
+        (_HARD, "", True, -1),
+        (_HARD, "memory_limit: 384MB", True, 192 * _MIB),
+        ({"memory.max": "max", "memory.high": 768 * _MIB}, "", False, -1),
+        ({"memory.limit_in_bytes": 2**63 - 4096}, "", False, -1),
+    ],
+)
+def test_only_a_hard_limit_gives_a_budget(monkeypatch, tmp_path, files, text, is_embedded, most):
+    mounts = f"30 25 0:26 / {tmp_path} rw - cgroup2 cgroup2 rw"
+    for name, content in {**files, "cgroup": "0::/", "mountinfo": mounts}.items():
+        (tmp_path / name).write_text(f"{content}\n")
+    monkeypatch.setattr(container, "_PROCESS", tmp_path)
+    monkeypatch.setattr(limits._Memory, "is_claimed", not is_embedded)
+    monkeypatch.setenv("GOMEMLIMIT", "100MiB")
+    service = SimpleNamespace(usage=Usage({}), memory=SimpleNamespace())
+    limit_memory(service, configure(text=text, path="f").options)
+    assert service.usage.memory.most == most
+
+
+@pytest.mark.parametrize(("value", "text"), [("512", "at least 64MB"), ("-2", "memory_limit")])
+def test_a_limit_without_a_unit_is_an_error(value, text):
+    with pytest.raises(ConfigError, match=text):
+        configure(text=f"memory_limit: {value}", path="f")
+
+
+@needs_engine
+def test_a_start_logs_the_budget_and_names_a_large_stream(monkeypatch):
+    monkeypatch.setattr("pubsub.jetstream.store.files.startup._LARGE", 3)
+    with Cluster(3, more="memory_limit: 384MB") as cluster:
+        client = cluster.client()
+        for name, count in ("S", 5), ("T", 2):
+            client.stream(name, num_replicas=3)
+            for _ in range(count):
+                client.publish(f"{name}.a")
+        cluster["n2"].restart()
+        cluster.settle()
+        assert logged(cluster, "have a budget of 168 MiB") == ["n1", "n2", "n2", "n3"]
+        assert cluster["n2"].meta.host.limits.memory == 48 * _MIB
+        assert logged(cluster, "Opening the large stream") == ["n2"]
+        assert logged(cluster, "Opening the large stream A > S") == ["n2"]
