@@ -59,7 +59,9 @@ def test_a_start_logs_the_budget_and_names_a_large_stream(monkeypatch):
             client.stream(name, num_replicas=3)
             for _ in range(count):
                 client.publish(f"{name}.a")
-        cluster["n2"].restart()
+        cluster["n2"].stop()
+        cluster.until(lambda: not cluster["n2"].is_up)
+        cluster["n2"].start()
         cluster.settle()
         assert logged(cluster, "have a budget of 168 MiB") == ["n1", "n2", "n2", "n3"]
         assert cluster["n2"].meta.host.limits.memory == 48 * _MIB

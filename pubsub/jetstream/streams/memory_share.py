@@ -34,7 +34,8 @@ class StreamMemory(MemoryShare):
 
     def _holdings(self) -> Holdings:
         stream = self._stream
-        return Holdings(stream.store, stream.ids.recent, self.expiry and self.expiry.ttls)
+        ttls = None if self.expiry is None else self.expiry.ttls
+        return Holdings(stream.store, stream.ids.recent, ttls)
 
     def count(self) -> None:
         """Report the change of the size to the budget."""
