@@ -108,13 +108,6 @@ STREAM_EXTERNAL_DEL_PREFIX_OVERLAPS = Problem(
     10022, 400, "stream external delivery prefix {} overlaps with stream subject {}"
 )
 INSUFFICIENT_RESOURCES = Problem(10023, 503, "insufficient resources")
-#: nats-server has no such budget, so this is the code of a full disk.
-MEMORY_BUDGET_EXCEEDED = Problem(
-    10023,
-    503,
-    "insufficient resources: keys, message ids and memory streams have used up the memory budget "
-    "of server {}",
-)
 STREAM_INVALID_EXTERNAL_DELIVERY_SUBJ = Problem(
     10024, 400, "stream external delivery prefix {} must not contain wildcards"
 )

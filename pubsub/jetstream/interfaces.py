@@ -15,8 +15,8 @@ if TYPE_CHECKING:
 
     from pubsub.consensus.interfaces import IGroup
     from pubsub.interfaces import IStreamHook
-    from pubsub.jetstream.memory_budget import MemoryRoom
     from pubsub.jetstream.streams.config import StreamConfig
+    from pubsub.jetstream.streams.memory_budget import MemoryRoom
     from pubsub.router.internal import Entrance
     from pubsub.steps import Steps
 

@@ -6,7 +6,7 @@ This is one file because recovery, reloads and shards all enable and disable the
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import DeferredList, ensureDeferred, gatherResults, succeed
@@ -33,8 +33,8 @@ from pubsub.jetstream.lifecycle.owners import StreamOwners
 from pubsub.jetstream.lifecycle.singles import SingleStreams, problems_of
 from pubsub.jetstream.lifecycle.unserved import UnservedStream
 from pubsub.jetstream.limits import API_LEVEL
-from pubsub.jetstream.memory_watch import MemoryWatch
 from pubsub.jetstream.streams.config import FILE
+from pubsub.jetstream.streams.memory_watch import MemoryWatch
 from pubsub.jetstream.subscribers import Subscribers
 from pubsub.jetstream.usage import Usage
 from pubsub.overloads import OverloadLog, overloads_of
@@ -141,7 +141,6 @@ class JetStream:
         self._strict = strict
         self._hook = hook
         self._slices = Slices(server.clock)
-        self.memory = MemoryWatch(usage.memory, self._slices, now)
         self._clock_watch = ClockWatch(server.clock, now, self._slices)
         self._faults = RateLimitedLog(server.clock.seconds, "streams")
         self.rejections = LimitRejections(server.clock.seconds)
@@ -253,6 +252,11 @@ class JetStream:
                     yield name
 
     # health
+
+    @cached_property
+    def memory(self) -> MemoryWatch:
+        """Warns before memory runs out."""
+        return MemoryWatch(self.usage.memory, self._slices, self._now)
 
     def problems(self, assigned: bool = True) -> Sequence[StoreProblem]:
         """Return what is lost, and what should be served but is not.

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from twisted.logger import Logger
 
 from pubsub.container import usable_cores
-from pubsub.jetstream.memory_budget import budget_for
+from pubsub.jetstream.streams.memory_budget import budget_for
 from pubsub.process.limits import hard_limit, release_free_memory
 
 if TYPE_CHECKING:

@@ -50,7 +50,7 @@ NEAR = {
     "jetstream.disk_watch: _HARMLESS _HANGING": "bulk-slow-disks tenants-slow-disks",
     "consensus.limits: HostLimits": "bulk-member bulk-slow-disks",
     "consensus.flow: _LEAST_WINDOW _HORIZON": "bulk-member",
-    "jetstream.memory_budget: _PROCESS _MEMBER": (
+    "jetstream.streams.memory_budget: _PROCESS _MEMBER": (
         "registry-small cache-small invoices-small registry-small-member cache-small-member"
     ),
     # connections and logins
@@ -91,7 +91,7 @@ OUT_OF_REACH = {
     "mqtt.clients.subscriptions: MAX_FILTERS": _MEMORY,
     "mqtt.pieces: _MOST _MOST_BYTES": _MEMORY,
     "transport.websocket: MAX_REQUESTS": _MEMORY,
-    "jetstream.memory_budget: OVERDRAFT": "It applies only beyond the memory budget.",
+    "jetstream.streams.memory_budget: OVERDRAFT": "It applies only beyond the memory budget.",
     "parts.replication: _ENTRY_SHARE": _FAULT,
     "jetstream.lifecycle.members: PATIENCE": _FAULT,
     "mqtt.channel: SILENCE": _FAULT,

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from pubsub.jetstream.extensions import COMPILED
-from pubsub.jetstream.memory_budget import budget_for
 from pubsub.jetstream.streams import memory_costs
+from pubsub.jetstream.streams.memory_budget import budget_for
 from tests.ordinary.deployments import SMALL
 from tests.ordinary.limits import NEAR, OUT_OF_REACH
 from tests.ordinary.rows import BESIDE, ORIGINS, ROWS, WORK

@@ -173,8 +173,7 @@ class JetStreamAccount:
         }
         self.server_usage = server
         self.subject_pages = SubjectPages(clock, slices)
-        self.open_batches = server.open_batches
-        self.memory = server.memory
+        self.open_batches, self.memory = server.open_batches, server.memory
         self._inbox = ConsumerInbox(router, name, clock, slices)
         self.advisories = advisories
         self.homes = homes(self)

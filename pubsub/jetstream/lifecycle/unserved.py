@@ -23,10 +23,10 @@ from twisted.internet.defer import Deferred, ensureDeferred, succeed
 
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.memory_budget import MemoryShare
 from pubsub.jetstream.store.capabilities import files_of
 from pubsub.jetstream.store.interfaces import IMarkableStream
 from pubsub.jetstream.streams import protection
+from pubsub.jetstream.streams.memory_budget import MemoryShare
 from pubsub.jetstream.streams.memory_costs import Holdings
 from pubsub.store_interfaces import StoreFailed
 

@@ -279,6 +279,21 @@ cdef class CompiledCopies:
         record.hlen = <int>(size - record.plen)
         return 0
 
+    cdef inline bint is_too_large(self, Record* record) noexcept:
+        """Whether a message exceeds ``max_msg_size``, or what a record can store."""
+        return (
+            <size_t>record.slen + record.hlen + record.plen > LARGEST or record.slen > MAX_SUBJECT
+            or record.hlen > MAX_HEADERS
+            or (self.max_msg_size >= 0 and record.hlen + <int64_t>record.plen > self.max_msg_size)
+        )
+
+    cdef inline int64_t cost_of(self, Record* record, Subject* known, size_t counted) noexcept:
+        """The memory that a message takes if it replaces none, as in ``Space``."""
+        return (
+            (KEY_COST + record.slen if known == NULL else 0)
+            + (MESSAGE_COST + <int64_t>counted if self.in_memory else 0)
+        )
+
     cdef bint append(
         self, Entry* entry, Delivery* delivery, size_t left, uint64_t now
     ) except -1:
@@ -309,11 +324,7 @@ cdef class CompiledCopies:
             subject = self.find_subject(&record)
             record.subject = subject
             record.slen = <int>len(subject)
-        if (
-            <size_t>record.slen + record.hlen + record.plen > LARGEST or record.slen > MAX_SUBJECT
-            or record.hlen > MAX_HEADERS
-            or (self.max_msg_size >= 0 and record.hlen + <int64_t>record.plen > self.max_msg_size)
-        ):
+        if self.is_too_large(&record):
             return False
         if not self.running:
             self.begin_run(left)
@@ -331,8 +342,7 @@ cdef class CompiledCopies:
         if <int64_t>(self.index.size + counted) > self.ceiling or (full and self.refuses):
             return False
         known = self.index.find(record.subject, record.slen)
-        cost = KEY_COST + record.slen if known == NULL else 0
-        cost += MESSAGE_COST + <int64_t>counted if self.in_memory else 0
+        cost = self.cost_of(&record, known, counted)
         if cost > self.free_memory:
             return False
         if (

@@ -20,8 +20,8 @@ from typing import TYPE_CHECKING
 from twisted.logger import Logger
 
 from pubsub.consensus.interfaces import server_of
-from pubsub.jetstream.memory_budget import MemoryRoom
 from pubsub.jetstream.streams.config import FILE, MEMORY
+from pubsub.jetstream.streams.memory_budget import MemoryRoom
 from pubsub.store_interfaces import IReservingStore, StoreProblem
 
 if TYPE_CHECKING:

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.memory_budget import OVERDRAFT, UNLIMITED, MemoryRoom, MemoryShare
 from pubsub.jetstream.streams.config import MEMORY
+from pubsub.jetstream.streams.memory_budget import OVERDRAFT, UNLIMITED, MemoryRoom, MemoryShare
 from pubsub.jetstream.streams.memory_costs import Holdings
 
 if TYPE_CHECKING:
@@ -16,6 +16,12 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.expiry import Expiry
 
 __all__ = ["StreamMemory", "out_of_memory"]
+
+#: nats-server has no such budget, so this has the code of a full disk.
+_EXCEEDED = errors.INSUFFICIENT_RESOURCES._replace(
+    text="insufficient resources: keys, message ids and memory streams have used up the memory "
+    "budget of server {}"
+)
 
 
 class StreamMemory(MemoryShare):
@@ -67,6 +73,6 @@ class StreamMemory(MemoryShare):
 def out_of_memory(account: IStreamAccount, server: str = "") -> ApiError:
     """Report that the budget of a server, by default of this one, rejects a write; return the
     error."""
-    error = ApiError(errors.MEMORY_BUDGET_EXCEEDED, server or account.server_name)
+    error = ApiError(_EXCEEDED, server or account.server_name)
     account.rejections.report("memory_limit", f"JetStream has {error.text}", warns=True)
     return error

@@ -14,12 +14,12 @@ from itertools import chain, islice
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.filters import SubjectFilter
-from pubsub.jetstream.memory_budget import OVERDRAFT
 from pubsub.jetstream.store.indexed import IndexedStream
 from pubsub.jetstream.store.memory import MemoryStream
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams import memory_costs
 from pubsub.jetstream.streams.config import NEW
+from pubsub.jetstream.streams.memory_budget import OVERDRAFT
 from pubsub.jetstream.streams.memory_share import out_of_memory
 from pubsub.jetstream.streams.overdraft import may_overdraw
 from pubsub.jetstream.streams.prefix_index import is_delete_marker

@@ -22,6 +22,7 @@ TESTS = Path(__file__).parents[2]
 #: From the bottom up, with the test that covers each unit. A unit may use only those above it.
 COVERS = {
     "named_pairs": "jetstream/consumers/test_progress.py",
+    "packed": "jetstream/store/test_replica_histories.py",
     "headers": "jetstream/native/test_agreement.py",
     "records": "jetstream/store/files/test_recovery.py",
     "index_parts": "jetstream/store/test_stores.py",

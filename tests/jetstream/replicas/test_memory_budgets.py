@@ -2,8 +2,8 @@
 
 import pytest
 
-from pubsub.jetstream.memory_budget import MemoryRoom
 from pubsub.jetstream.replicas.room import ReplicaBudgets
+from pubsub.jetstream.streams.memory_budget import MemoryRoom
 from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import health
 from tests.jetstream.replicas.recovering import converge

@@ -3,9 +3,9 @@
 import pytest
 from twisted.logger import capturedLogs, formatEvent
 
-from pubsub.jetstream.memory_budget import budget_for
 from pubsub.jetstream.store.indexed import IndexedStream
 from pubsub.jetstream.streams.intake import Intake
+from pubsub.jetstream.streams.memory_budget import budget_for
 from tests.jetstream.backups.copies import back_up, restore
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import SlowClock, World, file_store

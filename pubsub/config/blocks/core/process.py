@@ -46,8 +46,8 @@ ROWS = (
     Option(
         "memory_limit",
         K.SIZE,
-        "Hard limit of memory, which gives keys, message ids and memory streams a budget; 0 for "
-        "the maximum of the cgroup (an embedded server then has none), -1 for no budget",
+        "Hard limit of memory, which gives keys, ids and memory streams a budget; 0 for that of "
+        "the cgroup (unless embedded), -1 for none",
         unit="bytes",
         minimum=-1,
         own=True,

@@ -15,7 +15,7 @@ from twisted.logger import Logger
 from pubsub.health import MEMORY_LOW
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.memory_budget import MemoryBudget
+    from pubsub.jetstream.streams.memory_budget import MemoryBudget
     from pubsub.steps import Slices, Steps
     from pubsub.store_interfaces import StoreProblem
 
