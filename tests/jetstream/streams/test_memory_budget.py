@@ -7,6 +7,7 @@ from pubsub.jetstream.store.indexed import IndexedStream
 from pubsub.jetstream.streams.intake import Intake
 from pubsub.jetstream.streams.memory_budget import budget_for
 from tests.jetstream.backups.copies import back_up, restore
+from tests.jetstream.consumers import test_dead_letters as jobs
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import SlowClock, World, file_store
 
@@ -260,3 +261,17 @@ def test_compiled_code_stores_what_fits_and_overwrites_above_the_budget(world, m
 def test_a_third_of_the_limit_stays_free_besides_the_processes(limit_, workers, most):
     assert budget_for(limit_ * _MIB, workers) == most * _MIB
     assert budget_for(0, workers) == -1
+
+
+@pytest.mark.parametrize(("moves", "moved"), [("true", 3), ("false", 0)])
+def test_a_failed_job_can_leave_its_queue_at_the_budget(world, moves, moved):
+    world.stream("DEAD", "dead.>")
+    jobs.queue(world, 3, 10, metadata=jobs.MOVING | {jobs.MOVE: moves})
+    world.stream()
+    budget = limit(world)
+    fill(world)
+    limit(world, budget.used)
+    for job in world.pull({"batch": 3}, stream="ORDERS"):
+        world.client().publish(job.reply.encode(), b"-NAK")
+    world.advance(1)
+    assert state(world, "DEAD")["messages"] == moved
