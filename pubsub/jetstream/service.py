@@ -6,7 +6,7 @@ This is one file because recovery, reloads and shards all enable and disable the
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import DeferredList, ensureDeferred, gatherResults, succeed
@@ -34,6 +34,7 @@ from pubsub.jetstream.lifecycle.singles import SingleStreams, problems_of
 from pubsub.jetstream.lifecycle.unserved import UnservedStream
 from pubsub.jetstream.limits import API_LEVEL
 from pubsub.jetstream.streams.config import FILE
+from pubsub.jetstream.streams.memory_watch import MemoryWatch
 from pubsub.jetstream.subscribers import Subscribers
 from pubsub.jetstream.usage import Usage
 from pubsub.overloads import OverloadLog, overloads_of
@@ -252,6 +253,11 @@ class JetStream:
 
     # health
 
+    @cached_property
+    def memory(self) -> MemoryWatch:
+        """Warns before memory runs out."""
+        return MemoryWatch(self.usage.memory, self._slices, self._now)
+
     def problems(self, assigned: bool = True) -> Sequence[StoreProblem]:
         """Return what is lost, and what should be served but is not.
 
@@ -262,6 +268,7 @@ class JetStream:
         """
         problems = [problem for store in self._open_stores() for problem in problems_of(store)]
         problems += self.disk.problems()
+        problems += self.memory.problems()
         problems += self.entry.problems()
         problems += self.rejections.problems()
         problems += self.singles.problems()

@@ -44,6 +44,16 @@ ROWS = (
         flag=Flag(("workers",), "<number>"),
     ),
     Option(
+        "memory_limit",
+        K.SIZE,
+        "Hard limit of memory, which gives keys, ids and memory streams a budget; 0 for that of "
+        "the cgroup (unless embedded), -1 for none",
+        unit="bytes",
+        minimum=-1,
+        own=True,
+        reloadable=True,
+    ),
+    Option(
         "pid_file",
         K.STRING,
         "File to store PID",
