@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-__all__ = ["allowed_cores", "memory_limit", "parse_gomemlimit", "usable_cores"]
+__all__ = ["allowed_cores", "hard_memory_limit", "memory_limit", "parse_gomemlimit", "usable_cores"]
 
 _PROCESS = Path("/proc/self")
 _UNITS = {"": 1, "B": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "TiB": 1 << 40}
@@ -41,6 +41,17 @@ def memory_limit() -> int:
         statistics = _read(group / "memory.stat")
         limits += map(int, re.findall(r"(?m)^hierarchical_memory_limit ([1-9]\d*)$", statistics))
     return min(limits)
+
+
+def hard_memory_limit() -> int:
+    """The bytes at which a cgroup gets this process killed; 0 if none does."""
+    limits = []
+    for group in _groups("memory"):
+        limits += _numbers(group, "memory.max", "memory.limit_in_bytes")
+        statistics = _read(group / "memory.stat")
+        limits += map(int, re.findall(r"(?m)^hierarchical_memory_limit ([1-9]\d*)$", statistics))
+    # Version 1 has a number near 2**63 for no limit.
+    return min((each for each in limits if each < 2**62), default=0)
 
 
 def parse_gomemlimit(text: str) -> int | None:

@@ -300,8 +300,9 @@ DEAD_LETTERS_BLOCKED = _row(
 MEMORY_LOW = _row(
     "memory_low",
     (),
-    "The process uses over 90% of physical memory, of its cgroup's limit, or of GOMEMLIMIT.",
-    "Raise the limit and restart, or keep fewer messages in memory streams.",
+    "Streams use over 80% of their memory budget, or the process uses over 90% of physical memory, "
+    "of its cgroup's limit, of memory_limit or of GOMEMLIMIT.",
+    "Purge the streams that the log names, or raise the limit.",
 )
 CERTIFICATE_EXPIRED = _row(
     "certificate_expired",

@@ -91,7 +91,7 @@ class ServerProcess:
         log: ServerLog | None,
         place: WorkerPlace | None = None,
     ) -> None:
-        from pubsub.process.limits import raise_descriptor_limit
+        from pubsub.process.limits import claim_memory, raise_descriptor_limit
         from pubsub.transport.reactor import install_if_possible
 
         worker = None
@@ -107,6 +107,7 @@ class ServerProcess:
         self._reactor: Any = reactor
         self._worker, self._server_log = worker, log
         self._descriptors = raise_descriptor_limit()
+        claim_memory()
         self.outcome, self.failure = Outcome(reactor), ""
         create_notifier = make_notifier if worker is None else worker.create_notifier
         self.server = make_server(

@@ -33,6 +33,7 @@ LimitName: TypeAlias = Literal[
     "max_sessions",
     "max_sessions_per_user",
     "max_waiting_per_user",
+    "memory_limit",
     "server_storage",
 ]
 LIMIT_NAMES: tuple[LimitName, ...] = get_args(LimitName)

@@ -118,6 +118,7 @@ class ClusteredJetStream:
             HandoverSite(
                 server.router, server.server_id, cast("LinkFlush", service.flush), self._is_far
             ),
+            lambda key: None if key == meta.server else meta.reports.get(key),
         )
         self._handovers = site.handovers
         self.homes = Assignments(meta, site, accounts, service.singles, owners.fetch)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import secrets
 import time
 from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
 from random import Random
 from typing import TYPE_CHECKING
 
@@ -50,6 +51,9 @@ __all__ = ["Replication"]
 _HANDOVER = 20
 #: The ticks after which a silent leader is replaced, on servers with gateways: twice the usual.
 _DISTANT_ELECTION = 30
+#: The entries of Raft groups take at most this part of a hard limit of memory, but may take twice
+#: what one leader leaves uncommitted. Those of memory streams stay in memory with their bodies.
+_ENTRY_SHARE, _LEAST_ENTRIES = 8, 16 * 1024 * 1024
 
 
 @implementer(IFoundingServer)
@@ -82,6 +86,7 @@ class Replication:
         self._keys: EncryptionKeys | None = None
         self._secret = b""
         self._has_joined = self._is_leaving = self._is_isolated = self._is_running = False
+        self._has_hurried = False
         files = MetaFiles(self._disk, service.directory, self._framing)
         try:
             found = files.recall()
@@ -98,15 +103,26 @@ class Replication:
         """Go on as a member, or listen for other servers."""
         self._peers.connected = self.founding.hurry
         self._peers.disconnected = self.founding.disconnected
+        self._service.usage.memory.on_exceeded = self._announce_soon
         self.founding.start()
         self._is_running = True
         # from the next turn on, when the streams are recovered
         self._is_isolated = library.missing() is None
         self.founding.hurry()
 
+    def _announce_soon(self) -> None:
+        """Stop the leaders of this server's replicas before the next tick. The use of memory can
+        pass its budget in each turn, so that is done once between two ticks."""
+        if not self._has_hurried:
+            self._has_hurried = True
+            self.founding.hurry()
+
     def tick(self) -> None:
         """Announce this server, and continue what has had to wait."""
+        self._has_hurried = False
         self.founding.tick()
+        budgets = [report.memory_budget for report in self.meta.reports.values()]
+        self._service.usage.memory.follow_peers(max(budgets, default=-1) >= 0)
         if (cluster := self._service.cluster) is not None:
             cluster.lag.tick()
             cluster.absences.tick()
@@ -166,6 +182,8 @@ class Replication:
             leaders=len(cluster.homes.balance) if cluster is not None else 0,
             balances=options.jetstream.balance_leaders and not migrates,
             is_full=cluster is not None and cluster.room.is_disk_full,
+            memory_budget=usage.memory.most,
+            memory_used=usage.memory.used,
             hubs="\n".join(sorted({getattr(each, "account", "") for each in hubs})),
         )
 
@@ -227,6 +245,8 @@ class Replication:
         limits = HostLimits(election=_DISTANT_ELECTION) if options.gateway.port else None
         if timeout := options.jetstream.election_timeout:
             limits = HostLimits(election=round(timeout / TICK))
+        if 0 < (share := self._service.usage.memory.limit // _ENTRY_SHARE) < HostLimits.memory:
+            limits = replace(limits or HostLimits(), memory=max(share, _LEAST_ENTRIES))
         random = Random(secrets.randbits(128))
         return RaftHost(server, log, network, access.clock, random, limits), log.identity
 

@@ -6,7 +6,7 @@ import contextlib
 import os
 import sys
 
-from pubsub.container import _groups, _numbers
+from pubsub.container import hard_memory_limit
 
 __all__ = [
     "claim_memory",
@@ -40,10 +40,7 @@ def hard_limit(option: int) -> int:
     """
     if option:
         return max(option, 0)
-    names = "memory.max", "memory.limit_in_bytes"
-    groups = _groups("memory") if _Memory.is_claimed else ()
-    limits = [each for group in groups for each in _numbers(group, *names)]
-    return min((each for each in limits if each < 2**62), default=0)
+    return hard_memory_limit() if _Memory.is_claimed else 0
 
 
 def release_free_memory() -> None:
@@ -73,8 +70,6 @@ def raise_descriptor_limit() -> int:
     Each connection needs a descriptor, and the soft limit is 1024 on many systems. Returns the
     resulting limit, 0 if it is unknown. A limit that cannot be raised is not an error.
     """
-    # Only a process that runs nothing but a server changes its limits.
-    claim_memory()
     if sys.platform == "win32":
         return 0
     import resource

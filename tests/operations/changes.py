@@ -313,6 +313,7 @@ CHANGES = [
             "max_control_line": 8 * KB,
             "max_connections_per_user": 5000,
             "max_connect_line": 32 * KB,
+            "memory_limit": 4 * KB**3,
             "ping_interval": "1s",
             "ping_max": 100,
             "write_deadline": "50s",

@@ -90,6 +90,8 @@ _BUSY = 20.0
 _STORED = 60 * 10**9
 #: Seconds between two lines of the log about a snapshot that does not arrive.
 _REPORTS = 10.0
+#: The share of its memory budget from which on a server gets new streams only if no other can.
+_CROWDED = 0.9
 
 
 class Report(NamedTuple):
@@ -109,6 +111,9 @@ class Report(NamedTuple):
     is_full: bool = False
     #: the accounts in which it has a connection to a hub, one on each line
     hubs: str = ""
+    #: see :mod:`pubsub.jetstream.memory_budget`; the budget is -1 if it has none
+    memory_budget: int = -1
+    memory_used: int = 0
 
 
 class ClockToken(NamedTuple):
@@ -489,7 +494,8 @@ class MetaGroup:
         available = UNLIMITED if most < 0 else most - max(used, reserved)
         is_online = self.is_in_reach(key) and not report.is_leaving
         is_full = self.is_full(key, config.storage)
-        return Candidate(server, is_online, available, streams, replicated, report.is_slow, is_full)
+        is_weak = report.is_slow or 0 <= report.memory_budget * _CROWDED < report.memory_used
+        return Candidate(server, is_online, available, streams, replicated, is_weak, is_full)
 
     def without(self, record: StreamRecord, server: int, *, shrink: bool = True) -> StreamRecord:
         """Return the record with another wanted server in the place of one.

@@ -42,7 +42,7 @@ class Candidate(NamedTuple):
     available: int
     streams: int
     replicated: int
-    #: whether its disk hangs, or is far slower than the others
+    #: whether its disk hangs or is far slower than the others, or its memory budget is nearly used
     is_slow: bool = False
     #: whether the stream needs its disk, and that is full
     is_full: bool = False

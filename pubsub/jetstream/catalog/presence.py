@@ -82,6 +82,9 @@ class Hello(NamedTuple):
         """The same without what changes all the time, and can wait for the next second."""
         own = self.report
         report = Report(is_leaving=own.is_leaving, is_full=own.is_full, hubs=own.hubs)
+        if 0 <= own.memory_budget < own.memory_used:
+            # Leaders have to learn at once that it is exceeded, but not by how much.
+            report = report._replace(memory_budget=0)
         return self._replace(report=report, progress=(0, 0), token=-1.0)
 
     def encode(self) -> bytes:

@@ -169,6 +169,7 @@ class SessionStore:
         """The bytes that the limits of the stream, the account and the disk still allow."""
         stream, config = self.stream, self.stream.config
         free: int = stream.account.free_space(config.storage, config.num_replicas)
+        free = min(free, stream.memory.free_bytes())
         return min(free, config.max_bytes - stream.store.size) if config.max_bytes > 0 else free
 
     # the life of a session

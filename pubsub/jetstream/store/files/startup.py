@@ -30,6 +30,10 @@ from pubsub.store_interfaces import StoreFailed, StoreProblem
 
 __all__ = ["Startup"]
 
+#: The number of sequences from which on a stream is named before it is opened. Its keys may take
+#: over 10 MiB, and the log is all that remains if the kernel kills the server for that.
+_LARGE = 100_000
+
 
 class Startup:
     """One start of a store.
@@ -131,6 +135,14 @@ class Startup:
         stream_id, crashed = id_of(directory), self._marker.crashed
         known = self._manifest.streams.get(stream_id)
         known = known if known and known.end else None
+        if known is not None and known.last_seq - known.first_seq >= _LARGE:
+            self._log.info(
+                "Opening the large stream {account} > {stream}, with about {count} sequences; "
+                "each of its subjects takes memory",
+                account=known.description.account,
+                stream=known.description.name,
+                count=known.last_seq - known.first_seq + 1,
+            )
         evidence = Evidence(known, not crashed, stream_id in replayed.damaged)
         try:
             if self._framed.active:
