@@ -74,6 +74,8 @@ def test_gunicorn_workers_share_a_server(command, django_shop):
     need("openssl", "apt-get install openssl")
     export, server, gunicorn, worker = lines(command)
     terminal = django_shop
+    terminal.run(f"! {export.split()[1]} python manage.py check")
+    terminal.see("RuntimeError: Set NATS_TOKEN")
     terminal.run(export)
     terminal.type(server)
     terminal.see("Server is ready")
@@ -93,7 +95,7 @@ def test_gunicorn_workers_share_a_server(command, django_shop):
 def test_django_example_passes_its_tests(command, tmp_path):
     with Terminal(_copy("django_shop", tmp_path)) as terminal:
         terminal.run(command, takes=120)
-        terminal.see(" 14 passed")
+        terminal.see(" 16 passed")
 
 
 def test_fastapi_example_passes_its_tests(pytester):

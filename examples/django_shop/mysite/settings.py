@@ -10,7 +10,9 @@ NATS_URL = os.environ.get("NATS_URL", "")
 if not NATS_URL:
     # The embedded server reads this variable, too.
     os.environ.setdefault("NATS_TOKEN", "development")
-NATS_TOKEN = os.environ["NATS_TOKEN"]
+NATS_TOKEN = os.environ.get("NATS_TOKEN", "")
+if not NATS_TOKEN:
+    raise RuntimeError("Set NATS_TOKEN to the token of the server at NATS_URL.")
 
 DEBUG = True
 SECRET_KEY = "django-insecure-example"

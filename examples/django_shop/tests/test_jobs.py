@@ -63,6 +63,25 @@ def test_failed_job_is_retried(ann, monkeypatch):
     assert (pack.call_count, stored("FAILED")) == (2, 0)
 
 
+def test_job_that_always_fails_becomes_a_dead_letter(ann, monkeypatch):
+    monkeypatch.setattr(jobs, "pack", pack := Mock(side_effect=OSError("no boxes")))
+    jobs.submit(Order.objects.create(customer=ann, article="tea"))
+    call_command("worker", "--burst")
+    assert (pack.call_count, stored("JOBS"), stored("FAILED")) == (4, 0, 1)
+
+
+def test_only_a_burst_skips_the_retry_delays(ann, monkeypatch):
+    def failing(number):
+        signal.raise_signal(signal.SIGTERM)
+        raise OSError("no boxes")
+
+    monkeypatch.setattr(jobs, "pack", failing)
+    monkeypatch.setattr(Msg, "nak", nak := AsyncMock())
+    jobs.submit(Order.objects.create(customer=ann, article="tea"))
+    call_command("worker")
+    nak.assert_awaited_once_with(delay=None)
+
+
 def test_long_job_gets_heartbeats(ann, monkeypatch):
     order, beating = Order.objects.create(customer=ann, article="tea"), threading.Event()
     monkeypatch.setattr(worker, "HEARTBEAT", 0.01)

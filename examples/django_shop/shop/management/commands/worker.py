@@ -29,7 +29,8 @@ class Command(BaseCommand):
     help = "Pack orders, one at a time. SIGTERM and Ctrl+C let the current job finish."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("--burst", action="store_true", help="exit when the queue is empty")
+        purpose = "for tests: retry at once, and exit when the queue is empty"
+        parser.add_argument("--burst", action="store_true", help=purpose)
 
     def handle(self, *args: Any, burst: bool, **options: Any) -> None:
         self.stopping = False
@@ -73,14 +74,14 @@ class Command(BaseCommand):
                 if burst and not (await js.stream_info("JOBS")).state.messages:
                     return
                 for job in await queue.fetch(timeout=1):
-                    await self.run(client, job)
+                    await self.run(client, job, burst)
             except asyncio.TimeoutError:
                 pass
             except NatsError as error:
                 _log.warning("The queue is unavailable: %s", error)
                 await asyncio.sleep(1)
 
-    async def run(self, client: Client, job: Msg) -> None:
+    async def run(self, client: Client, job: Msg, burst: bool) -> None:
         packing = asyncio.create_task(_pack(job.data))
         while not (await asyncio.wait([packing], timeout=HEARTBEAT))[0]:
             with suppress(NatsError):
@@ -92,7 +93,8 @@ class Command(BaseCommand):
             await job.term()
         except Exception:  # noqa: BLE001  the server retries the job
             _log.exception("Attempt %d of job %r has failed", job.metadata.num_delivered, job.data)
-            await job.nak()
+            # Without a delay of its own, the job waits as long as nats.conf says.
+            await job.nak(delay=0.001 if burst else None)
         else:
             await client.publish(f"customers.{order.customer_id}.packed", order.article.encode())
             await job.ack()
