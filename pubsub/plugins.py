@@ -62,7 +62,6 @@ __all__ = [
     "LazyStoreBackend",
     "NamedPlugins",
     "installed",
-    "remedy_for_unknown",
 ]
 
 #: the plugin files of Twisted and of this package
@@ -103,7 +102,8 @@ def installed(interface: Any) -> Iterator[Any]:
 
 def remedy_for_unknown(name: str, interface: Any) -> str:
     """Return a sentence to append to the error about an unknown name, if a plugin file has an
-    object of that name that :func:`installed` does not find; otherwise ``""``."""
+    object of that name that :func:`installed` does not find, or if it skips the plugin files of the
+    current directory; otherwise ``""``."""
     # imported here, since only this error needs it
     import pkgutil
 
@@ -116,6 +116,10 @@ def remedy_for_unknown(name: str, interface: Any) -> str:
             with suppress(Exception):
                 files.append(importlib.import_module(f"twisted.plugins.{found.name}"))
     advice = advice_for_skipped(name, interface, files)
+    here = os.path.join("twisted", "plugins")
+    has_files = os.path.isdir(here) and _has_others(here)
+    if has_files and os.path.realpath(here) not in map(os.path.realpath, plugins.__path__):
+        advice = advice or f"To use the plugins in {here}, set PYTHONPATH={os.getcwd()}"
     return advice and f". {advice}"
 
 

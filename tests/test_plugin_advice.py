@@ -101,6 +101,17 @@ def test_unrelated_plugin_gets_no_advice(write, plugin_file):
     assert "To use" not in refusal("IAuthenticatorPlugin")
 
 
+def test_plugins_of_the_current_directory_need_the_import_path(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    folder = tmp_path / "twisted" / "plugins"
+    folder.mkdir(parents=True)
+    assert "PYTHONPATH" not in refusal("IAuthenticatorPlugin")
+    (folder / "beside.py").touch()
+    assert refusal("IAuthenticatorPlugin").endswith(f"plugins, set PYTHONPATH={tmp_path}")
+    monkeypatch.setattr(plugins, "__path__", [*plugins.__path__, str(folder)])
+    assert "PYTHONPATH" not in refusal("IAuthenticatorPlugin")
+
+
 @pytest.mark.parametrize("interface", ["IAuthenticatorPlugin", "IMessageHookPlugin"])
 def test_remedy_for_an_undeclared_entry_point_works(write, monkeypatch, interface):
     point = importlib.metadata.EntryPoint("mine", "mine_class:Mine", "any")
