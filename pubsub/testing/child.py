@@ -59,6 +59,7 @@ _REPORT = "streams.report"
 #: to start.
 _LINKED_TIMEOUT = 5.0
 _TRACEBACK = "Traceback (most recent call last)"
+_FILE_NAME = re.compile(r"(?!//)[\w./-]+\.conf")
 
 
 def _reserve(port: int) -> None:
@@ -80,7 +81,10 @@ def _reserve(port: int) -> None:
 
 def _as_path(config: str | os.PathLike[str] | None) -> Path | None:
     """Return the file that ``config`` names, unless it is the text of a configuration."""
-    if config is None or (isinstance(config, str) and not os.path.isfile(config)):
+    if config is None:
+        return None
+    # One word is no valid text, so a mistyped path is reported as a missing file.
+    if isinstance(config, str) and not (os.path.isfile(config) or _FILE_NAME.fullmatch(config)):
         return None
     return Path(config).absolute()
 
@@ -494,6 +498,9 @@ class ChildServer:
         __tracebackhide__ = True
         if self._first is None:
             raise ServerFailed("cannot reset the server: it was never started")
+        if not os.path.isdir(self._first.cwd):
+            # A shared server starts within some test, whose temporary directory may be gone.
+            self._first = self._first._replace(cwd=str(self.directory.absolute()))
         try:
             options = self._options(self._first)
             return options, stored_state(options, self.directory, Path(self._first.cwd))

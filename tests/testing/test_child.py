@@ -242,3 +242,8 @@ def test_server_that_is_never_ready_is_killed(
     with pytest.raises(ServerFailed, match=r"was not ready after 0\.05 s"):
         server.start()
     assert not server.running
+
+
+def test_mistyped_path_is_not_taken_for_a_text(tmp_path: Path) -> None:
+    with pytest.raises(ServerFailed, match=r"cannot use the configuration: .*absent\.conf"):
+        ChildServer(tmp_path, "deploy/absent.conf")

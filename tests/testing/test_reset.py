@@ -160,6 +160,21 @@ def test_first_environment_and_directory_are_used(tmp_path, monkeypatch):
         server.stop()
 
 
+@pytest.mark.skipif(sys.platform == "win32", reason="cannot remove a process's directory")
+def test_first_directory_may_be_gone(tmp_path, monkeypatch):
+    (tmp_path / "gone").mkdir()
+    with monkeypatch.context() as patch:
+        patch.chdir(tmp_path / "gone")
+        server = ChildServer(tmp_path, DECLARED, jetstream=True).start()
+    try:
+        use(server.url)
+        (tmp_path / "gone").rmdir()
+        server.reset()
+        assert use(server.url) == FRESH
+    finally:
+        server.stop()
+
+
 def test_production_configuration_gets_its_first_jwts_and_keeps_its_ports(tmp_path):
     text = "jetstream { backend: sqlite }, websocket { port: 8080, no_tls: true }" + DECLARED
     (tmp_path / "p.conf").write_text(text)
