@@ -161,6 +161,15 @@ def test_signal_during_the_imports_ends_the_process_with_one_log_line(
     assert f"{name} received during startup" in line
 
 
+@pytest.mark.parametrize("name", ["SIGINT", "SIGTERM", "SIGUSR2"])
+def test_signal_that_the_image_has_blocked_ends_the_server(start: Start, name: str) -> None:
+    program = f"signal.pthread_sigmask(signal.SIG_BLOCK, [signal.{name}])\n"
+    server = start(f"{program}signal.raise_signal(signal.{name})", "-a", "127.0.0.1", "-p", "-1")
+    _, log = server.communicate()
+    assert server.returncode == 0
+    assert ("lame duck" if name == "SIGUSR2" else f"{name} received during startup") in log
+
+
 def test_signal_before_the_reactor_runs_ends_the_server(start: Start) -> None:
     """Twisted installs its own handlers then; no signal may be lost in between."""
     program = """

@@ -24,5 +24,6 @@ EXPOSE 4222 8222
 # Large streams take minutes to open.
 HEALTHCHECK --interval=10s --timeout=10s --start-period=10m \
     CMD ["python3", "-I", "/usr/local/lib/pubsub-healthcheck.py"]
-# exec form: signals reach the server
-ENTRYPOINT ["pubsub-server"]
+# Process 1 loses a signal that has no handler, unless it is blocked. The server replaces env, and
+# unblocks these signals when it can handle them.
+ENTRYPOINT ["env", "--block-signal=TERM,INT,USR2", "pubsub-server"]

@@ -33,6 +33,9 @@ class EarlySignals:
             if number is not None:
                 signal.signal(number, self._keep)
                 self._installed.append(number)
+        # The image blocks signals until here, since process 1 loses those without a handler.
+        if hasattr(signal, "pthread_sigmask"):
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, self._installed)
 
     def ending_signal(self) -> str:
         """Return the name of a received signal that ends the process, or ``""``."""
