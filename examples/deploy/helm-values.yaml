@@ -50,6 +50,19 @@ container:
         exec:
           # The server is not process 1 here, because it shares a namespace with the reloader.
           command: ["pubsub-server", "--signal", "ldm=/var/run/nats/nats.pid"]
+  # The root is read-only, so without a claim the server gets a directory of the chart's emptyDir.
+  # A container.patch of your own replaces this list: copy the entry into it.
+  patch:
+    - $tplYamlSpread: |
+        {{- with .Values.config.jetstream }}
+        {{- if and .enabled .fileStore.enabled .fileStore.pvc.enabled }}
+        []
+        {{- else }}
+        - op: add
+          path: /volumeMounts/-
+          value: {name: pid, subPath: data, mountPath: {{ .fileStore.dir | quote }}}
+        {{- end }}
+        {{- end }}
 
 reloader:
   # The server writes its pid file after it has opened its streams. Wait as long as the startup

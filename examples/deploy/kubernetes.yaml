@@ -14,9 +14,6 @@ data:
       # Small messages take several times their size of the memory limit.
       max_memory_store: 128MB
     }
-    # together less than terminationGracePeriodSeconds
-    lame_duck_duration: 30s
-    lame_duck_grace_period: 10s
 ---
 apiVersion: v1
 kind: Service
@@ -44,6 +41,7 @@ spec:
       labels:
         app: pubsub
     spec:
+      # SIGTERM stops the server. Lame duck mode would only delay that: there is no other server.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -90,11 +88,6 @@ spec:
               port: monitoring
             periodSeconds: 10
             timeoutSeconds: 5
-          lifecycle:
-            preStop:
-              exec:
-                # lame duck mode; the server ignores the SIGTERM that follows
-                command: ["pubsub-server", "--signal", "ldm=1"]
           resources:
             requests:
               cpu: 250m

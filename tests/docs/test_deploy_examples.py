@@ -15,8 +15,10 @@ from urllib.request import urlopen
 import pytest
 
 from pubsub.config.build import configure
+from pubsub.errors import PubSubError
 from pubsub.health import LIVENESS, READINESS, STARTUP
 from pubsub.testing.child import OWN_COMMAND, ChildServer
+from pubsub.text_files import read_file
 from tests.consensus.kit import needs_engine
 from tests.docs.terminal import need
 from tests.docs.test_examples import EXAMPLES
@@ -60,17 +62,23 @@ def manifest(monkeypatch: pytest.MonkeyPatch) -> Manifest:
     return Manifest()
 
 
-def test_server_in_kubernetes_has_the_ports_and_times_of_the_manifest(
+def test_server_in_kubernetes_has_the_ports_of_the_manifest(
     manifest: Manifest,
 ) -> None:
     options = configure(text=manifest.config, path="f", environ={"POD_NAME": "pubsub-0"}).options
     ports = {each["name"]: each["containerPort"] for each in manifest.container["ports"]}
     assert ports == {"client": options.port, "monitoring": options.http_port}
     assert manifest.service["ports"] == [{"name": "client", "port": options.port}]
-    assert options.lame_duck_duration < manifest.pod["terminationGracePeriodSeconds"]
     mounted = {each["name"]: each["mountPath"] for each in manifest.container["volumeMounts"]}
     assert mounted["data"] == options.jetstream.store_dir
     assert manifest.container["args"] == ["-c", f"{mounted['config']}/server.conf"]
+
+
+def test_only_a_cluster_stops_in_lame_duck_mode_which_ends_in_time(manifest: Manifest) -> None:
+    assert "lifecycle" not in manifest.container
+    cluster = Manifest("kubernetes-cluster.yaml")
+    options = configure(text=cluster.config, path="f", environ={"POD_NAME": "pubsub-0"}).options
+    assert options.lame_duck_duration < cluster.pod["terminationGracePeriodSeconds"]
 
 
 def test_server_answers_the_probes_and_leaves_by_lame_duck_mode(
@@ -84,7 +92,8 @@ def test_server_answers_the_probes_and_leaves_by_lame_duck_mode(
             assert request["port"] == "monitoring"
             with urlopen(f"{server.http_url}{request['path']}", timeout=PATIENCE) as answer:
                 assert answer.status == 200
-        program, *arguments = container["lifecycle"]["preStop"]["exec"]["command"]
+        hook = Manifest("kubernetes-cluster.yaml").container["lifecycle"]["preStop"]
+        program, *arguments = hook["exec"]["command"]
         assert (program, arguments[-1]) == ("pubsub-server", "ldm=1")
         # the server is the first process of its container
         arguments[-1] = f"ldm={server.pid}"
@@ -147,3 +156,45 @@ def test_probes_are_the_checks_of_the_health_table(name: str) -> None:
     container = Manifest(name).container
     for check in LIVENESS, READINESS, STARTUP:
         assert container[f"{check.name.lower()}Probe"]["httpGet"]["path"] == check.path
+
+
+def with_system_user(directory: Path, own: str, **environ: str) -> Any:
+    """The options of the overlay, on top of the configuration ``own``."""
+    (directory / "server.conf").write_text(own)
+    (path := directory / "system-user.conf").write_text((DEPLOY / "system-user.conf").read_text())
+    return configure(path=str(path), read_file=read_file, environ=environ).options
+
+
+@pytest.mark.parametrize(
+    ("own", "admits_anonymous", "others"),
+    [
+        ("", True, []),
+        ("authorization { users: [{ user: app, password: app }] }", False, ["app"]),
+        ("authorization { timeout: 3 }", False, []),
+    ],
+)
+def test_overlay_adds_a_system_user_with_the_effects_that_the_guide_lists(
+    tmp_path: Path, own: str, admits_anonymous: bool, others: list[str]
+) -> None:
+    options = with_system_user(tmp_path, own, SYSTEM_PASSWORD_QUOTED="'12 #a'")
+    users = {each.user: each for each in options.users if each.user != options.no_auth_user}
+    assert (options.system_account, users.pop("admin").password) == ("$SYS", "12 #a")
+    assert (bool(options.no_auth_user), list(users)) == (admits_anonymous, others)
+
+
+@pytest.mark.parametrize(
+    ("own", "error"),
+    [
+        ("authorization { user: app, password: app }", "single user/pass and accounts"),
+        ("authorization { token: app }", "token and accounts"),
+        ("authorization { users: [{ user: admin, password: app }] }", "Duplicate user"),
+    ],
+)
+def test_overlay_conflicts_with_these_logins(tmp_path: Path, own: str, error: str) -> None:
+    with pytest.raises(PubSubError, match=error):
+        with_system_user(tmp_path, own, SYSTEM_PASSWORD_QUOTED="'secret'")
+
+
+def test_overlay_has_no_default_password(tmp_path: Path) -> None:
+    with pytest.raises(PubSubError, match="SYSTEM_PASSWORD_QUOTED"):
+        with_system_user(tmp_path, "")

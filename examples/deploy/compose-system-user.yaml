@@ -1,0 +1,17 @@
+# An optional overlay for compose.yaml that adds a system user: see docs/howto/containers.rst.
+x-server: &server
+  environment:
+    # The server parses variables, so the quotes keep a password such as 1234 a string.
+    SYSTEM_PASSWORD_QUOTED: "'${SYSTEM_PASSWORD:?set a password for the system user in .env}'"
+  volumes: ["./system-user.conf:/etc/pubsub/system-user.conf:ro"]
+
+services:
+  pubsub-1:
+    <<: *server
+    command: ["-c", "/etc/pubsub/system-user.conf", "--name", "pubsub-1"]
+  pubsub-2:
+    <<: *server
+    command: ["-c", "/etc/pubsub/system-user.conf", "--name", "pubsub-2"]
+  pubsub-3:
+    <<: *server
+    command: ["-c", "/etc/pubsub/system-user.conf", "--name", "pubsub-3"]
