@@ -1,0 +1,185 @@
+"""A machine for Docker or Kubernetes, made of namespaces and cgroups, with no link to the outside.
+
+Its processes end with this one. Meanwhile this thread, and the threads that it starts, are in the
+node's network, so a client reaches published ports and Services, and nothing of the host.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import platform
+import re
+import shlex
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import IO
+
+from tests.containers import downloads
+from tests.containers.downloads import CACHE, ROOT
+from tests.containers.progress import PATIENCE, Unavailable, say, wait_for
+
+ADDRESS = "10.200.0.1"
+_PATH = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+_HOST_NETWORK = Path("/proc/self/ns/net")
+_NAMESPACES = ("--cgroup", "--mount", "--net", "--pid", "--uts", "--ipc")
+
+
+def check_machine() -> None:
+    """:raises Unavailable: this machine cannot have a node."""
+    if platform.system() != "Linux" or os.geteuid() != 0:
+        raise Unavailable("it needs Linux and root")
+    for program in "debootstrap", "micromamba", "unshare", "nsenter", "go", "cc", "nats":
+        if not shutil.which(program):
+            raise Unavailable(f"{program} is not on PATH")
+    if "memory" not in _own_cgroups():
+        raise Unavailable("it needs cgroup v1, and this machine has only v2")
+    for each in _own_cgroups().values():
+        if not os.access(each, os.W_OK):
+            raise Unavailable(f"the cgroup {each} is missing or read-only")
+    for user in (), ("--user", "--map-root-user"):
+        command = ["unshare", *user, *_NAMESPACES, "--fork", "--mount-proc", "true"]
+        if (done := subprocess.run(command, capture_output=True, text=True)).returncode:
+            raise Unavailable(f"the machine refuses namespaces: {done.stderr.strip()}")
+
+
+def _own_cgroups() -> dict[str, Path]:
+    found = re.findall(r"(?m)^\d+:(?:name=)?([^:]+):/(.*)", Path("/proc/self/cgroup").read_text())
+    return {name: Path("/sys/fs/cgroup", name, path) for name, path in found}
+
+
+@contextmanager
+def _cgroups(name: str) -> Iterator[str]:
+    """Children of our cgroups, so that their limits apply. Yields the commands to join them."""
+    with ExitStack() as stack:
+        commands = ""
+        for controller, parent in _own_cgroups().items():
+            (child := parent / name).mkdir()
+            stack.callback(wait_for, lambda child=child: _remove(child), f"the end of {child}")
+            if controller == "cpuset":
+                for each in "cpuset.cpus", "cpuset.mems":
+                    (child / each).write_text((parent / each).read_text())
+            commands += f"echo $$ >{shlex.quote(str(child))}/cgroup.procs\n"
+        yield commands
+
+
+def _remove(cgroup: Path) -> bool:
+    for directory, _, _ in os.walk(cgroup, topdown=False):
+        # It is busy until the kernel has ended its processes.
+        with suppress(OSError):
+            Path(directory).rmdir()
+    return not cgroup.exists()
+
+
+def _join_network(namespace: IO[bytes]) -> None:
+    # Python has os.setns only from 3.12 on.
+    if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0):
+        raise OSError(ctypes.get_errno(), "setns failed")
+
+
+class Node(ExitStack):
+    """``state`` has the logs of the daemons, and of all commands in ``log/commands``."""
+
+    def __init__(self, name: str, *, has_own_users: bool = False) -> None:
+        super().__init__()
+        self.name, self.state = name, CACHE / f"{name}-node"
+        self.enter = self.state / "enter"
+        self._user = ["--user"] if has_own_users else []
+
+    def __enter__(self) -> Node:
+        try:
+            self._boot()
+            self._copy_checkout()
+            shutil.copy(shutil.which("nats"), self.root / "usr/local/bin")
+        except BaseException:
+            self.close()
+            raise
+        return self
+
+    def _boot(self) -> None:
+        debian = downloads.node()
+        say(f"starting the node for {self.name}")
+        for each in "changes", "overlay", "log":
+            shutil.rmtree(self.state / each, ignore_errors=True)
+        (self.state / "log").mkdir(parents=True)
+        self._log = self.enter_context((self.state / "log/commands").open("a", buffering=1))
+        join = self.enter_context(_cgroups(f"pubsub-{self.name}-{os.getpid()}"))
+        script = Path(__file__).with_name("node.sh")
+        start = [
+            "unshare",
+            *_NAMESPACES,
+            "--fork",
+            "--kill-child",
+            script,
+            debian,
+            self.state,
+            CACHE,
+        ]
+        # Only a process outside a user namespace can give it more than one user.
+        pause = ["unshare", *self._user, "sh", "-c", 'echo; read _; exec "$@"', "-"]
+        process = subprocess.Popen(
+            ["sh", "-ec", f'{join}exec "$@"', "-", *pause, *start],
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, env={"PATH": _PATH}, bufsize=0,
+        )  # fmt: skip
+        self.enter_context(process)
+        process.stdout.readline()
+        for each in ("uid_map", "gid_map") if self._user else ():
+            Path(f"/proc/{process.pid}/{each}").write_text("0 0 65536")
+        process.stdin.write(b"\n")
+        if process.stdout.readline() != b"ready\n":
+            raise RuntimeError("node.sh has failed, with the message above")
+        pid = int(subprocess.check_output(["pgrep", "-P", str(process.pid)]))
+        self.root = Path(f"/proc/{pid}/root")
+        self.enter.write_text(
+            f"#!/bin/sh -e\n{join}exec nsenter -t {pid} {' '.join((*self._user, *_NAMESPACES))} "
+            f'env -i -C /work HOME=/root PATH={_PATH}:/cache/kubernetes/bin "$@"\n'
+        )
+        self.enter.chmod(0o755)
+        self.callback(self.enter.unlink)
+        self.callback(_join_network, self.enter_context(_HOST_NETWORK.open("rb")))
+        with Path(f"/proc/{pid}/ns/net").open("rb") as network:
+            _join_network(network)
+
+    def _copy_checkout(self) -> None:
+        listing = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+        subprocess.run(
+            ["xargs", "-0", "cp", "-a", "--parents", "-t", self.root / "work"],
+            input=subprocess.check_output(listing, cwd=ROOT), cwd=ROOT, check=True,
+        )  # fmt: skip
+
+    def write(self, path: str, text: str) -> None:
+        target = self.root / Path("/work", path).relative_to("/")
+        target.parent.mkdir(parents=True, exist_ok=True)
+        target.write_text(text)
+
+    def daemon(self, command: str) -> None:
+        """Start a program that runs until the node ends."""
+        self.run(f"{command} >/var/log/{command.split()[0]} 2>&1 </dev/null &")
+
+    def attempt(self, script: str, patience: float = PATIENCE) -> tuple[int, str]:
+        """Run Bash in a copy of the checkout; return the status, and both outputs as one text."""
+        self._log.write(f"$ {script}\n")
+        with tempfile.TemporaryFile("w+", errors="replace") as output:
+            process = subprocess.Popen(
+                [self.enter, "bash", "-e", "-o", "pipefail", "-c", script],
+                stdin=subprocess.DEVNULL, stdout=output, stderr=output,
+            )  # fmt: skip
+            try:
+                wait_for(lambda: process.poll() is not None, script.split("\n")[-1][:70], patience)
+            finally:
+                process.kill()
+                output.seek(0)
+                self._log.write(text := output.read())
+        return process.wait(), text.strip()
+
+    def succeeds(self, script: str) -> bool:
+        return self.attempt(script)[0] == 0
+
+    def run(self, script: str, patience: float = PATIENCE) -> str:
+        status, output = self.attempt(script, patience)
+        assert status == 0, f"{script}\nhas ended with {status}:\n{output[-4000:]}"
+        return output
