@@ -16,7 +16,7 @@ spec:
       securityContext:
         allowPrivilegeEscalation: false
       env:
-        - name: HOME
+        - name: XDG_CONFIG_HOME
           value: /tmp
         # With Helm, the Service is pubsub-nats.
         - name: NATS_URL

@@ -13,7 +13,15 @@ import traceback
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 
-from tests.containers import images, manual, memory_limits, on_docker, on_kubernetes, with_helm
+from tests.containers import (
+    downloads,
+    images,
+    manual,
+    memory_limits,
+    on_docker,
+    on_kubernetes,
+    with_helm,
+)
 from tests.containers.cluster import kubernetes_node, namespace
 from tests.containers.downloads import CACHE
 from tests.containers.manual import Terminal
@@ -100,6 +108,7 @@ def _play(
 def _run(options: argparse.Namespace) -> dict[str, str]:
     chosen = options.scenarios or ALL
     later = [name for name in KUBERNETES if name in chosen]
+    reloader = downloads.reloader() if later and with_helm.CHART else None
     with images.docker_node() as node:
         if options.no_compile:
             images.refresh(node)
@@ -108,7 +117,7 @@ def _run(options: argparse.Namespace) -> dict[str, str]:
         names = [name for name in DOCKER if name in chosen]
         results = _play(node, names, _containers, pause=options.pause)
         if later:
-            images.export(node, for_chart=bool(with_helm.CHART))
+            images.export(node, reloader)
     if later:
         with kubernetes_node() as node:
             results |= _play(node, later, namespace, pause=options.pause)

@@ -1,11 +1,12 @@
 """Everything that the stage needs from the network, which its nodes cannot reach.
 
-Each function returns a directory in the cache, and fills it only once. No image registry is used.
+Each function returns a path in the cache, and fills it only once. No image registry is used.
 """
 
 from __future__ import annotations
 
 import hashlib
+import json
 import os
 import shutil
 import subprocess
@@ -118,5 +119,11 @@ def libraries() -> Path:
 
 def reloader() -> Path:
     """The program that the Helm chart runs beside each server."""
-    package = f"github.com/nats-io/nack/cmd/nats-server-config-reloader@v{RELOADER}"
-    return _once("reloader", package, lambda to: _run("go", "install", package, GOBIN=str(to)))
+    name, module = "nats-server-config-reloader", f"github.com/nats-io/nack@v{RELOADER}"
+
+    def fill(directory: Path) -> None:
+        # This needs only the versions that the module pins, whereas `go install` lists all.
+        found = subprocess.check_output(["go", "mod", "download", "-json", module], cwd=CACHE)
+        _run("go", "-C", json.loads(found)["Dir"], "build", "-o", directory / name, f"./cmd/{name}")
+
+    return _once("reloader", module, fill) / name

@@ -95,8 +95,8 @@ def refresh(node: Node) -> None:
     )  # fmt: skip
 
 
-def export(node: Node, *, for_chart: bool) -> None:
-    """Write ``ARCHIVE``."""
+def export(node: Node, reloader: Path | None) -> None:
+    """Write ``ARCHIVE``; with a ``reloader``, it also has the images of the Helm chart."""
     say("exporting the images for Kubernetes")
     node.run(f"mkdir -p /tmp/programs; docker tag pubsub {IMAGE}")
     programs = node.root / "tmp/programs"
@@ -104,8 +104,7 @@ def export(node: Node, *, for_chart: bool) -> None:
     subprocess.run(compiler, input=_PAUSE_SOURCE, text=True, check=True)
     _derive(node, PAUSE, "/tmp/programs", "FROM scratch", "COPY pause /", 'ENTRYPOINT ["/pause"]')
     stand_ins = {"natsio/nats-box:0.19.7": (shutil.which("nats"), "")}
-    if for_chart:
-        reloader = downloads.reloader() / "nats-server-config-reloader"
+    if reloader:
         stand_ins[f"natsio/{reloader.name}:{downloads.RELOADER}"] = reloader, reloader.name
         peer = os.environ.get("NATS_SERVER") or shutil.which("nats-server")
         stand_ins["nats:2.14.2-alpine"] = peer, "nats-server"

@@ -28,7 +28,7 @@ STEPS = {
     "apply the overlay": (KUBERNETES, "apply -k"),
     "upgrade the chart": (KUBERNETES, "helm-system-user.yaml"),
     "start the box": (KUBERNETES, "system-box.yaml"),
-    "scale down": (KUBERNETES, "evacuate"),
+    "scale down": (KUBERNETES, "EVACUATE"),
     "stop a server": (KUBERNETES, "--cascade=orphan"),
     "verify": (KUBERNETES, "pubsub-admin verify"),
     "start it again": (KUBERNETES, "create -f statefulset.yaml"),
@@ -54,11 +54,11 @@ class Terminal:
         node.write("/tmp/session", "")
 
     def attempt(self, script: str) -> tuple[int, str]:
-        return self.node.attempt(f". /tmp/session\n{script}")
+        return self.node.attempt(script, setup=". /tmp/session")
 
     def run(self, script: str) -> str:
         save = """trap '{ export -p; echo "cd $PWD"; } >/tmp/session' EXIT"""
-        return self.node.run(f". /tmp/session; {save}\n{script}")
+        return self.node.run(script, setup=f". /tmp/session; {save}")
 
     def follow(self, step: str, changes: dict[str, str] | None = None) -> str:
         """Run a block of the manual, with the ``changes`` that its reader would make."""

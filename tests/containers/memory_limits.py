@@ -49,7 +49,7 @@ class _Filler:
                 if batches % 100 == 0:
                     say(f"    {self.count} messages")
             say(f"  refused at {self.count} messages: {errors[0]}")
-            assert all("memory limit" in each.get("description", "") for each in errors), errors[0]
+            assert all("memory budget" in each.get("description", "") for each in errors), errors[0]
         self.read()
 
     def read(self) -> None:
@@ -81,7 +81,8 @@ def full_bucket(terminal: Terminal) -> None:
     """A bucket on disk fills 256 MiB; purges heal it, also after a start with a lower limit."""
     container = terminal.run(
         "docker run -d --memory 256m --memory-swap 256m -p 4222:4222 -v data:/data "
-        "-e PUBSUB_HEALTH_URL=http://127.0.0.1:8222/healthz?startup=true pubsub -m 8222 -js -sd /data"
+        "-e PUBSUB_HEALTH_URL=http://127.0.0.1:8222/healthz?startup=true "
+        "pubsub -m 8222 -js -sd /data"
     )
     wait_until_healthy(terminal, container)
     terminal.run("nats kv add devices")
@@ -97,7 +98,7 @@ def full_bucket(terminal: Terminal) -> None:
     )
     terminal.run(f"docker start {container}")
     wait_until_healthy(terminal, container)
-    assert "memory limit" in terminal.attempt("nats kv put devices new refused")[1]
+    assert "memory budget" in terminal.attempt("nats kv put devices new refused")[1]
     filler.read()
     filler.purge()
     filler.fill()

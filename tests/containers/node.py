@@ -63,6 +63,9 @@ def _cgroups(name: str) -> Iterator[str]:
             if controller == "cpuset":
                 for each in "cpuset.cpus", "cpuset.mems":
                     (child / each).write_text((parent / each).read_text())
+            if "cpu" in controller.split(","):
+                # By default, all processes of the node together weigh as much as one outside.
+                (child / "cpu.shares").write_text(str(4 * 1024))
             commands += f"echo $$ >{shlex.quote(str(child))}/cgroup.procs\n"
         yield commands
 
@@ -160,16 +163,17 @@ class Node(ExitStack):
         """Start a program that runs until the node ends."""
         self.run(f"{command} >/var/log/{command.split()[0]} 2>&1 </dev/null &")
 
-    def attempt(self, script: str, patience: float = PATIENCE) -> tuple[int, str]:
+    def attempt(self, script: str, patience: float = PATIENCE, setup: str = "") -> tuple[int, str]:
         """Run Bash in a copy of the checkout; return the status, and both outputs as one text."""
-        self._log.write(f"$ {script}\n")
+        self._log.write(f"\n$ {script}\n")
+        what = f"`{' '.join(script.split())[:70]}`"
         with tempfile.TemporaryFile("w+", errors="replace") as output:
             process = subprocess.Popen(
-                [self.enter, "bash", "-e", "-o", "pipefail", "-c", script],
+                [self.enter, "bash", "-e", "-o", "pipefail", "-c", f"{setup}\n{script}"],
                 stdin=subprocess.DEVNULL, stdout=output, stderr=output,
             )  # fmt: skip
             try:
-                wait_for(lambda: process.poll() is not None, script.split("\n")[-1][:70], patience)
+                wait_for(lambda: process.poll() is not None, what, patience)
             finally:
                 process.kill()
                 output.seek(0)
@@ -179,7 +183,7 @@ class Node(ExitStack):
     def succeeds(self, script: str) -> bool:
         return self.attempt(script)[0] == 0
 
-    def run(self, script: str, patience: float = PATIENCE) -> str:
-        status, output = self.attempt(script, patience)
+    def run(self, script: str, patience: float = PATIENCE, setup: str = "") -> str:
+        status, output = self.attempt(script, patience, setup)
         assert status == 0, f"{script}\nhas ended with {status}:\n{output[-4000:]}"
         return output

@@ -46,8 +46,9 @@ def image(terminal: Terminal) -> None:
     strict = "docker run --read-only -v pubsub-data:/data"
     # In the root directory, no place for temporary files is left.
     terminal.run(
-        f"{strict} -w / --entrypoint sh pubsub -ec 'test $(id -u) = 999; test ! -w /tmp; "
-        "pubsub-server -t -c /dev/null; for verb in list verify repair; do "
+        f"{strict} -e PASSWORD=a -v $PWD/examples/deploy/compose.conf:/server.conf:ro "
+        "-w / --entrypoint sh pubsub -ec 'test $(id -u) = 999; test ! -w /tmp; "
+        "pubsub-server -t -c /server.conf; for verb in list verify repair; do "
         "pubsub-admin $verb /data; done'"
     )
     # The health check passes without a monitoring port, and relative paths are in the volume.

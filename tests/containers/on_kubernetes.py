@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import Any
 
 from tests.containers.ledger import Ledger
@@ -31,7 +32,7 @@ def wait_until_healthy(terminal: Terminal, pods: list[str] = _PODS) -> None:
     for pod in pods:
         wait_for(lambda pod=pod: page(terminal, pod, "healthz").get("status") == "ok", pod)
     terminal.run(f"kubectl wait --for condition=Ready --timeout 5m pod {' '.join(pods)}")
-    restarts = terminal.run("kubectl get pods -o jsonpath={..restartCount}")
+    restarts = terminal.run(f"kubectl get pod {' '.join(pods)} -o jsonpath={{..restartCount}}")
     assert set(restarts.split()) == {"0"}, restarts
 
 
@@ -119,7 +120,7 @@ def admin(terminal: Terminal) -> None:
     """pubsub-admin reads the volume of a stopped pod, while the others serve."""
     with _install(terminal).running() as ledger:
         terminal.follow("stop a server")
-        assert "ORDERS" in terminal.follow("verify")
+        assert re.search("1 stream with .* no damage", terminal.follow("verify"))
         ledger.advance()
         terminal.follow("start it again")
     _wait_for_equal_replicas(terminal)
