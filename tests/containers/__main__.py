@@ -1,7 +1,7 @@
 """Runs the image, Compose, the manifests and the Helm values on real Docker and Kubernetes.
 
 It needs root and cgroup v1, and exits with 77 if the machine cannot run it. Downloads, images and
-logs stay in PUBSUB_CONTAINERS_DIR (default: /var/tmp/pubsub-containers), about 10 GB.
+logs stay in PUBSUB_CONTAINERS_DIR (default: /var/cache/pubsub-containers), about 10 GB.
 """
 
 from __future__ import annotations
@@ -58,7 +58,9 @@ def _parse() -> argparse.Namespace:
     )
     parser.add_argument("scenarios", nargs="*", help="by default, all of those below")
     parser.add_argument(
-        "--no-compile", action="store_true", help="put the Python files on top of the last build"
+        "--no-compile",
+        action="store_true",
+        help="put the Python files on top of the last build, whose compiled code must be current",
     )
     parser.add_argument(
         "--pause", action="store_true", help="after a failure, keep its containers until Enter"

@@ -20,7 +20,7 @@ from packaging.requirements import Requirement
 from tests.containers.progress import say
 
 ROOT = Path(__file__).parents[2]
-CACHE = Path(os.environ.get("PUBSUB_CONTAINERS_DIR", "/var/tmp/pubsub-containers")).resolve()
+CACHE = Path(os.environ.get("PUBSUB_CONTAINERS_DIR", "/var/cache/pubsub-containers")).resolve()
 
 _ENGINE = ROOT / "pubsub/consensus/engine"
 _NODE = (

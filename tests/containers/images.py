@@ -103,17 +103,19 @@ def export(node: Node, reloader: Path | None) -> None:
     compiler = ["cc", "-static", "-xc", "-", "-o", programs / "pause"]
     subprocess.run(compiler, input=_PAUSE_SOURCE, text=True, check=True)
     _derive(node, PAUSE, "/tmp/programs", "FROM scratch", "COPY pause /", 'ENTRYPOINT ["/pause"]')
-    stand_ins = {"natsio/nats-box:0.19.7": (shutil.which("nats"), "")}
+    # The chart starts its box through that script.
+    box = "ENV XDG_CONFIG_HOME=/tmp\nRUN ln -s /usr/bin/env /entrypoint.sh"
+    stand_ins = {"natsio/nats-box:0.19.7": (shutil.which("nats"), box)}
     if reloader:
-        stand_ins[f"natsio/{reloader.name}:{downloads.RELOADER}"] = reloader, reloader.name
         peer = os.environ.get("NATS_SERVER") or shutil.which("nats-server")
-        stand_ins["nats:2.14.2-alpine"] = peer, "nats-server"
-    for name, (program, entry) in stand_ins.items():
-        copy = Path(shutil.copy(program, programs / (entry or "nats")))
-        _derive(
-            node, name, "/tmp/programs", "FROM python:3.13-slim", f"COPY {copy.name} /usr/bin/",
-            f'ENTRYPOINT ["{entry}"]' if entry else "",
-        )  # fmt: skip
+        for name, program in (
+            (f"natsio/{reloader.name}:{downloads.RELOADER}", reloader),
+            ("nats:2.14.2-alpine", Path(peer)),
+        ):
+            stand_ins[name] = program, f'ENTRYPOINT ["{program.name}"]'
+    for name, (program, more) in stand_ins.items():
+        copy = f"COPY {Path(shutil.copy(program, programs)).name} /usr/bin/"
+        _derive(node, name, "/tmp/programs", "FROM python:3.13-slim", copy, more)
     with ARCHIVE.open("wb") as archive:
         command = [node.enter, "docker", "save", IMAGE, PAUSE, *stand_ins]
         subprocess.run(command, stdout=archive, check=True)

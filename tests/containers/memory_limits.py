@@ -19,8 +19,9 @@ _VALUE = "v" * 10
 class _Filler:
     """Gives each message a subject of its own, in turn below ``PREFIX.0`` and ``PREFIX.1``."""
 
-    def __init__(self, stream: str, prefix: str) -> None:
+    def __init__(self, stream: str, prefix: str, server: str = "") -> None:
         self._stream, self._prefix = stream, prefix
+        self._refusal = f"memory budget of server {server}"
         self._numbers = itertools.count()
         self.count = 0
 
@@ -49,7 +50,7 @@ class _Filler:
                 if batches % 100 == 0:
                     say(f"    {self.count} messages")
             say(f"  refused at {self.count} messages: {errors[0]}")
-            assert all("memory budget" in each.get("description", "") for each in errors), errors[0]
+            assert all(self._refusal in each.get("description", "") for each in errors), errors[0]
         self.read()
 
     def read(self) -> None:
@@ -118,7 +119,7 @@ def full_memory_stream(terminal: Terminal) -> None:
         # The server with the lowest limit follows, so the leader has to refuse on its behalf.
         if client.insist("STREAM.INFO.M")["cluster"]["leader"] == "pubsub-3":
             client.insist("STREAM.LEADER.STEPDOWN.M")
-    filler = _Filler("M", "m")
+    filler = _Filler("M", "m", "pubsub-3")
     filler.fill()
     for subjects in "1.>", "":
         filler.purge(subjects)

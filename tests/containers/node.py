@@ -58,7 +58,7 @@ def _cgroups(name: str) -> Iterator[str]:
     with ExitStack() as stack:
         commands = ""
         for controller, parent in _own_cgroups().items():
-            (child := parent / name).mkdir()
+            (child := parent / name).mkdir(exist_ok=True)
             stack.callback(wait_for, lambda child=child: _remove(child), f"the end of {child}")
             if controller == "cpuset":
                 for each in "cpuset.cpus", "cpuset.mems":
@@ -149,9 +149,11 @@ class Node(ExitStack):
 
     def _copy_checkout(self) -> None:
         listing = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+        names = subprocess.check_output(listing, cwd=ROOT).split(b"\0")[:-1]
+        present = (each for each in names if os.path.lexists(ROOT / os.fsdecode(each)))
         subprocess.run(
             ["xargs", "-0", "cp", "-a", "--parents", "-t", self.root / "work"],
-            input=subprocess.check_output(listing, cwd=ROOT), cwd=ROOT, check=True,
+            input=b"\0".join(present), cwd=ROOT, check=True,
         )  # fmt: skip
 
     def write(self, path: str, text: str) -> None:
