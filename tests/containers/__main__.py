@@ -76,7 +76,8 @@ def _containers(node: Node, name: str) -> Iterator[Terminal]:
     try:
         yield Terminal(node)
     finally:
-        node.attempt("docker ps -a; docker ps -aq | xargs -rtn1 docker logs --tail 200")
+        node.attempt("docker ps -aq | xargs -rtn1 docker logs --tail 200")
+        node.attempt("docker ps -aq | xargs -r docker inspect -f '{{.Name}} {{json .State}}'")
         images.remove_containers(node)
         node.run("rm -f examples/deploy/.env")
 

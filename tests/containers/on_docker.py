@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shlex
 
@@ -21,7 +22,12 @@ def inspect(terminal: Terminal, container: str, field: str) -> str:
 
 
 def wait_until_healthy(terminal: Terminal, container: str) -> None:
-    wait_for(lambda: inspect(terminal, container, "State.Health.Status") == "healthy", container)
+    def is_healthy() -> bool:
+        state = json.loads(terminal.run(f"docker inspect -f '{{{{json .State}}}}' {container}"))
+        assert state["Status"] != "exited", state
+        return state["Health"]["Status"] == "healthy"
+
+    wait_for(is_healthy, container)
 
 
 def start_compose(terminal: Terminal) -> None:
