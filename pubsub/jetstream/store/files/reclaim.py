@@ -331,10 +331,11 @@ class Reclaimer:
         if first is None:
             return self._choose_small(older, most)
         last, total = first, _copied(older[first], live)
+        room = min(most, self._room(most))
 
         def fits(each: Segment) -> bool:
             small = is_thin(each) or each.size <= max(total, _LITTLE)
-            return small and total + _copied(each, live) <= most
+            return small and total + _copied(each, live) <= room
 
         while last + 1 < len(older) and fits(older[last + 1]):
             last += 1
@@ -344,14 +345,19 @@ class Reclaimer:
             total += _copied(older[first], live)
         return older[first : last + 1]
 
-    def _choose_small(self, older: list[Segment], most: int) -> list[Segment]:
-        """Choose adjacent segments of similar size, to limit the number of segments.
+    def _room(self, default: int) -> int:
+        """The bytes of about as many messages as a full segment has, which no join exceeds.
 
-        The result has about as many messages as a full segment at most. Small messages fill a
-        segment long before its size does, and one removal must not make a million of them move.
+        Small messages fill a segment long before its size does. One removal must not make a million
+        of them move, and the hint of a segment takes about 200 bytes of memory for each subject
+        while it is written, which no memory budget counts.
         """
         index = self._index()
-        room = MOST_SEQUENCES * index.size // index.messages if index.messages else most
+        return MOST_SEQUENCES * index.size // index.messages if index.messages else default
+
+    def _choose_small(self, older: list[Segment], most: int) -> list[Segment]:
+        """Choose adjacent segments of similar size, to limit the number of segments."""
+        index, room = self._index(), self._room(most)
         for start in range(len(older) - _MANY + 1):
             run = older[start : start + _MANY]
             if sum(index.live[each.key] for each in run) > room:

@@ -115,6 +115,32 @@ def test_readers_find_their_files_between_a_rename_and_its_result(kind: type[Fil
     assert renamed
 
 
+@pytest.mark.parametrize(("most", "is_bounded"), [(500, True), (50_000, False)])
+def test_filtered_purge_joins_no_more_messages_than_a_full_segment_has(
+    monkeypatch: pytest.MonkeyPatch, most: int, is_bounded: bool
+) -> None:
+    """The memory for a join and its hint grows with the messages of the new segment."""
+    monkeypatch.setattr(rollover, "MOST_SEQUENCES", 500)
+    monkeypatch.setattr(reclaim, "MOST_SEQUENCES", most)
+    files = Files()
+    stream = files.create()
+    for number in range(3000):
+        stream.append(number, b"a", b"", b"x" * 50)
+        if number % 50 == 49:
+            assert files.settle(stream.commit()) is None
+    let_work(files)
+    before = len(stream.log.segments)
+    for seq in range(1, 3001):
+        if seq % 3:
+            stream.remove(seq)
+    assert files.settle(stream.commit()) is None
+    stream.settle()
+    let_work(files)
+    assert len(stream.log.segments) < before
+    kept = [each.last_seq // 3 - each.base // 3 for each in stream.log.closed()]
+    assert (max(kept) <= 500) == is_bounded
+
+
 @pytest.mark.parametrize(("most", "is_copied"), [(50, False), (5000, True)])
 def test_one_removal_does_not_copy_full_segments(
     monkeypatch: pytest.MonkeyPatch, most: int, is_copied: bool
