@@ -47,9 +47,4 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/install
-      - if: matrix.stage == 'image'
-        run: |
-          curl --fail --location --output /usr/local/bin/docker-compose \
-            https://github.com/docker/compose/releases/download/v2.29.7/docker-compose-linux-x86_64
-          chmod +x /usr/local/bin/docker-compose
       - run: .ci/run ${{ matrix.stage }}

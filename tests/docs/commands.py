@@ -17,6 +17,7 @@ Part = int | str
 Test = TypeVar("Test", bound=Callable[..., None])
 
 _STAGE = "make test-release or make soak runs these tests"
+_CONTAINERS = "needs Docker or Kubernetes; python -m tests.containers runs it"
 _MEASUREMENT = "its figures need an idle machine; the tests in tests/bench run the programs briefly"
 
 #: page: a part that no test runs: the reason, and what is tested instead
@@ -31,16 +32,9 @@ NOT_RUN: dict[str, dict[Part, str]] = {
     "docs/howto/django.rst": {
         "pip install -r requirements.txt": "needs the registry; the extra test has these libraries",
     },
-    "docs/howto/deploy.rst": {
-        1: "needs docker and its registry; .ci/run image builds it with Buildah",
-    },
-    "docs/howto/containers.rst": dict.fromkeys(
-        range(2), "needs docker; tests/image.py runs the services in namespaces"
-    ),
-    "docs/howto/kubernetes.rst": dict.fromkeys(
-        range(5),
-        "needs Kubernetes; test_helm_values.py and test_deploy_examples.py run plain processes",
-    ),
+    "docs/howto/deploy.rst": {1: _CONTAINERS},
+    "docs/howto/containers.rst": dict.fromkeys(range(4), _CONTAINERS),
+    "docs/howto/kubernetes.rst": dict.fromkeys(range(17), _CONTAINERS),
     "docs/howto/install.rst": {
         1: "needs root; tests/test_debian.py installs the same packages in a chroot",
         2: "needs a Mac; the page says that it is untried",

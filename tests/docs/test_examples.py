@@ -184,6 +184,8 @@ def test_python_in_a_page_runs(
 
 #: the configurations about security need keys and certificates, which test_security_pages creates
 CONFIGS = sorted({*EXAMPLES.rglob("*.conf")} - {*(EXAMPLES / "security").rglob("*.conf")})
+# This overlay includes a file of its container: test_deploy_examples checks it.
+CONFIGS.remove(EXAMPLES / "deploy/system-user.conf")
 #: environment variables that some of them use
 VARIABLES = {
     "PASSWORD": "secret",
