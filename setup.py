@@ -5,7 +5,7 @@ The compiled router is optional. ``PUBSUB_EXTENSIONS`` decides:
 * ``maybe`` (the default): compiled if that works here, otherwise a pure-Python install, which says
   so at the end of the build and in the log of each start;
 * ``yes``: a failing compiler fails the build (release wheels, CI);
-* ``no``: never compiled; the wheel is ``py3-none-any``.
+* ``no``: never compiled; the wheel is ``py3-none-any``. On Windows, ``maybe`` means this.
 
 The Raft library, which JetStream needs in a cluster, is built with the ``go`` on PATH under the
 same rules. Unless nothing is compiled, ``PUBSUB_RAFT`` can set another of these values for it.
@@ -50,6 +50,10 @@ def choice(variable: str, default: str) -> str:
 
 
 WANTED = choice("PUBSUB_EXTENSIONS", "maybe")
+if sys.platform == "win32":
+    if "yes" in (WANTED, os.environ.get("PUBSUB_RAFT")):
+        raise SystemExit("pubsub: nothing can be compiled on Windows; use WSL for that")
+    WANTED = "no"
 RAFT_WANTED = "no" if WANTED == "no" else choice("PUBSUB_RAFT", WANTED)
 
 ENGINE = "pubsub/consensus/engine"
@@ -599,7 +603,7 @@ QUICK = [
     # the example in the README
     "pytest-asyncio>=1.3",
     # an event loop in which the server is embedded
-    "uvloop>=0.21",
+    "uvloop>=0.21; sys_platform != 'win32'",
 ]
 TEST = [
     *QUICK,
@@ -649,6 +653,7 @@ setup(
         "Framework :: Twisted",
         "Framework :: Pytest",
         "Intended Audience :: Developers",
+        "Operating System :: Microsoft :: Windows",
         "Operating System :: POSIX",
         "Programming Language :: Cython",
         "Programming Language :: Python :: 3",

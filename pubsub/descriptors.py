@@ -15,10 +15,14 @@ __all__ = ["add_cache", "descriptor_limit", "is_scarce", "shrink_caches"]
 
 _caches: WeakKeyDictionary[Any, Callable[[Any], object]] = WeakKeyDictionary()
 _lock = Lock()
+#: The C library of Windows has so many descriptors for files. Sockets need none.
+_WINDOWS_LIMIT = 8192
 
 
 def descriptor_limit() -> int:
     """The number of descriptors that this process may have."""
+    if sys.platform == "win32":
+        return _WINDOWS_LIMIT
     import resource
 
     limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]

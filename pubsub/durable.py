@@ -5,9 +5,17 @@ On macOS, ``fsync`` returns while the data is in the cache of the drive.
 
 from __future__ import annotations
 
+import contextlib
 import errno
-import fcntl
 import os
+import sys
+
+from pubsub.portable_files import DIRECTORY, files
+
+if sys.platform != "win32":
+    import fcntl
+else:
+    fcntl = None
 
 __all__ = ["sync_data", "sync_file", "sync_file_system"]
 
@@ -26,7 +34,7 @@ def sync_file(descriptor: int) -> None:
                 raise
         else:
             return
-    os.fsync(descriptor)
+    files.fsync(descriptor)
 
 
 def sync_data(descriptor: int) -> None:
@@ -41,8 +49,12 @@ def sync_file_system(path: str | os.PathLike[str]) -> None:
     """Return when the file system that contains ``path`` has written all its data.
 
     Only a system without ``syncfs`` gets ``sync``, which waits for all file systems of the host,
-    even from a container, and even for a network volume that hangs.
+    even from a container, and even for a network volume that hangs. Windows has neither call,
+    so there this syncs only what is below the directory ``path``.
     """
+    if sys.platform == "win32":
+        _sync_tree(os.fspath(path))
+        return
     descriptor = os.open(path, os.O_RDONLY)
     try:
         error = _syncfs(descriptor)
@@ -52,6 +64,18 @@ def sync_file_system(path: str | os.PathLike[str]) -> None:
             sync_file(descriptor)
         elif error:
             raise OSError(error, os.strerror(error), os.fspath(path))
+    finally:
+        os.close(descriptor)
+
+
+def _sync_tree(path: str) -> None:
+    is_directory = files.path.isdir(path)
+    for name in files.listdir(path) if is_directory else ():
+        with contextlib.suppress(FileNotFoundError):
+            _sync_tree(f"{path}/{name}")
+    descriptor = files.open(path, DIRECTORY if is_directory else os.O_WRONLY)
+    try:
+        sync_file(descriptor)
     finally:
         os.close(descriptor)
 

@@ -19,7 +19,6 @@ from urllib.parse import urlsplit
 from pubsub.embedding.thread import NOT_RUNNING, ServeArguments, ServerRun
 from pubsub.errors import PubSubError
 from pubsub.server import PubSubServer
-from pubsub.windows import refuse_windows
 
 __all__ = ["serve", "EmbeddedServer"]
 
@@ -148,7 +147,6 @@ class EmbeddedServer:
             self._run.stop()
 
     def _create_run(self) -> ServerRun:
-        refuse_windows(PubSubError)
         if self._run is not None and not self._run.is_over:
             raise PubSubError("the server is already running")
         try:

@@ -36,6 +36,8 @@ def build_report() -> str:
     """Return lines that say what was not built, why, and how to build it; or ``""``."""
     from importlib.machinery import EXTENSION_SUFFIXES
 
+    if sys.platform == "win32":
+        return "pubsub: on Windows, it is pure Python, and only for development and tests.\n"
     lines = []
     for part, folder, files, effect in (
         (

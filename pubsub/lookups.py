@@ -18,7 +18,8 @@ _MAX_IN_FLIGHT = 256
 
 _in_flight: dict[str, Future[list[str]]] = {}
 # The child of a fork has none of the threads.
-os.register_at_fork(after_in_child=_in_flight.clear)
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_in_flight.clear)
 
 
 def look_up(host: str) -> Future[list[str]]:

@@ -15,7 +15,7 @@ from pubsub.extensions import build_report
 from pubsub.process.early import EarlySignals
 from pubsub.process.lean import import_twisted
 from pubsub.text_files import read_file
-from pubsub.windows import refuse_windows
+from pubsub.windows import IS_WINDOWS, missing_on_windows
 
 __all__ = ["main", "read_file"]
 
@@ -40,8 +40,8 @@ def main(argv: Sequence[str] | None = None, early: EarlySignals | None = None) -
 
 
 def _execute(command_line: CommandLine, early: EarlySignals) -> int:
-    if command_line.action in (Action.RUN, Action.TEST, Action.SIGNAL):
-        refuse_windows(PubSubError)
+    if command_line.action is Action.SIGNAL and IS_WINDOWS:
+        raise PubSubError(missing_on_windows("--signal"))
     if command_line.action is Action.RUN:
         return _run(command_line, early)
     early.release()

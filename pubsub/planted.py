@@ -26,6 +26,6 @@ def refuse_planted(path: str | os.PathLike[str]) -> None:
     except FileNotFoundError:
         return
     kind = {stat.S_IFLNK: "symbolic link", stat.S_IFIFO: "pipe"}.get(stat.S_IFMT(found.st_mode))
-    # Windows has neither
-    if kind and found.st_uid not in (0, os.geteuid()):
+    # On Windows, creating a link needs a privilege, and a file has no number of its owner.
+    if kind and hasattr(os, "geteuid") and found.st_uid not in (0, os.geteuid()):
         raise OSError(errno.EPERM, f"it is a {kind} that belongs to another user", str(path))

@@ -22,7 +22,6 @@ from pubsub.errors import PubSubError, UsageError
 from pubsub.extensions import build_report
 from pubsub.process.early import EarlySignals
 from pubsub.text_files import read_file
-from pubsub.windows import refuse_windows
 
 __all__ = ["Options", "TwistdOptions", "makeService"]
 
@@ -45,7 +44,6 @@ class TwistdOptions(usage.Options):
         :raises twisted.python.usage.UsageError: they are invalid.
         :raises SystemExit: under twistd, the configuration is invalid.
         """
-        refuse_windows(lambda text: SystemExit(f"{PROGRAM}: {text}"))
         try:
             self.command_line = parse_command_line(
                 sys.argv[1:] if options is None else options, os.environ, read_file

@@ -56,6 +56,9 @@ class TwistdService(Service):
     ) -> None:
         assert command_line.options is not None
         self.setName("pubsub")  # type: ignore[no-untyped-call]
+        if sys.platform == "win32":
+            # There, twistd has no daemons, and lacks their flags.
+            twistd.update(nodaemon=True, syslog=False, chroot=None, pidfile="", uid=None)
         self._twistd, self._early, self._directory = twistd, early, os.getcwd()
         self._status: int | None = None
         self._process: ServerProcess | None = None

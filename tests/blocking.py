@@ -48,7 +48,7 @@ _found: dict[str, None] = {}
 @cache
 def _place(filename: str, function: str, module: str) -> str | None:
     """Name a function of the server; ``""`` for others; ``None`` if all below it may block."""
-    place = f"{'/'.join(filename.split('/')[-2:])}:{function}"
+    place = f"{'/'.join(filename.replace(os.sep, '/').split('/')[-2:])}:{function}"
     if module.startswith("pubsub."):
         return None if place in _EXEMPT else place
     is_thread = function in _THREADS or place == "store/stores.py:run" or module == "threading"

@@ -218,4 +218,5 @@ def _private(key: Key, passphrase: bytes) -> bytes:
 
 def _write(path: Path, data: bytes) -> str:
     path.write_bytes(data)
-    return str(path)
+    # A backslash would be an escape in a configuration file.
+    return path.as_posix()

@@ -101,7 +101,8 @@ class _Failures:
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if report.failed:
             self._failed.append(report)
-            if self._config.option.tier or self._config.getoption("numprocesses", None):
+            is_long = self._config.option.tier or sys.platform == "win32"
+            if is_long or self._config.getoption("numprocesses", None):
                 lines = report.longreprtext.splitlines()[-_LINES:]
                 self._show("\n    ".join([f"FAILED {report.nodeid} ({report.when})", *lines]))
 

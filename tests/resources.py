@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import resource
+import socket
 from collections.abc import Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -16,6 +16,8 @@ MANY_DESCRIPTORS = 4096
 @pytest.fixture
 def socket_dir() -> Iterator[Path]:
     """A directory for Unix sockets. On macOS, ``tmp_path`` alone exceeds their 103 bytes."""
+    if not hasattr(socket, "AF_UNIX"):
+        pytest.skip("Windows has no Unix sockets")
     with TemporaryDirectory(dir="/tmp") as directory:
         yield Path(directory)
 
@@ -23,6 +25,7 @@ def socket_dir() -> Iterator[Path]:
 @pytest.fixture
 def many_descriptors() -> Iterator[None]:
     """Raise the soft limit of open files, which is 256 on macOS, for one test."""
+    resource = pytest.importorskip("resource", reason="Windows has no limit to raise")
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if 0 <= hard < MANY_DESCRIPTORS:
         pytest.skip(f"needs {MANY_DESCRIPTORS} open files, but `ulimit -Hn` is {hard}")

@@ -1,66 +1,83 @@
-"""On Windows, each way to start a server names WSL. The system is imitated."""
+"""What Windows lacks is refused. The system is imitated; ``tests/windows`` has the real one."""
 
 from __future__ import annotations
 
-import subprocess
-import sys
-from pathlib import Path
+import socket
+from contextlib import ExitStack
 
 import pytest
+from twisted.internet.testing import MemoryReactor
 
-from tests.patience import PATIENCE
-
-#: Libraries are imported first, since they would load modules that only Windows has.
-WINDOWS = """
-import asyncio, ctypes, os, select, signal, socket, sys, sysconfig, uuid, pytest
-import twisted.internet.posixbase, twisted.internet.endpoints, twisted.scripts.twistd
-sysconfig.get_config_vars()
-os.environ["PUBSUB_NO_EXTENSIONS"] = "1"
-sys.platform = "win32"
-sys.modules.update(dict.fromkeys(["fcntl", "resource", "pwd", "grp", "termios", "syslog"]))
-for module, names in {
-    os: "fork register_at_fork geteuid pread pwrite fdatasync sysconf O_CLOEXEC O_DIRECTORY",
-    select: "epoll poll",
-    signal: "SIGHUP SIGUSR1 SIGUSR2 SIGKILL pthread_sigmask",
-    socket: "AF_UNIX MSG_DONTWAIT SO_REUSEPORT",
-}.items():
-    for name in names.split():
-        vars(module).pop(name, None)
-"""
-FLAGS = "'-a', '127.0.0.1', '-p', '-1'"
+from pubsub import portable_sockets
+from pubsub.config import operating_system
+from pubsub.config.build import configure
+from pubsub.errors import InvalidOption
+from pubsub.main import main
+from pubsub.transport.listen import check_entries
 
 
-def run(code: str, directory: Path) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-c", WINDOWS + code]
-    return subprocess.run(
-        command, cwd=directory, capture_output=True, text=True, timeout=PATIENCE, check=False
-    )
+@pytest.fixture
+def windows(monkeypatch):
+    for module in ("config.operating_system", "main", "transport.listen"):
+        monkeypatch.setattr(f"pubsub.{module}.IS_WINDOWS", True)
+    monkeypatch.setattr(operating_system, "MOST_CLIENTS", 400)
+
+
+def load(text):
+    return configure(path="f", read_file=lambda path: text.encode())
 
 
 @pytest.mark.parametrize(
-    "code",
+    ("text", "feature"),
     [
-        f"sys.argv += [{FLAGS}]; from pubsub.__main__ import main; main()",
-        f"sys.argv += ['-n', 'pubsub', {FLAGS}]; twisted.scripts.twistd.run()",
-        (
-            "import pubsub.service; from pubsub.embed import serve\n"
-            "try: serve().start()\nexcept Exception as error: sys.exit(str(error))"
-        ),
+        ("workers: 2", "the option workers"),
+        ("jetstream {}\ncluster { name: c, port: 6222 }", "JetStream in a cluster"),
+        ("jetstream {}\ngateway { name: c, port: 7222 }", "JetStream with gateways"),
+        ("jetstream { backend: sqlite }", "the store sqlite"),
+        ("jetstream { backend: postgresql }", "the store postgresql"),
+        ("syslog: true", "the local syslog"),
+        ("remote_syslog: 'unix:///log'", "a Unix socket"),
     ],
-    ids=["pubsub-server", "twistd", "embedded"],
 )
-def test_start_ends_with_one_line(code: str, tmp_path: Path) -> None:
-    result = run(code, tmp_path)
-    assert (result.returncode, result.stdout, result.stderr.count("\n")) == (1, "", 1), (
-        result.stderr
-    )
-    assert "WSL" in result.stderr
+def test_missing_feature_is_named_with_its_place_and_the_remedy(windows, text, feature):
+    with pytest.raises(InvalidOption, match=rf"^f:\d:\d+: {feature} is not available on .*WSL"):
+        load(text)
 
 
-def test_only_tests_with_a_fixture_fail(tmp_path: Path) -> None:
-    fixtures = ["", "pubsub_server", "pubsub_cluster", "pubsub_inprocess"]
-    (tmp_path / "test_it.py").write_text("".join(f"def test_{f}({f}): pass\n" for f in fixtures))
-    code = "os.environ['PYTEST_DISABLE_PLUGIN_AUTOLOAD'] = '1'\n"
-    result = run(code + "pytest.main('-p pytest_txpubsub -p no:capture -rN'.split())", tmp_path)
-    assert "1 passed, 3 errors" in result.stdout, result.stderr
-    assert result.stdout.count("WSL") == 3
+@pytest.mark.parametrize(
+    "text", ["cluster { name: c, port: 6222 }", "jetstream {}\nleafnodes { port: 7422 }"]
+)
+def test_other_links_are_allowed(windows, text):
+    assert load(text).warnings == ()
+
+
+def test_endpoints_and_signals_are_refused(windows, capsys):
+    with pytest.raises(InvalidOption, match="'unix:/s' is not available on Windows"):
+        check_entries(MemoryReactor(), ["127.0.0.1:4223", "unix:/s"])
+    assert main(["--signal", "reload=no-pid"]) == 1
+    assert "--signal is not available on Windows" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("text", "limit", "warnings"),
+    [("port: 1", 400, 0), ("max_connections: 401", 400, 1), ("max_connections: 7", 7, 0)],
+)
+def test_max_connections_stays_within_the_reactor(windows, text, limit, warnings):
+    loaded = load(text)
+    assert (loaded.options.max_connections, len(loaded.warnings)) == (limit, warnings)
+
+
+def test_room_counts_each_socket_once_until_it_is_closed(monkeypatch):
+    monkeypatch.setattr(portable_sockets, "MOST_SOCKETS", portable_sockets._SPARED + 3)
+    reactor = MemoryReactor()
+    one, other = portable_sockets.SelectRoom(reactor), portable_sockets.SelectRoom(reactor)
+    with ExitStack() as stack:
+        own, reading, paused, late = (stack.enter_context(socket.socket()) for _ in range(4))
+        reactor.addReader(own)
+        assert one.take(reading)
+        reactor.addReader(reading)
+        assert other.take(paused)
+        assert not one.take(late)
+        assert not portable_sockets.SelectRoom(reactor, 0.75).is_full
+        paused.close()
+        assert one.take(late)

@@ -113,6 +113,11 @@ def _limited(item: pytest.Item, phase: str) -> Iterator[None]:
     seconds = marker.args[0] if marker else usual
     if len(_late) >= MANY:
         seconds /= 4
+    if not hasattr(signal, "SIGALRM"):
+        # On Windows, only the watchdog ends a test, together with its process.
+        _watchdog.put_off(seconds - LIMIT)
+        yield
+        return
     alarm = _Alarm(f"{phase} of {item.nodeid}")
     before = signal.signal(signal.SIGALRM, alarm.ring)
     signal.setitimer(signal.ITIMER_REAL, seconds, AGAIN)

@@ -52,3 +52,18 @@ jobs:
         env:
           PUBSUB_EXTENSIONS: "yes"
           PUBSUB_RAFT: "yes"
+
+  windows:
+    runs-on: windows-2025
+    timeout-minutes: 60
+    steps:
+      # The stores of earlier releases, and the transcripts, are compared byte by byte.
+      - run: git config --global core.autocrlf false
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - run: pip install . -r tests/windows/requirements.txt -c tests/constraints.txt
+      - run: python -m tests.windows

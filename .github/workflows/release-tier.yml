@@ -32,6 +32,7 @@ jobs:
           - { python: "3.11", stage: ordinary }
           - { python: "3.11", stage: tox-sanitize }
           - { python: "3.11", stage: arm64 }
+          - { python: "3.11", stage: wine }
           - { python: "3.12", stage: tox-commands }
           - { python: "3.11", stage: image }
           - { python: "3.11", stage: soak }
@@ -52,4 +53,8 @@ jobs:
           curl --fail --location --output /usr/local/bin/docker-compose \
             https://github.com/docker/compose/releases/download/v2.29.7/docker-compose-linux-x86_64
           chmod +x /usr/local/bin/docker-compose
+      - if: matrix.stage == 'wine'
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: .ci/run ${{ matrix.stage }}

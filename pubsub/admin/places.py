@@ -51,7 +51,7 @@ def check_owner(directory: Path) -> None:
     """
     existing = next(path for path in (directory, *directory.parents) if path.exists())
     owner = existing.stat().st_uid
-    if os.geteuid() == 0 != owner:
+    if hasattr(os, "geteuid") and os.geteuid() == 0 != owner:
         raise UsageError(f"{existing} does not belong to root: run this with sudo -u '#{owner}'")
 
 

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, cast
 from pubsub.config.blocks.cluster.read import cluster_with_flags
 from pubsub.config.blocks.jetstream.read import jetstream_with_flags, with_flags
 from pubsub.config.complete import complete
+from pubsub.config.operating_system import validate_system, within_limits
 from pubsub.config.options import AuthorizationOptions, ClusterOptions, Options, TlsOptions
 from pubsub.config.places import Places, find_places
 from pubsub.config.reading import given
@@ -74,7 +75,10 @@ def from_written(
         digest, places = written.digest, written.places
     complete(settings, read_file, places)
     options = _finished(with_flags(settings, flags), path, digest, places)
+    validate_system(options)
     validate(options, places)
+    options, lowered = within_limits(options)
+    warnings += lowered
     if options.authorization.oidc:
         # imported here, because most servers have no issuer
         from pubsub.config.blocks.oidc.cautions import oidc_cautions

@@ -24,6 +24,7 @@ from pubsub.errors import go_quote
 from pubsub.logs.interfaces import Destination
 from pubsub.logs.levels import Level
 from pubsub.planted import refuse_planted
+from pubsub.portable_files import files
 
 __all__ = ["FileDestination", "StreamDestination"]
 
@@ -147,7 +148,7 @@ class FileDestination:
                 # Another worker has rotated the file already.
                 self._swap(*_open(self._path))
                 return
-            os.rename(self._path, backup)
+            files.rename(self._path, backup)
         except FileNotFoundError:
             # Another program moved the file: create a new one, without a backup.
             backup = ""
@@ -158,7 +159,7 @@ class FileDestination:
             fd, size = _open(self._path)
         except OSError as error:
             if backup:
-                os.rename(backup, self._path)
+                files.rename(backup, self._path)
             self._postpone(error)
             return
         self._swap(fd, size)
@@ -207,7 +208,7 @@ class FileDestination:
 
 def _open(path: str) -> tuple[int, int]:
     refuse_planted(path)
-    fd = os.open(path, _FLAGS, _PERMISSIONS)
+    fd = files.open(path, _FLAGS, _PERMISSIONS)
     return fd, os.fstat(fd).st_size
 
 

@@ -16,6 +16,7 @@ from types import FrameType
 
 from pubsub.errors import PubSubError
 from pubsub.monitor.stacks import Call, stack_of
+from pubsub.windows import IS_WINDOWS, missing_on_windows
 
 __all__ = ["OTHER_THREADS", "PERIOD", "CpuSamples"]
 
@@ -40,6 +41,8 @@ class CpuSamples:
 
         :raises PubSubError: the process is being measured already, or this is not the main thread.
         """
+        if IS_WINDOWS:
+            raise PubSubError(missing_on_windows("cpu profiling"))
         if signal.getsignal(signal.SIGPROF) not in (signal.SIG_DFL, signal.SIG_IGN):
             raise PubSubError("cpu profiling already in use")
         self._own, self._all = time.thread_time_ns(), time.process_time_ns()

@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 
+from pubsub import windows
 from pubsub.container import allowed_cores, memory_limit, parse_gomemlimit
 from pubsub.server_interfaces import ProcessUsage
 
@@ -65,12 +66,16 @@ class UsageMeter:
 
     def __call__(self) -> ProcessUsage:
         """The current usage."""
+        return ProcessUsage(self._cpu.percent(), self._rss(), allowed_cores(), self._memory_limit)
+
+    def _rss(self) -> int:
+        if sys.platform == "win32":
+            return windows.working_set()
         try:
             with open(self._statm, encoding="ascii") as file:
-                rss = rss_of(file.read(), os.sysconf("SC_PAGE_SIZE"))
+                return rss_of(file.read(), os.sysconf("SC_PAGE_SIZE"))
         except (OSError, ValueError):
-            rss = peak_rss()
-        return ProcessUsage(self._cpu.percent(), rss, allowed_cores(), self._memory_limit)
+            return peak_rss()
 
 
 def rss_of(statm: str, page_size: int) -> int:
@@ -86,9 +91,7 @@ def rss_of(statm: str, page_size: int) -> int:
 
 def peak_rss() -> int:
     """The maximum of resident bytes so far, for systems that do not report the current value."""
-    try:
-        import resource
-    except ImportError:  # Windows
-        return 0
+    import resource
+
     peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
     return peak if sys.platform == "darwin" else peak * 1024

@@ -12,10 +12,12 @@ from twisted.logger import LogLevel
 
 from pubsub._release import NATS_VERSION, VERSION
 from pubsub.errors import InvalidOption
+from pubsub.portable_sockets import MOST_CLIENTS
 from pubsub.process import startup
 from pubsub.process.files import ServerPorts, listener_urls
 from pubsub.process.identity import runtime_name
 from pubsub.values.addresses import split_advertised
+from pubsub.windows import IS_WINDOWS
 from pubsub.wire.info import ServerInfo
 
 if TYPE_CHECKING:
@@ -113,7 +115,11 @@ def opening_lines(
     lines += startup.feature_flag_lines(options.feature_flags)
     lines += startup.configuration_lines(options.config_file, options.config_digest)
     lines += _algorithm_lines(options)
-    lines += startup.missing_router_lines(router, missing)
+    if IS_WINDOWS:
+        text = "On Windows, this server is for development and tests, and takes at most {} clients"
+        lines.append(startup.Line(text.format(MOST_CLIENTS)))
+    else:
+        lines += startup.missing_router_lines(router, missing)
     return lines + _tls_record_lines(options) + warning_lines(options)
 
 

@@ -33,6 +33,7 @@ __all__ = ["Signals"]
 _NAMES = {
     "SIGINT": "interrupt",
     "SIGTERM": "terminated",
+    "SIGBREAK": "interrupt",
     "SIGHUP": "hangup",
     "SIGUSR1": "user defined signal 1",
     "SIGUSR2": "user defined signal 2",
@@ -60,6 +61,8 @@ class Signals:
         self._install = install
         self._actions = {
             "SIGINT": self._interrupted,
+            # Ctrl+Break, on Windows
+            "SIGBREAK": self._interrupted,
             "SIGTERM": self._terminated,
             "SIGHUP": self._reload,
             "SIGUSR1": self._control.reopen_log,

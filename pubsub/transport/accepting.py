@@ -16,13 +16,16 @@ import errno
 import os
 import socket
 from functools import cached_property
+from math import inf
 from typing import Any
 
 from twisted.internet import tcp
 from twisted.logger import Logger
 
 from pubsub.descriptors import is_scarce, shrink_caches
+from pubsub.portable_sockets import MOST_SOCKETS, SelectRoom
 from pubsub.transport.admission import Accepted, Admission, close
+from pubsub.windows import missing_on_windows
 
 try:
     import resource
@@ -45,7 +48,7 @@ _MOST = 512
 _MOST_SHARED = 1
 #: errors that concern only one connection: the peer closed it while it waited, or a firewall
 #: forbids it
-_OF_ONE = frozenset({errno.ECONNABORTED, errno.EPERM, errno.EPROTO, errno.EINTR})
+_OF_ONE = frozenset({errno.ECONNABORTED, errno.ECONNRESET, errno.EPERM, errno.EPROTO, errno.EINTR})
 
 
 class RestingPort(tcp.Port):
@@ -69,19 +72,26 @@ class RestingPort(tcp.Port):
     _usable = 0
     #: the last connection got one of the spared descriptors
     _scarce = False
+    #: on Windows: the room in the reactor, and the time of the last log line about a lack of it
+    _room: SelectRoom | None = None
+    _complained = -inf
 
     def startListening(self) -> None:
         """Open the port."""
         self._usable = _usable_descriptors()
+        self._room = SelectRoom(self.reactor) if MOST_SOCKETS else None
         super().startListening()
 
     def use_spared_descriptors(self) -> None:
         """Go on accepting when other ports pause, with a quarter of the spared descriptors."""
         self._usable = _usable_descriptors(0.75)
+        self._room = SelectRoom(self.reactor, 0.75) if MOST_SOCKETS else None
 
     @property
     def is_paused(self) -> bool:
         """Whether the next connection would have to wait for a descriptor."""
+        if self._room is not None and self._room.is_full:
+            return True
         return self._resting is not None or (self._scarce and self._is_scarce())
 
     @cached_property
@@ -110,6 +120,9 @@ class RestingPort(tcp.Port):
                 return
             if waiting is None:
                 return
+            if self._room is not None and not self._room.take(waiting[0]):
+                self._refuse(waiting[0], now)
+                continue
             add(Accepted(*waiting, self.sessionno, now))
             self.sessionno += 1
             number = _number(waiting[0]) if self._usable else -1
@@ -118,6 +131,14 @@ class RestingPort(tcp.Port):
             if number >= self._usable:
                 self._scarce = True
                 return
+
+    def _refuse(self, accepted: socket.socket | int, now: float) -> None:
+        """Close a connection for which the reactor has no room; log that once a second."""
+        close(accepted)
+        if now - self._complained >= LONGEST_REST:
+            self._complained = now
+            text = missing_on_windows(f"serving more than {MOST_SOCKETS} sockets")
+            self._log.error("Connection refused ({place}): {text}", place=self.place(), text=text)
 
     def _is_scarce(self) -> bool:
         """Whether the next connection would get one of the spared descriptors.

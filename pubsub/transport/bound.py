@@ -5,6 +5,8 @@ from __future__ import annotations
 import errno
 import socket
 
+from pubsub.portable_sockets import allow_restart
+
 __all__ = ["NO_IPV6", "WILDCARDS", "address_of", "bind"]
 
 WILDCARDS = frozenset({"", "0.0.0.0", "::"})
@@ -33,7 +35,7 @@ def bind(host: str, port: int, *, shared: bool = False) -> socket.socket:
 def _bound_socket(address: str, port: int, shared: bool) -> socket.socket:
     made = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
     try:
-        made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        allow_restart(made)
         if address == "::":
             made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
         if shared:

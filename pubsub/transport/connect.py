@@ -13,13 +13,15 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.internet import tcp
 from twisted.internet.defer import Deferred
-from twisted.internet.error import DNSLookupError
+from twisted.internet.error import ConnectError, DNSLookupError
 from twisted.internet.protocol import ClientFactory
 from twisted.python.failure import Failure
 
 from pubsub.lookups import look_up
+from pubsub.portable_sockets import MOST_SOCKETS, SelectRoom
 from pubsub.transport.tcp import NativeConnection
 from pubsub.values.addresses import is_address
+from pubsub.windows import missing_on_windows
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IAddress, IProtocolFactory
@@ -111,6 +113,10 @@ def connect_tcp(
 
     def dial(addresses: list[str]) -> None:
         nonlocal step
+        if MOST_SOCKETS and SelectRoom(reactor, 0.5).is_full:
+            text = missing_on_windows(f"serving more than {MOST_SOCKETS} sockets")
+            done.errback(ConnectError(string=text))
+            return
         address = choose(addresses) if len(addresses) > 1 else addresses[0]
         step = Deferred(lambda _: connector.stopConnecting())
         others = [each for each in addresses if each != address]

@@ -37,6 +37,7 @@ from pubsub.transport.bound import NO_IPV6, WILDCARDS, address_of, bind
 from pubsub.transport.tcp import BACKLOG, AcceptedConnection, ListeningPort, listen_tcp
 from pubsub.values.addresses import host_port, split_host_port
 from pubsub.values.places import concerning
+from pubsub.windows import IS_WINDOWS, missing_on_windows
 
 __all__ = [
     "BoundAddress",
@@ -387,6 +388,9 @@ def _endpoint(reactor: Any, entry: str) -> IStreamServerEndpoint:
                 f"listen: {entry!r}: Twisted's TLS endpoints do not work with NATS clients: "
                 "configure tls { … } and listen on host:port"
             )
+        if IS_WINDOWS:
+            # Twisted's own ports would accept more connections than the reactor can serve.
+            raise InvalidOption(f"listen: {missing_on_windows(f'the Twisted endpoint {entry!r}')}")
         # imported here, because this also loads OpenSSL, which is slow
         from twisted.internet.endpoints import serverFromString
 

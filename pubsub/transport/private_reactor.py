@@ -28,6 +28,10 @@ def _reactor_class() -> Any:
         from pubsub.transport.kqueue import PubSubKQueueReactor
 
         return PubSubKQueueReactor
+    if not hasattr(select, "poll"):
+        from twisted.internet.selectreactor import SelectReactor
+
+        return SelectReactor
     from twisted.internet.pollreactor import PollReactor
 
     return PollReactor

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import socket
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import BinaryIO
@@ -11,6 +13,13 @@ from typing import BinaryIO
 import nats
 
 from tests.patience import PATIENCE
+
+#: the functions that run a coroutine, by the name of their event loop
+LOOPS = {"asyncio": asyncio.run}
+if sys.platform != "win32":
+    import uvloop
+
+    LOOPS["uvloop"] = uvloop.run
 
 PONG = b"PONG\r\n"
 REFUSED = b"-ERR 'Authorization Violation'\r\n"

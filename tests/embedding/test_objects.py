@@ -11,7 +11,6 @@ from pathlib import Path
 import aiohttp
 import nats
 import pytest
-import uvloop
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 from zope.interface.verify import verifyObject
@@ -30,13 +29,13 @@ from pubsub.interfaces import (
     IStreamHook,
 )
 from pubsub.server import PubSubServer
-from tests.embedding.clients import PONG, REFUSED, connected, log_in, store
+from tests.embedding.clients import LOOPS, PONG, REFUSED, connected, log_in, store
 from tests.patience import PATIENCE
 
 PATIENT = {"timeout": PATIENCE}
 
 
-@pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
+@pytest.mark.parametrize("run", LOOPS.values(), ids=LOOPS)
 def test_authenticator_uses_a_session_of_the_application(run):
     async def directory(request):
         return web.Response(status=200 if request.path == "/ann" else 403)

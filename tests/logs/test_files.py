@@ -5,7 +5,6 @@ from __future__ import annotations
 import errno
 import io
 import os
-import resource
 import socket
 import sys
 import time
@@ -253,9 +252,11 @@ def test_line_after_a_torn_one_is_readable(
     assert errors.lines[1:] == ["two", "three", "four"]
 
 
-@pytest.mark.skipif(not hasattr(resource, "prlimit"), reason="needs prlimit: run on Linux")
+@pytest.mark.skipif(sys.platform != "linux", reason="needs prlimit: run on Linux")
 def test_server_goes_on_while_the_disk_is_full(tmp_path: Path) -> None:
     """A limit for the size of its files has the same effect as a full disk."""
+    import resource
+
     path = tmp_path / "own.log"
     with ChildServer(tmp_path, args=["-D", "-l", str(path)]) as server:
 

@@ -8,7 +8,6 @@ of its own uses kqueue.
 from __future__ import annotations
 
 import os
-import resource
 import sys
 import tempfile
 from pathlib import Path
@@ -33,6 +32,8 @@ def imitate_if_asked() -> None:
         raise ValueError(f"PUBSUB_IMITATE can only be macos, not {wanted!r}")
     if not wanted or sys.platform != "linux":
         return
+    import resource
+
     from tests.macos import kqueue, system
 
     directory = f"{tempfile.gettempdir()}/macos-{os.getuid()}-".ljust(TMPDIR_LENGTH, "x")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import errno
 import os
-import resource
 import socket
 import sys
 from pathlib import Path
@@ -177,6 +176,8 @@ def test_flood_of_connections_logs_few_lines_and_the_server_recovers(
     tmp_path: Path, router: str
 ) -> None:
     """Existing clients are served during the flood."""
+    import resource
+
     if router == "native":
         native_backend()
     command = [sys.executable, "-c", LIMITED, "-a", "127.0.0.1", "-p", "-1", "--router", router]

@@ -409,7 +409,7 @@ async def test_changed_record_closes_after_the_earlier_ones(site: Site) -> None:
 async def test_mqtt_client_is_served_and_gets_close_notify(site: Site, tmp_path: Path) -> None:
     port = free_port()
     await site.start(
-        f'server_name: s, jetstream {{ store_dir: "{tmp_path}" }}\n'
+        f'server_name: s, jetstream {{ store_dir: "{tmp_path.as_posix()}" }}\n'
         f'mqtt {{ listen: "127.0.0.1:{port}", tls {{ {site.tls} }} }}'
     )
     # so many that a thread would write the output of plain connections

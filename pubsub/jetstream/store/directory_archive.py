@@ -13,6 +13,7 @@ from zope.interface import implementer
 
 from pubsub.durable import sync_file
 from pubsub.errors import ConfigError
+from pubsub.portable_files import DIRECTORY, files
 from pubsub.store_interfaces import ISegmentArchive, ISegmentArchivePlugin
 
 __all__ = ["DirectoryArchive", "DirectoryArchivePlugin"]
@@ -21,8 +22,8 @@ __all__ = ["DirectoryArchive", "DirectoryArchivePlugin"]
 _STEP = 1024 * 1024
 
 
-def _sync(path: str, flags: int = os.O_RDONLY) -> None:
-    descriptor = os.open(path, flags)
+def _sync(path: str, flags: int = DIRECTORY) -> None:
+    descriptor = files.open(path, flags)
     try:
         sync_file(descriptor)
     finally:
@@ -43,27 +44,27 @@ class DirectoryArchive:
         """Copy a file, and return when the copy is on disk."""
         target = f"{self._directory}/{name}"
         flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC
-        copy = os.open(f"{target}.new", flags, 0o600)
-        with open(path, "rb") as source, open(copy, "wb") as file:
+        copy = files.open(f"{target}.new", flags, 0o600)
+        with open(path, "rb", opener=files.open) as source, open(copy, "wb") as file:
             while data := source.read(_STEP):
                 file.write(data)
             file.flush()
             sync_file(copy)
-        os.rename(f"{target}.new", target)
+        files.rename(f"{target}.new", target)
         _sync(self._directory)
 
     def read(self, name: str, size: int, offset: int) -> bytes:
         """Read a part of a copy."""
-        descriptor = os.open(f"{self._directory}/{name}", os.O_RDONLY)
+        descriptor = files.open(f"{self._directory}/{name}", os.O_RDONLY)
         try:
-            return os.pread(descriptor, size, offset)
+            return files.pread(descriptor, size, offset)
         finally:
             os.close(descriptor)
 
     def remove(self, name: str) -> None:
         """Remove a copy."""
         with contextlib.suppress(FileNotFoundError):
-            os.unlink(f"{self._directory}/{name}")
+            files.unlink(f"{self._directory}/{name}")
 
 
 @implementer(IPlugin, ISegmentArchivePlugin)

@@ -32,8 +32,11 @@ _COUNTED = 256
 
 
 def _process(scrape: Scrape) -> Rows:
-    import resource
+    limit = None
+    if sys.platform != "win32":
+        import resource
 
+        limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
     descriptors = yield from count_descriptors()
     yield Labelled(
         (),
@@ -41,7 +44,7 @@ def _process(scrape: Scrape) -> Rows:
             "rss": scrape.state.usage().rss,
             "cpu": time.process_time(),
             "descriptors": descriptors,
-            "limit": resource.getrlimit(resource.RLIMIT_NOFILE)[0],
+            "limit": limit,
         },
     )
 

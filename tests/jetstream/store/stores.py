@@ -33,7 +33,6 @@ from pubsub.store_interfaces import (
     IStreamStore,
     StoreExtras,
 )
-from tests.databases import database
 from tests.jetstream.store.disk import Crash, TestDisk
 
 if TYPE_CHECKING:
@@ -355,6 +354,9 @@ class Postgresql:
 
     def __init__(self, sync_interval: float = 0.0) -> None:
         self._sync_interval = sync_interval
+        # Its modules do not load on Windows, where the other stores are tested, too.
+        from tests.databases import database
+
         self.url = database().new_schema()
         self.open()
 

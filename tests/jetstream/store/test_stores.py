@@ -17,7 +17,6 @@ from pubsub.store_interfaces import (
     PendingAck,
     StoredMessage,
 )
-from tests.databases import missing
 from tests.jetstream.store.stores import (
     CREATED,
     EncryptedFiles,
@@ -38,8 +37,11 @@ STORES = {
 
 @pytest.fixture(params=STORES)
 def place(request: pytest.FixtureRequest) -> Iterator[Any]:
-    if request.param == "postgresql" and missing():
-        pytest.skip(missing())
+    if request.param == "postgresql":
+        from tests.databases import missing
+
+        if missing():
+            pytest.skip(missing())
     made = STORES[request.param]()
     yield made
     made.abandon()

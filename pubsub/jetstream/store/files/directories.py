@@ -21,6 +21,7 @@ from pubsub.jetstream.store.files.damage import Fault, FileFindings, Finding
 from pubsub.jetstream.store.files.disk import Disk, is_full, store_failed
 from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.manifest import Manifest
+from pubsub.portable_files import name_fault
 from pubsub.store_interfaces import StoreFailed
 
 __all__ = ["JOURNALS", "StreamDirectories", "id_of", "quote"]
@@ -99,6 +100,8 @@ class StreamDirectories:
         self._lost = f"{root}/lost+found"
         self._building = f"{root}/building"
         self.ended: set[str] = set()
+        #: the names of the accounts' directories, with those that are about to be created
+        self._accounts: set[str] = set()
 
     def make_missing(self) -> None:
         """Create the directories that each store has."""
@@ -109,6 +112,18 @@ class StreamDirectories:
     def path(self, account: str, name: str, stream_id: bytes) -> str:
         """The directory of a stream."""
         return f"{self.streams}/{quote(account)}/{quote(name)}.{stream_id.hex()}"
+
+    def claim(self, account: str, name: str) -> None:
+        """Check that this system allows the directory of a new stream.
+
+        :raises StoreFailed: it does not.
+        """
+        parent = quote(account)
+        if fault := name_fault(parent, self._accounts):
+            raise StoreFailed(f"rename the account {account}: {fault}")
+        if fault := name_fault(quote(name)):
+            raise StoreFailed(f"rename the stream {name}: {fault}")
+        self._accounts.add(parent)
 
     def path_beside(self, name: str, stream_id: bytes) -> str:
         """The directory of a stream until it replaces the one with its name."""
@@ -123,6 +138,7 @@ class StreamDirectories:
         """
         disk, found = self._disk, []
         for account in disk.list(self.streams):
+            self._accounts.add(account)
             parent = f"{self.streams}/{account}"
             try:
                 names = disk.list(parent) if disk.is_directory(parent) else None

@@ -17,9 +17,10 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Any
 
-from pubsub import durable
+from pubsub import durable, portable_files
 from pubsub.descriptors import descriptor_limit, is_scarce
 from pubsub.jetstream.extensions import COMPILED
+from pubsub.portable_files import DIRECTORY, files
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:
@@ -27,10 +28,8 @@ if TYPE_CHECKING:
 
     from pubsub.jetstream.store.files.cold_reads import ColdReads
 
-try:
+if sys.platform != "win32":
     import fcntl
-except ImportError:  # pragma: no cover  (not on Windows)
-    fcntl = None  # type: ignore[assignment]
 
 __all__ = [
     "Disk",
@@ -153,8 +152,8 @@ class Disk:
         flags = os.O_RDWR | getattr(os, "O_CLOEXEC", 0)
         if not create:
             # On a frozen file system, Linux opens a file for writing only if its name is cached.
-            os.stat(path)
-        return os.open(path, flags | os.O_CREAT | os.O_EXCL if create else flags, 0o600)
+            files.stat(path)
+        return files.open(path, flags | os.O_CREAT | os.O_EXCL if create else flags, 0o600)
 
     def close(self, descriptor: int) -> None:
         """Close a file."""
@@ -162,9 +161,9 @@ class Disk:
 
     def write(self, descriptor: int, data: bytes | bytearray, offset: int) -> None:
         """Write all of the data."""
-        written = os.pwrite(descriptor, data, offset)
+        written = files.pwrite(descriptor, data, offset)
         while written < len(data):
-            written += os.pwrite(descriptor, memoryview(data)[written:], offset + written)
+            written += files.pwrite(descriptor, memoryview(data)[written:], offset + written)
 
     def encode(
         self, path: str, data: bytes | bytearray, offset: int
@@ -201,7 +200,9 @@ class Disk:
             else:
                 return
         found = os.fstat(descriptor)
-        for offset in range(min(found.st_size, found.st_blocks * 512), size, READ_AHEAD):
+        # Windows reports no blocks, and its files have no holes.
+        used = min(found.st_size, getattr(found, "st_blocks", found.st_size) * 512)
+        for offset in range(used, size, READ_AHEAD):
             # a file system that compresses would need no space for zeros
             self.write(descriptor, os.urandom(min(READ_AHEAD, size - offset)), offset)
 
@@ -211,9 +212,9 @@ class Disk:
 
     def read(self, descriptor: int, size: int, offset: int) -> bytes:
         """Read up to ``size`` bytes; fewer only at the end of the file."""
-        data = os.pread(descriptor, size, offset)
+        data = files.pread(descriptor, size, offset)
         while len(data) < size:
-            more = os.pread(descriptor, size - len(data), offset + len(data))
+            more = files.pread(descriptor, size - len(data), offset + len(data))
             if not more:
                 break
             data += more
@@ -281,7 +282,7 @@ class Disk:
 
     def truncate(self, descriptor: int, size: int) -> None:
         """Truncate a file."""
-        os.ftruncate(descriptor, size)
+        files.ftruncate(descriptor, size)
 
     def sync(self, descriptor: int) -> None:
         """Return when all data of the file is on the storage device."""
@@ -289,7 +290,7 @@ class Disk:
 
     def sync_directory(self, path: str) -> None:
         """Return when the names in a directory are on the storage device."""
-        descriptor = os.open(path, os.O_RDONLY)
+        descriptor = files.open(path, DIRECTORY)
         try:
             durable.sync_file(descriptor)
         finally:
@@ -300,10 +301,11 @@ class Disk:
 
         Errors are not reported.
         """
-        devices = {}
+        devices: dict[object, str] = {}
         for path in paths:
             with contextlib.suppress(OSError):
-                devices[os.stat(path).st_dev] = path
+                # On Windows, a sync covers only its own path.
+                devices[path if sys.platform == "win32" else os.stat(path).st_dev] = path
         for path in devices.values():
             with contextlib.suppress(OSError):
                 durable.sync_file_system(path)
@@ -314,42 +316,40 @@ class Disk:
 
     def list(self, path: str) -> list[str]:
         """The names in a directory, sorted."""
-        return sorted(os.listdir(path))
+        return sorted(files.listdir(path))
 
     def is_directory(self, path: str) -> bool:
         """Whether the path is an existing directory."""
-        return os.path.isdir(path)
+        return files.path.isdir(path)
 
     def make_directory(self, path: str) -> None:
         """Create a directory that only the user of this server may access."""
-        os.mkdir(path, 0o700)
+        files.mkdir(path, 0o700)
 
     def rename(self, path: str, new: str) -> None:
         """Rename a file or directory."""
-        os.rename(path, new)
+        files.rename(path, new)
 
     def remove(self, path: str) -> None:
         """Remove a file."""
-        os.unlink(path)
+        files.unlink(path)
 
     def remove_directory(self, path: str) -> None:
         """Remove an empty directory."""
-        os.rmdir(path)
+        files.rmdir(path)
 
     def free_bytes(self, path: str) -> int:
         """The free space for files in a directory."""
-        found = os.statvfs(path)
-        return found.f_bavail * found.f_frsize
+        return portable_files.free_bytes(path)
 
     def lock(self, descriptor: int) -> None:
         """Lock a file until it is closed. Fails at once if another process has locked it."""
-        if fcntl is not None:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        portable_files.lock(descriptor)
 
     def unlock(self, descriptor: int) -> None:
         """Unlock a file. Closing is not enough while a forked process has the descriptor, too."""
         with contextlib.suppress(OSError):
-            fcntl.flock(descriptor, fcntl.LOCK_UN)
+            portable_files.unlock(descriptor)
 
 
 class SyncFailed(OSError):

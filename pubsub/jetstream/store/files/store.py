@@ -369,6 +369,7 @@ class FileStore:
         self, account: str, name: str, config: bytes, created: int, first_seq: int
     ) -> FileStream:
         """Create a stream without messages."""
+        self._directories.claim(account, name)
         stream_id = self._new_id()
         directory = self._directories.path(account, name, stream_id)
         for other, problem in self._reports.problems.items():

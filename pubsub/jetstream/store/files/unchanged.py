@@ -12,6 +12,7 @@ from collections.abc import Callable
 from zope.interface import implementer
 
 from pubsub.jetstream.store.files.disk import Disk
+from pubsub.portable_files import files
 from pubsub.store_interfaces import ISegmentArchive
 
 __all__ = ["UnchangedArchive", "UnchangedDisk"]
@@ -32,10 +33,12 @@ class UnchangedDisk(Disk):
     ) -> None:
         #: the names in each directory, with the original path of each file; "" for directories
         self._names: dict[str, dict[str, str]] = {}
-        for path, directories, files in os.walk(directory, followlinks=True):
+        for found, directories, names in os.walk(directory, followlinks=True):
+            # The store joins its paths with slashes, on Windows, too.
+            path = directory + found[len(directory) :].replace(os.sep, "/")
             self._names[path] = dict.fromkeys(directories, "") | {
                 name: f"{path}/{name}"
-                for name in files
+                for name in names
                 if not ignored or not name.endswith(ignored)
             }
         #: the descriptors of temporary files by original path
@@ -62,7 +65,7 @@ class UnchangedDisk(Disk):
             self._copies[original] = _temporary_file()
         original = self._original(path)
         copy = self._copies.get(original)
-        descriptor = os.open(original, os.O_RDONLY) if copy is None else os.dup(copy)
+        descriptor = files.open(original, os.O_RDONLY) if copy is None else os.dup(copy)
         self._open[descriptor] = original
         return descriptor
 

@@ -165,9 +165,9 @@ class Directory:
 
     def admin(self, command: str) -> int:
         """Run ``pubsub-admin``; return its exit code."""
-        options = [f'store_dir: "{self.root}"']
+        options = [f"store_dir: '{self.root}'"]
         options += [f'encryption_key: "{KEY}"'] * self.encrypted
-        archive = f'archive {{ plugin: directory, options {{ path: "{self.root}/archive" }} }}'
+        archive = f"archive {{ plugin: directory, options {{ path: '{self.root}/archive' }} }}"
         options += [archive] * self.archive
         (self.root / "server.conf").write_text(f"jetstream {{ {', '.join(options)} }}")
         return main([command, "-c", str(self.root / "server.conf")])

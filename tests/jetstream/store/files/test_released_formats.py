@@ -121,7 +121,7 @@ def test_cut_is_noticed_from_the_first_start_on(tmp_path: Path) -> None:
 def test_only_a_server_outside_a_cluster_keeps_earlier_releases_out(tmp_path: Path) -> None:
     """Neither the tools nor a later start in a cluster lower the format again."""
     store = unpack("file-5", tmp_path)
-    config = f'server_name: s, jetstream {{ store_dir: "{tmp_path}" }}\n'
+    config = f'server_name: s, jetstream {{ store_dir: "{tmp_path.as_posix()}" }}\n'
     cluster = "cluster { name: c, listen: 127.0.0.1:-1 }"
     for more, version in ((cluster, 5), ("", 7), (cluster, 7)):
         with ChildServer(tmp_path, config + more):
