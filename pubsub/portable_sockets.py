@@ -6,12 +6,21 @@ fails, and the reactor serves nobody.
 
 from __future__ import annotations
 
+import errno
 import socket
 import sys
+from contextlib import suppress
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
-__all__ = ["MOST_CLIENTS", "MOST_SOCKETS", "SelectRoom", "allow_restart"]
+__all__ = [
+    "MOST_CLIENTS",
+    "MOST_SOCKETS",
+    "SelectRoom",
+    "allow_restart",
+    "close_input",
+    "error_text",
+]
 
 #: The sockets that one reactor can serve; 0 for no limit.
 MOST_SOCKETS = 512 if sys.platform == "win32" else 0
@@ -20,6 +29,9 @@ MOST_SOCKETS = 512 if sys.platform == "win32" else 0
 MOST_CLIENTS = 400 if MOST_SOCKETS else 0
 #: Accepted connections leave so many for monitoring, and for those that the process opens.
 _SPARED = 64
+
+#: Seconds between two looks at a connection that is paused.
+_GLANCE = 0.01
 
 #: by reactor; several servers may share one
 _accepted: WeakKeyDictionary[Any, WeakSet[Any]] = WeakKeyDictionary()
@@ -30,6 +42,32 @@ def allow_restart(listening: socket.socket) -> None:
     # Windows allows that anyway. There, the option would take the port of a running server.
     if sys.platform != "win32":
         listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+
+
+def close_input(connection: Any) -> None:
+    """End the input of a :class:`~pubsub.transport.tcp.NativeConnection` when it reads next."""
+    if sys.platform != "win32":
+        # after an error, the next read fails
+        with suppress(OSError):
+            connection.socket.shutdown(socket.SHUT_RD)
+        return
+
+    # On Windows, that call wakes no reader, and lets further input reset the connection.
+    def look() -> None:
+        if connection in connection.reactor.getReaders():
+            connection.input_ended()
+        elif connection.connected and not connection.disconnecting:
+            connection.reactor.callLater(_GLANCE, look)
+
+    connection.reactor.callLater(0, look)
+
+
+def error_text(error: BaseException) -> str:
+    """The reason of an error, without the text that Python adds."""
+    # Windows has "Only one usage of each socket address is normally permitted", and Wine a number.
+    if sys.platform == "win32" and getattr(error, "errno", 0) == errno.EADDRINUSE:
+        return "Address already in use"
+    return str(getattr(error, "strerror", "") or error)
 
 
 class SelectRoom:

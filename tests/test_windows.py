@@ -52,8 +52,9 @@ def test_other_links_are_allowed(windows, text):
 
 
 def test_endpoints_and_signals_are_refused(windows, capsys):
-    with pytest.raises(InvalidOption, match="'unix:/s' is not available on Windows"):
-        check_entries(MemoryReactor(), ["127.0.0.1:4223", "unix:/s"])
+    for entry in ("unix:/s", "tcp:4222"):
+        with pytest.raises(InvalidOption, match=f"'{entry}': .* is not available on Windows"):
+            check_entries(MemoryReactor(), ["127.0.0.1:4223", entry])
     assert main(["--signal", "reload=no-pid"]) == 1
     assert "--signal is not available on Windows" in capsys.readouterr().err
 

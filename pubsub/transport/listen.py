@@ -31,6 +31,7 @@ from twisted.internet.interfaces import (
 
 from pubsub.config.options import Options
 from pubsub.errors import InvalidOption, ListenError
+from pubsub.portable_sockets import error_text
 from pubsub.transport.accepting import RestingPort
 from pubsub.transport.admission import AdmissionTotals
 from pubsub.transport.bound import NO_IPV6, WILDCARDS, address_of, bind
@@ -388,9 +389,8 @@ def _endpoint(reactor: Any, entry: str) -> IStreamServerEndpoint:
                 f"listen: {entry!r}: Twisted's TLS endpoints do not work with NATS clients: "
                 "configure tls { … } and listen on host:port"
             )
-        if IS_WINDOWS:
-            # Twisted's own ports would accept more connections than the reactor can serve.
-            raise InvalidOption(f"listen: {missing_on_windows(f'the Twisted endpoint {entry!r}')}")
+        if IS_WINDOWS and entry.startswith("unix:"):
+            raise InvalidOption(f"listen: {entry!r}: {missing_on_windows('a Unix socket')}")
         # imported here, because this also loads OpenSSL, which is slow
         from twisted.internet.endpoints import serverFromString
 
@@ -404,6 +404,9 @@ def _endpoint(reactor: Any, entry: str) -> IStreamServerEndpoint:
             raise InvalidOption(
                 f"listen: {entry!r} is neither host:port nor a Twisted endpoint: {error}"
             ) from error
+        if IS_WINDOWS:
+            # Twisted's own ports would accept more connections than the reactor can serve.
+            raise InvalidOption(f"listen: {entry!r}: {missing_on_windows('a Twisted endpoint')}")
         return endpoint
 
 
@@ -417,8 +420,7 @@ def _bound_address(address: Any, entry: str) -> BoundAddress:
 def _reason(error: Exception) -> str:
     """Return a reason such as ``Address already in use``, without the text that Twisted and Python
     add."""
-    cause = getattr(error, "socketError", error)
-    return str(getattr(cause, "strerror", "") or cause)
+    return error_text(getattr(error, "socketError", error))
 
 
 def remove_stale_socket(path: str) -> None:

@@ -14,7 +14,6 @@ This is one file because the port and its connections share the handling of bare
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import os
 import socket
@@ -34,6 +33,7 @@ try:
 except ImportError:  # not compiled, or not on Linux
     accept = hang_up = None
 
+from pubsub.portable_sockets import close_input
 from pubsub.transport.accepting import RestingPort
 from pubsub.transport.layer import TransportLayer
 
@@ -268,9 +268,7 @@ class NativeConnection(tcp.Connection):
 
     def close_input(self) -> None:
         """Let the next read find the end of input, as if the peer had closed its side."""
-        # after an error, the next read fails
-        with contextlib.suppress(OSError):
-            self.socket.shutdown(socket.SHUT_RD)
+        close_input(self)
 
     def readConnectionLost(self, reason: Any) -> None:
         """Handle the end of input."""

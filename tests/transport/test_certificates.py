@@ -54,7 +54,7 @@ def test_missing_file_is_named(server, tmp_path) -> None:
     missing = str(tmp_path / "none.pem")
     with pytest.raises(InvalidOption) as caught:
         load_pair(missing, server.key_file)
-    assert str(caught.value) == f"tls: cannot read cert_file '{missing}': No such file or directory"
+    assert str(caught.value) == f"tls: cannot read cert_file {missing!r}: No such file or directory"
     with pytest.raises(InvalidOption, match="cannot read key_file"):
         load_pair(server.cert_file, missing)
     with pytest.raises(InvalidOption, match="cannot read ca_file"):

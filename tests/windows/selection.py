@@ -17,7 +17,51 @@ TESTS = (
     "jetstream/store/files",
 )
 #: By reason: files, which are not even imported, and patterns for the names of tests.
-LEFT_OUT = {}
+LEFT_OUT = {
+    "Windows has no fork": (
+        "embedding/test_life.py::test_server_survives_a_fork_and_stops_at_the_exit",
+        "embedding/test_life.py::test_forked_process_keeps_neither_threads_nor_the_store",
+        "testing/test_forkserver.py",
+    ),
+    "the server refuses JetStream in a cluster": (
+        "embedding/test_life.py::test_embedded_servers_replicate_a_stream",
+        "embedding/test_options.py::test_defaults_are_loopback_and_a_temporary_store",
+        "jetstream/store/files/test_released_formats.py::test_only_a_server_outside_a_cluster_*",
+        "testing/test_cluster.py",
+    ),
+    "the server refuses the stores sqlite and postgresql": (
+        "*[sqlite]",
+        "embedding/test_life.py::test_threads_of_postgresql_end_with_the_server",
+        "testing/test_reset.py::test_production_configuration_gets_its_first_jwts_*",
+    ),
+    "the server refuses Unix sockets and other endpoints of Twisted": (
+        "transport/test_unix.py",
+        "transport/test_listen.py::test_unavailable_address_is_an_error[*unix:*",
+    ),
+    "the server refuses workers": (
+        "embedding/test_options.py::test_failed_start_*[keywords4-*",
+        "transport/test_bound.py",
+    ),
+    "Windows has another path or wording in the error": (
+        "embedding/test_options.py::test_failed_start_*[*/no/such.conf*",
+        "jetstream/store/files/test_store.py::test_missing_directory_is_reported",
+        "transport/test_certificates.py::test_directory_is_refused",
+    ),
+    "the test needs signals between processes, or uvloop": ("embedding/test_hosts.py",),
+    "Windows has no limit of descriptors to set": (
+        "embedding/test_life.py::test_files_of_streams_leave_most_descriptors_to_clients",
+        "transport/test_accepting.py::test_some_descriptors_are_spared_for_files",
+    ),
+    "with a small send buffer, Wine delivers other bytes than send() has accepted": (
+        "transport/test_routed_tls.py::test_pending_output_follows_the_end_of_input[*-True-*",
+    ),
+    "Windows does not report the blocks of a file": (
+        "jetstream/store/files/test_full_disk.py::test_allocated_space_occupies_the_disk",
+    ),
+    "the monotonic clock of Python moves in steps of 16 ms": (
+        "jetstream/store/files/test_io.py::test_the_wait_for_the_reactor_is_told_apart",
+    ),
+}
 
 _ROOT = Path(__file__).parents[1]
 _found: dict[str, dict[str, None]] = {}

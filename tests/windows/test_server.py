@@ -6,11 +6,13 @@ import asyncio
 import json
 import re
 import shutil
+import signal
 import socket
 import subprocess
 import sys
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from unittest.mock import Mock
 from urllib.parse import urlsplit
 from urllib.request import Request, urlopen
 
@@ -20,6 +22,7 @@ from nats.js.errors import APIError
 
 from pubsub.embed import serve
 from pubsub.errors import PubSubError
+from pubsub.process.signals import Signals
 from pubsub.testing.child import ChildServer, ServerFailed
 from tests.certs import Authority
 from tests.embedding.clients import PONG, REFUSED, connected, log_in, store
@@ -28,15 +31,14 @@ from tests.transport.tls_peer import client_context
 
 pytestmark = pytest.mark.skipif(sys.platform != "win32", reason="python -m tests.windows runs it")
 
-#: Presses a key in the console of the process argv[1]: 0 is Ctrl+C, and 1 is Ctrl+Break.
+#: Presses Ctrl+C in the console of the process argv[1].
 KEYBOARD = """
 import ctypes, signal, sys
-for number in (signal.SIGINT, signal.SIGBREAK):
-    signal.signal(number, signal.SIG_IGN)
+signal.signal(signal.SIGINT, signal.SIG_IGN)
 kernel = ctypes.windll.kernel32
 kernel.FreeConsole()
 assert kernel.AttachConsole(int(sys.argv[1])), ctypes.WinError()
-assert kernel.GenerateConsoleCtrlEvent(int(sys.argv[2]), 0), ctypes.WinError()
+assert kernel.GenerateConsoleCtrlEvent(signal.CTRL_C_EVENT, 0), ctypes.WinError()
 """
 
 
@@ -62,19 +64,26 @@ def in_console(command, directory):
         process.wait()
 
 
-@pytest.mark.parametrize("key", ["0", "1"], ids=["Ctrl+C", "Ctrl+Break"])
 @pytest.mark.parametrize("command", ["pubsub-server", "twistd pubsub"])
-def test_keyboard_stops_the_server_cleanly(tmp_path, command, key):
+def test_ctrl_c_stops_the_server_cleanly(tmp_path, command):
     flags = ["-a", "127.0.0.1", "-p", "-1", "-js", "-sd", "data"]
     with in_console([*command.split(), *flags], tmp_path) as process:
         marker = tmp_path / "data/pubsub/pubsub-store"
         assert b"closed" not in marker.read_bytes()
-        subprocess.run([sys.executable, "-c", KEYBOARD, str(process.pid), key], check=True)
+        subprocess.run([sys.executable, "-c", KEYBOARD, str(process.pid)], check=True)
         code = process.wait(PATIENCE)
     output = (tmp_path / "output").read_text()
     assert (code, "Traceback" in output) == (0, False), output
     assert "for development and tests" in output
     assert b"closed" in marker.read_bytes()
+
+
+def test_ctrl_break_has_the_same_effect():
+    """Pressing that key fails under Wine."""
+    control, handlers = Mock(), {}
+    Signals(control, lambda action: action(), handlers.__setitem__).install()
+    handlers[signal.SIGBREAK](signal.SIGBREAK, None)
+    control.shutdown.assert_called_once_with()
 
 
 async def publish_until_killed(server, acknowledged):
@@ -123,7 +132,7 @@ def test_second_server_gets_neither_the_store_nor_the_port(tmp_path):
 
 
 def test_connections_beyond_the_reactor_are_refused_and_the_others_served(tmp_path):
-    config = "http_port: -1"
+    config = "http_port: -1, authorization { timeout: 600 }"
     with ChildServer(tmp_path, config) as server:
 
         def connect(port):
@@ -131,9 +140,14 @@ def test_connections_beyond_the_reactor_are_refused_and_the_others_served(tmp_pa
 
         with connected(server) as first, ExitStack() as stack:
             assert first.readline() == PONG
-            for _ in range(399):
-                assert stack.enter_context(connected(server)).readline() == PONG
-            assert b"maximum connections exceeded" in connect(server.port).makefile("rb").read()
+            others = [connect(server.port) for _ in range(399)]
+            for other in others:
+                other.sendall(b'CONNECT {"verbose":false}\r\nPING\r\n')
+            for other in others:
+                with other.makefile("rb") as lines:
+                    assert PONG in lines
+            with connect(server.port).makefile("rb") as lines:
+                assert b"-ERR 'maximum connections exceeded'\r\n" in lines
             # No option limits the connections that have sent no request yet.
             idle = [connect(urlsplit(server.http_url).port) for _ in range(150)]
             wait_for(lambda: "more than 512 sockets is not available on Windows" in server.log)

@@ -82,6 +82,7 @@ def _unpack_debian() -> None:
     for stamp in CACHE.glob("*.done"):
         stamp.unlink()
     _run("debootstrap", "--variant=minbase", "--include=wine,wine64", "trixie", DEBIAN)
+    (DEBIAN / "etc/hosts").write_text("127.0.0.1 localhost\n")
 
 
 def _unpack_python() -> None:

@@ -76,7 +76,7 @@ def test_each_kind_of_step(run, tmp_path):
     ]
     assert run(steps, []) == [(len(steps), None), (0, None)]
     assert run([(io.WRITE, opened[0], 1, b"x"), (io.OPEN, path, 0, opened)]) == [(2, None)]
-    assert [os.pread(each, 99, 0) for each in opened] == [b"axc\0\0"] * 2
+    assert [Disk().read(each, 99, 0) for each in opened] == [b"axc\0\0"] * 2
     assert [each.name for each in (tmp_path / "é").iterdir()] == ["a"]
     for each in opened:
         os.close(each)

@@ -49,7 +49,9 @@ def test_any_name_is_restored(tmp_path: Path, name: str) -> None:
     store = open_store(tmp_path)
     ((account, found),) = store.recover()
     assert (account, found.name, found.config) == (name, name, b"config")
-    assert {path.stat().st_mode & 0o077 for path in tmp_path.rglob("*")} == {0}
+    # On Windows, files have the permissions of their directory.
+    if sys.platform != "win32":
+        assert {path.stat().st_mode & 0o077 for path in tmp_path.rglob("*")} == {0}
     found.close()
     store.close()
 
