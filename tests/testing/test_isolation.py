@@ -56,7 +56,7 @@ def production(tmp_path: Path) -> Iterator[Path]:
     (root / "conf.d").mkdir(parents=True)
     issued = Authority(root).issue("server")
     with socket.create_server(("127.0.0.1", 0)) as peer:
-        words = {"PEER": "127.0.0.1:PORT", "PORT": peer.getsockname()[1], "ROOT": root}
+        words = {"PEER": "127.0.0.1:PORT", "PORT": peer.getsockname()[1], "ROOT": root.as_posix()}
         words |= {"CERT,": f"{Path(issued.cert_file).name},", "KEY": Path(issued.key_file).name}
         for name, text in (("nats.conf", OWN), ("conf.d/common.conf", COMMON)):
             for word, value in words.items():

@@ -28,6 +28,7 @@ LEFT_OUT = {
         "embedding/test_options.py::test_defaults_are_loopback_and_a_temporary_store",
         "jetstream/store/files/test_released_formats.py::test_only_a_server_outside_a_cluster_*",
         "testing/test_cluster.py",
+        "testing/test_isolation.py::test_cluster_has_the_streams_and_listeners",
     ),
     "the server refuses the stores sqlite and postgresql": (
         "*[sqlite]",
@@ -36,6 +37,7 @@ LEFT_OUT = {
     ),
     "the server refuses Unix sockets and other endpoints of Twisted": (
         "transport/test_unix.py",
+        "transport/test_tcp.py::test_kernel_knows_the_round_trip_of_tcp_connections",
         "transport/test_listen.py::test_unavailable_address_is_an_error[*unix:*",
     ),
     "the server refuses workers": (
