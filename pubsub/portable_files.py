@@ -17,7 +17,10 @@ import sys
 from collections.abc import Iterable
 from types import SimpleNamespace
 
-__all__ = ["DIRECTORY", "files", "free_bytes", "lock", "name_fault", "unlock"]
+__all__ = ["DIRECTORY", "REPLACES_OPEN", "files", "free_bytes", "lock", "name_fault", "unlock"]
+
+#: whether each file system lets ``rename`` replace a file that stays open
+REPLACES_OPEN = sys.platform != "win32"
 
 if sys.platform != "win32":
     import fcntl

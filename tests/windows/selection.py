@@ -33,7 +33,6 @@ LEFT_OUT = {
     "the server refuses the stores sqlite and postgresql": (
         "*[sqlite]",
         "embedding/test_life.py::test_threads_of_postgresql_end_with_the_server",
-        "testing/test_reset.py::test_production_configuration_gets_its_first_jwts_*",
     ),
     "the server refuses Unix sockets and other endpoints of Twisted": (
         "transport/test_unix.py",

@@ -22,10 +22,12 @@ from nats.js.errors import APIError
 
 from pubsub.embed import serve
 from pubsub.errors import PubSubError
+from pubsub.jetstream.store.files import rollover
 from pubsub.process.signals import Signals
 from pubsub.testing.child import ChildServer, ServerFailed
 from tests.certs import Authority
 from tests.embedding.clients import PONG, REFUSED, connected, log_in, store
+from tests.jetstream.store.files.damaged import Directory
 from tests.patience import PATIENCE, wait_for
 from tests.transport.tls_peer import client_context
 
@@ -208,6 +210,23 @@ def test_stream_is_deleted_although_its_directory_cannot_move(tmp_path, monkeypa
         asyncio.run(delete())
         wait_for(lambda: not [*tmp_path.rglob("*.log")])
         assert asyncio.run(store(server)) == 1
+
+
+def test_segment_is_compressed_although_the_store_has_it_open(tmp_path, monkeypatch):
+    for name in ("SMALLEST_SEGMENT", "LARGEST_SEGMENT"):
+        monkeypatch.setattr(rollover, name, 1500)
+    directory = Directory(tmp_path)
+    directory.start()
+    stream = directory.create("S")
+    directory.publish(40, "S")
+    assert directory.read() == [*range(1, 41)]
+    first = directory.segments()[0]
+    size = first.stat().st_size
+    directory.store.compress(stream, True)
+    directory.work()
+    assert first.stat().st_size < size
+    assert (directory.read(), directory.problems()) == ([*range(1, 41)], [])
+    directory.stop()
 
 
 def test_mqtt_reaches_a_websocket_client_with_tls(tmp_path):

@@ -35,6 +35,7 @@ from pubsub.jetstream.store.files.references import (
     read_times,
 )
 from pubsub.jetstream.store.files.upkeep import Job
+from pubsub.portable_files import REPLACES_OPEN
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -345,6 +346,8 @@ class Packer:
         """Replace a segment by another version of it, unless the path of that is ``""``."""
         if copy:
             path = self._log.owned_path(segment)
+            if not REPLACES_OPEN:
+                self._log.files.forget(path)
             try:
                 # Readers may have either file meanwhile: both have the same contents.
                 yield self._upkeep.change(self._disk.rename, copy, path)
