@@ -337,7 +337,8 @@ def end_last_record_with(store: Directory, byte: int) -> None:
     if store.encrypted:
         start = data.rindex(frames.MAGIC)
         end = (
-            start + frames.parse_head(bytes(data), start, crc32(file_id(str(path)).encode())).length
+            start
+            + frames.parse_head(bytes(data), start, crc32(file_id(path.as_posix()).encode())).length
         )
     data[end - 1] = byte
     path.write_bytes(data)
@@ -479,7 +480,7 @@ def frame_newer(store: Directory) -> None:
     path = store.segments()[1]
     data = bytearray(path.read_bytes())
     data[4] = 9
-    data[32:36] = struct.pack("<I", crc32(data[:32], crc32(file_id(str(path)).encode())))
+    data[32:36] = struct.pack("<I", crc32(data[:32], crc32(file_id(path.as_posix()).encode())))
     path.write_bytes(data)
 
 

@@ -59,7 +59,7 @@ class Forger:
         return bytes(out)
 
     def frame(self, path: Path, data: bytes, offset: int = 0) -> bytes:
-        return plain_framing(file_id(str(path))).encode(data, offset)
+        return plain_framing(file_id(path.as_posix())).encode(data, offset)
 
     def next_frame(self) -> bytes:
         """A frame that continues the log."""
@@ -112,7 +112,7 @@ def frames_of_another_segment(forger: Forger) -> None:
     """The checksums of their headers are made to fit."""
     data, at = bytearray(forger.paths[0].read_bytes()), 0
     while (at := data.find(frames.MAGIC, at)) >= 0:
-        salt = crc32(file_id(str(forger.paths[1])).encode())
+        salt = crc32(file_id(forger.paths[1].as_posix()).encode())
         data[at + 32 : at + 36] = struct.pack("<I", crc32(data[at : at + 32], salt))
         at += frames.HEAD
     forger.paths[1].write_bytes(data)
