@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import os
 import re
 import shutil
 import struct
@@ -712,7 +713,9 @@ def test_missing_object_is_reported_until_it_is_read(
     path.rename(tmp_path / "object")
     assert store.admin("verify") == 3
     store.start()
-    with pytest.raises(StoreFailed, match="No such file"):
+    with pytest.raises(
+        StoreFailed, match="No such file" if os.name == "posix" else r"not (found|find)"
+    ):
         store.read()
     (problem,) = store.store.problems()
     assert problem.text.startswith(Fault.SEGMENT_UNREADABLE.text.format(path="", detail="")[:11])
@@ -726,10 +729,10 @@ def test_stream_opens_again_after_an_error(
     templates: Make, tmp_path: Path, number: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store = templates("plain", "stop").copy(tmp_path / "store")
-    before, bad, usual = store.files(), str(store.segments()[2]), QuickDisk.open
+    before, bad, usual = store.files(), store.segments()[2], QuickDisk.open
 
     def fail(disk: QuickDisk, path: str, create: bool = False) -> int:
-        if path == bad:
+        if Path(path) == bad:
             raise OSError(number, "not now")
         return usual(disk, path, create)
 
