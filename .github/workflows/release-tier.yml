@@ -32,6 +32,7 @@ jobs:
           - { python: "3.11", stage: ordinary }
           - { python: "3.11", stage: tox-sanitize }
           - { python: "3.11", stage: arm64 }
+          - { python: "3.11", stage: wine }
           - { python: "3.12", stage: tox-commands }
           - { python: "3.11", stage: image }
           - { python: "3.11", stage: soak }
@@ -47,4 +48,8 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/install
+      - if: matrix.stage == 'wine' || matrix.stage == 'image'
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: .ci/run ${{ matrix.stage }}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import os
 import re
 import shutil
 import struct
@@ -337,7 +338,8 @@ def end_last_record_with(store: Directory, byte: int) -> None:
     if store.encrypted:
         start = data.rindex(frames.MAGIC)
         end = (
-            start + frames.parse_head(bytes(data), start, crc32(file_id(str(path)).encode())).length
+            start
+            + frames.parse_head(bytes(data), start, crc32(file_id(path.as_posix()).encode())).length
         )
     data[end - 1] = byte
     path.write_bytes(data)
@@ -479,7 +481,7 @@ def frame_newer(store: Directory) -> None:
     path = store.segments()[1]
     data = bytearray(path.read_bytes())
     data[4] = 9
-    data[32:36] = struct.pack("<I", crc32(data[:32], crc32(file_id(str(path)).encode())))
+    data[32:36] = struct.pack("<I", crc32(data[:32], crc32(file_id(path.as_posix()).encode())))
     path.write_bytes(data)
 
 
@@ -711,7 +713,9 @@ def test_missing_object_is_reported_until_it_is_read(
     path.rename(tmp_path / "object")
     assert store.admin("verify") == 3
     store.start()
-    with pytest.raises(StoreFailed, match="No such file"):
+    with pytest.raises(
+        StoreFailed, match="No such file" if os.name == "posix" else r"not (found|find)"
+    ):
         store.read()
     (problem,) = store.store.problems()
     assert problem.text.startswith(Fault.SEGMENT_UNREADABLE.text.format(path="", detail="")[:11])
@@ -725,10 +729,10 @@ def test_stream_opens_again_after_an_error(
     templates: Make, tmp_path: Path, number: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store = templates("plain", "stop").copy(tmp_path / "store")
-    before, bad, usual = store.files(), str(store.segments()[2]), QuickDisk.open
+    before, bad, usual = store.files(), store.segments()[2], QuickDisk.open
 
     def fail(disk: QuickDisk, path: str, create: bool = False) -> int:
-        if path == bad:
+        if Path(path) == bad:
             raise OSError(number, "not now")
         return usual(disk, path, create)
 
