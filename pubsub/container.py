@@ -5,8 +5,11 @@ from __future__ import annotations
 
 import os
 import re
+import sys
 from collections.abc import Iterator
 from pathlib import Path
+
+from pubsub import windows
 
 __all__ = ["allowed_cores", "hard_memory_limit", "memory_limit", "parse_gomemlimit", "usable_cores"]
 
@@ -33,6 +36,8 @@ def usable_cores() -> int:
 
 def memory_limit() -> int:
     """The bytes of physical memory, or the limit of a cgroup if that is lower."""
+    if sys.platform == "win32":
+        return windows.physical_memory()
     limits = [os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")]
     for group in _groups("memory"):
         # Above ``memory.high``, the kernel stalls a process that has nothing to give back.

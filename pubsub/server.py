@@ -30,6 +30,7 @@ from zope.interface import implementer
 
 from pubsub.client.registry import Registry
 from pubsub.client.senders import describe_sender
+from pubsub.config.operating_system import validate_system
 from pubsub.config.reload import diff, log_texts
 from pubsub.deprecation import deprecated
 from pubsub.errors import PubSubError
@@ -65,7 +66,7 @@ from pubsub.transport.inprocess import (
     connect_in_process,
     connect_in_process_socket,
 )
-from pubsub.windows import refuse_windows
+from pubsub.windows import IS_WINDOWS
 
 if TYPE_CHECKING:
     import socket
@@ -141,7 +142,7 @@ class PubSubServer:
         notifier: SystemdNotifier | None = None,
         worker: IWorker | None = None,
     ) -> None:
-        refuse_windows(PubSubError)
+        validate_system(options)
         if worker is None and options.workers != 1:
             raise options.places.error(_ONE_PROCESS, "workers")
         self.options = options
@@ -442,7 +443,7 @@ class PubSubServer:
     async def _open(self, before_clients: Callable[[], object]) -> None:
         self.start = self.config_time = time.time()
         startup.log_lines(self._log, *self._opening_lines())
-        if type(self._reactor).__name__ == "SelectReactor":
+        if type(self._reactor).__name__ == "SelectReactor" and not IS_WINDOWS:
             self._log.warn(
                 "The reactor 'select' fails with more than about 1,000 connections; "
                 "choose another one, for example with twistd --reactor kqueue"

@@ -36,9 +36,3 @@ if sys.platform == "win32":
         counters, this = ctypes.create_string_buffer(struct.calcsize("II8P")), ctypes.c_void_p(-1)
         ctypes.windll.kernel32.K32GetProcessMemoryInfo(this, counters, len(counters))
         return int(struct.unpack_from("IIPP", counters)[3])
-
-
-def refuse_windows(error: type[Exception]) -> None:
-    """Raise ``error`` with the remedy if this is Windows."""
-    if IS_WINDOWS:
-        raise error(missing_on_windows("this server"))

@@ -3,7 +3,6 @@ profiles."""
 
 from __future__ import annotations
 
-import fcntl
 import gc
 import os
 import platform
@@ -102,7 +101,10 @@ def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, o
 
     In a new checkout, each of them would spend most of a minute on rewriting the same assertions.
     """
-    if isinstance(collector, pytest.Module) and hasattr(collector.config, "workerinput"):
+    is_worker = hasattr(collector.config, "workerinput")
+    if isinstance(collector, pytest.Module) and is_worker and sys.platform != "win32":
+        import fcntl
+
         with collector.path.open("rb") as file:
             # NFS locks only files that are open for writing
             with suppress(OSError):

@@ -26,6 +26,7 @@ MAX_BODY_LINES = 60
 #: From the bottom up. A module may import its own package and lower layers, but no other package of
 #: the same layer.
 LAYERS = (
+    ("portable_files", "portable_sockets", "windows"),
     (
         "_release",
         "container",
@@ -39,7 +40,6 @@ LAYERS = (
         "planted",
         "text_files",
         "threads",
-        "windows",
     ),
     ("errors",),
     ("values",),

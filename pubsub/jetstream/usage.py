@@ -14,6 +14,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.config import FILE, MEMORY, StreamConfig
 from pubsub.jetstream.streams.memory_budget import MemoryBudget
 from pubsub.jetstream.streams.open_batches import OpenBatches
+from pubsub.portable_files import free_bytes
 from pubsub.values.jetstream import JetStreamLimits
 
 __all__ = [
@@ -162,8 +163,7 @@ def most_on_disk(directory: str, stored: int) -> int:
     directory = os.path.abspath(directory)
     while not os.path.exists(directory):
         directory = os.path.dirname(directory)
-    found = os.statvfs(directory)
-    return (found.f_bavail * found.f_frsize + stored) // 4 * 3
+    return (free_bytes(directory) + stored) // 4 * 3
 
 
 def most_in_memory() -> int:

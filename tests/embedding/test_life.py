@@ -15,7 +15,6 @@ from pathlib import Path
 from textwrap import dedent
 
 import pytest
-import uvloop
 from twisted.logger import Logger
 from twisted.python import threadable
 
@@ -24,9 +23,8 @@ from pubsub.embed import serve
 from pubsub.errors import PubSubError
 from pubsub.monitor.dashboard.log import LogTail
 from pubsub.server import PubSubServer
-from tests import databases
 from tests.certs import Authority
-from tests.embedding.clients import PONG, connected, log_in, options_of, store
+from tests.embedding.clients import LOOPS, PONG, connected, log_in, options_of, store
 from tests.patience import PATIENCE, wait_for
 
 
@@ -37,7 +35,7 @@ def run_program(text: str, *arguments: object) -> str:
     return done.stdout
 
 
-@pytest.mark.parametrize("run", [asyncio.run, uvloop.run], ids=["asyncio", "uvloop"])
+@pytest.mark.parametrize("run", LOOPS.values(), ids=LOOPS)
 def test_servers_run_side_by_side_and_after_one_another(run):
     async def main():
         async with serve(jetstream=True) as one, serve(jetstream=True) as two:
@@ -251,6 +249,8 @@ def test_memory_of_a_stopped_server_is_freed():
 
 @pytest.mark.slow
 def test_threads_of_postgresql_end_with_the_server():
+    from tests import databases
+
     if reason := databases.missing():
         pytest.skip(reason)
     database = databases.database()
@@ -384,7 +384,7 @@ def test_forked_process_keeps_neither_threads_nor_the_store(tmp_path, backend):
         import asyncio, multiprocessing, sys, threading, warnings
         from concurrent.futures import ProcessPoolExecutor
         from pubsub.embed import serve
-        from tests.embedding.clients import store
+        from tests.embedding.clients import LOOPS, store
 
         warnings.simplefilter("ignore", DeprecationWarning)
         with ProcessPoolExecutor(1, multiprocessing.get_context("fork")) as pool:
@@ -403,7 +403,7 @@ def test_files_of_streams_leave_most_descriptors_to_clients():
         from contextlib import ExitStack
         import nats
         from pubsub.embed import serve
-        from tests.embedding.clients import connected
+        from tests.embedding.clients import LOOPS, connected
 
         async def fill(server):
             async with await nats.connect(server.url) as client:
