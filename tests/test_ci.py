@@ -106,3 +106,21 @@ def test_result_of_ci_counts_only_for_the_same_files(project: Project) -> None:
     assert project.run("--ci-passed HEAD types", 2) == []
     subprocess.run([*git, "add", "."], check=True)
     assert project.run("--ci-passed HEAD types", 2) == []
+
+
+def test_release_needs_arm64_only_after_a_change_of_the_build(project: Project) -> None:
+    def git(*arguments: str) -> str:
+        identity = "-c", "user.name=test", "-c", "user.email=test@example.com"
+        return subprocess.check_output(["git", *identity, *arguments], cwd=project.root, text=True)
+
+    for name in ("make", "python", "qemu-aarch64-static"):
+        project.tool(name)
+    (source := project.root / "pubsub/router/native/trie.pyx").parent.mkdir(parents=True)
+    source.write_text("old")
+    git("add", ".")
+    git("commit", "--no-gpg-sign", "-m", "Release")
+    (project.root / "NEWS.rst").write_text(f"Commit ``{git('rev-parse', 'HEAD')[:8]}``.\n")
+    assert project.run("--resume arm64") == []
+    assert project.run("arm64") == ["make", "python"]
+    source.write_text("new")
+    assert project.run("--resume arm64") == ["make", "python"]

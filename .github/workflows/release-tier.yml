@@ -1,4 +1,4 @@
-# The stages that `make test-release` adds to CI, and an hour of `make soak`.
+# The stages that `make test-release` adds to CI, the other Pythons, and an hour of `make soak`.
 name: Release tier
 
 on:
@@ -20,14 +20,10 @@ jobs:
           - { python: "3.11", stage: macos }
           - { python: "3.11", stage: packaging }
           - { python: "3.10", stage: tox-py310-native }
-          - { python: "3.11", stage: tox-py311-native }
-          - { python: "3.12", stage: tox-py312-native }
-          - { python: "3.13", stage: tox-py313-native }
-          - { python: "3.14", stage: tox-py314-native }
           - { python: "3.15", stage: tox-py315-native }
           - { python: "3.10", stage: tox-py310-pure }
           - { python: "3.11", stage: tox-lowest }
-          - { python: "3.15", stage: newest }
+          - { python: "3.15", stage: smoke }
           - { python: "3.11", stage: tox-hostile }
           - { python: "3.11", stage: ordinary }
           - { python: "3.11", stage: tox-sanitize }
@@ -35,6 +31,11 @@ jobs:
           - { python: "3.11", stage: wine }
           - { python: "3.12", stage: tox-commands }
           - { python: "3.11", stage: image }
+          - { python: "3.11", stage: tox-py311-native }
+          - { python: "3.12", stage: tox-py312-native }
+          - { python: "3.13", stage: tox-py313-native }
+          - { python: "3.14", stage: tox-py314-native }
+          - { python: "3.15", stage: newest }
           - { python: "3.11", stage: soak }
     runs-on: ubuntu-24.04
     timeout-minutes: 120
