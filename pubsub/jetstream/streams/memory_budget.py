@@ -101,7 +101,7 @@ class MemoryShare:
         """Report the change of the size to the budget."""
         budget = self.budget
         if self in budget.shares:
-            size, before = self.holdings().cost(), budget.used
+            size, before = self.holdings().cost(budget.most), budget.used
             budget.used += size - self.size
             self.size = size
             if before <= budget.most < budget.used:

@@ -7,6 +7,10 @@ what is allocated.
 Keys and messages that are removed from between others leave gaps, which only similar ones can fill.
 A gap counts two thirds. So a filtered purge makes room for all streams, but not so much that
 another one could take the whole budget again, on top of the gaps.
+
+The size of a gap is a guess from what has stayed, which may be much larger. So gaps count at most
+three quarters of what the stream has lost since its peak, or of what it leaves of the budget.
+Otherwise a purge could raise the count, or leave a stream with few keys above the budget.
 """
 
 from __future__ import annotations
@@ -45,24 +49,29 @@ class Holdings(NamedTuple):
     ids: Duplicates | None = None
     ttls: MessageTtls | None = None
 
-    def cost(self) -> int:
-        """Their bytes. The index of a plugin's own store is unknown, and does not count."""
+    def cost(self, budget: int = -1) -> int:
+        """Their bytes. The index of a plugin's own store is unknown, and does not count.
+
+        :param budget: that of the server; -1 if it has none.
+        """
         store, ids, ttls = self
-        size = 0
-        if isinstance(store, IndexedStream):
-            index = store.message_index
-            table = index.table
-            size = KEY * len(table) + table.text_size + _BRANCH * table.branches
-            if table.vacant:
-                usual = KEY + _ROW + min(table.text_size // max(len(table), 1), _POOLED)
-                size += usual * table.vacant * 2 // 3
-            if isinstance(store, MemoryStream):
-                size += index.size + MESSAGE * index.messages + _ROW * index.vacant_rows
-                usual = min(index.size // max(index.messages, 1) + MESSAGE - _ROW, _POOLED)
-                size += usual * store.holes * 2 // 3
+        size = _store_cost(store, budget) if isinstance(store, IndexedStream) else 0
         if ids is not None:
             count, text_size = ids.measure()
             size += ID * count + text_size
         if ttls is not None:
             size += TTL * (len(ttls.ends) + len(ttls.kept))
         return size
+
+
+def _store_cost(store: IndexedStream, budget: int) -> int:
+    index = store.message_index
+    table = index.table
+    size = KEY * len(table) + table.text_size + _BRANCH * table.branches
+    gaps = table.vacant * (KEY + _ROW + min(table.text_size // max(len(table), 1), _POOLED))
+    if isinstance(store, MemoryStream):
+        size += index.size + MESSAGE * index.messages + _ROW * index.vacant_rows
+        gaps += store.holes * min(index.size // max(index.messages, 1) + MESSAGE - _ROW, _POOLED)
+    store.peak_memory = max(store.peak_memory, size) if gaps else size
+    peak = store.peak_memory if budget < 0 else min(store.peak_memory, budget)
+    return size + min(gaps * 2 // 3, max(peak - size, 0) * 3 // 4)

@@ -119,7 +119,8 @@ class MemoryWatch:
 
     def _largest(self) -> str:
         """The end of a warning. Without a budget, no share knows its size."""
-        sizes = ((each.holdings().cost(), each.account, each.name) for each in self._budget.shares)
+        shares, most = self._budget.shares, self._budget.most
+        sizes = ((each.holdings().cost(most), each.account, each.name) for each in shares)
         named = [
             f"{account} > {name} ({size / _MIB:.1f} MiB)"
             for size, account, name in heapq.nlargest(_NAMED, sizes)

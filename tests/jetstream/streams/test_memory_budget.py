@@ -140,6 +140,30 @@ def test_a_purge_makes_room_for_this_stream_and_for_others(world, storage, reque
     assert fill(world, lambda i: key(5000 + i)) > 0.4 * count
 
 
+def _small_among_large(i):
+    return (f"S.1.{i}", b"") if i % 100 else (f"S.0.{i:0500}", bytes(500))
+
+
+@pytest.mark.parametrize("share", [1.0, 0.6])
+@pytest.mark.parametrize("storage", ["file", "memory"])
+def test_a_filtered_purge_makes_room_whatever_stays_and_also_far_above_the_budget(
+    world, storage, share
+):
+    world.stream(storage=storage)
+    world.stream("T")
+    budget, client = limit(world, 100 * _MIB), world.client()
+    # Messages leave gaps only if others keep their blocks of the index.
+    for subject, payload in map(_small_among_large, range(9000)):
+        client.publish(subject.encode(), payload)
+    world.advance()
+    limit(world, int(budget.used * share))
+    assert world.publish("T.a")["error"] == _REFUSAL
+    assert world.request("STREAM.PURGE.S", {"filter": "S.1.>"})["purged"] == 8910
+    assert budget.used < 0.85 * budget.most
+    assert "error" not in world.publish("T.a")
+    assert "error" not in world.publish("S.1.new")
+
+
 def test_a_batch_is_stored_or_refused_as_a_whole(world):
     world.stream(allow_atomic=True)
     limit(world, 2000)
