@@ -11,6 +11,7 @@ from pubsub.jetstream import errors
 from pubsub.jetstream.compiled import compiled_link
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.answers import Answers
+from pubsub.jetstream.streams.memory_share import out_of_memory
 from pubsub.mqtt.names import LONGEST_QUEUED, STATE_STREAM
 from pubsub.mqtt.store.queues import publisher_of
 
@@ -93,6 +94,8 @@ class SessionIntake:
                 size = self._stream.store.size_of(subject, headers, payload) + 2
                 if size > self._space:
                     self._state.refused_size = size
+                    if size > (memory := self._stream.memory).free_bytes():
+                        raise out_of_memory(self._stream.account, memory.room().server)
                     raise ApiError(errors.INSUFFICIENT_RESOURCES)
                 self._space -= size
             is_new = self._hold(headers) if headers.startswith(_QOS_2) else None

@@ -41,12 +41,18 @@ class SpaceWatch:
         """Do the work of each second."""
         size, free = state.stream.store.size, max(state.free_space(), 0)
         share, account = size / max(size + free, 1), state.stream.account.name
+        memory = state.stream.memory
+        lacks_memory = memory.budget.is_active and memory.free_bytes() <= free
         if state.refused_size <= free:
             state.refused_size, self.problem = 0, ""
         elif not self.problem:
-            self.problem = f"JetStream is full: MQTT sessions of account {account} get no messages"
+            cause = "has used up its memory budget" if lacks_memory else "is full"
+            self.problem = f"JetStream {cause}: MQTT sessions of account {account} get no messages"
             self._log.error("{text}", text=self.problem)
             self._has_warned = False
+        if lacks_memory and 2 * memory.size < memory.budget.used:
+            # Other streams have taken the memory, so deleting a session would not help.
+            return
         if share < _LOW and not self.problem:
             self._has_warned = False
         elif (share >= _HIGH or self.problem) and not self._has_warned:
