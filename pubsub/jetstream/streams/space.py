@@ -21,7 +21,7 @@ from pubsub.jetstream.streams import memory_costs
 from pubsub.jetstream.streams.config import NEW
 from pubsub.jetstream.streams.memory_budget import OVERDRAFT
 from pubsub.jetstream.streams.memory_share import out_of_memory
-from pubsub.jetstream.streams.overdraft import may_overdraw
+from pubsub.jetstream.streams.overdraft import may_overdraw_memory
 from pubsub.jetstream.streams.prefix_index import is_delete_marker
 from pubsub.jetstream.streams.prefixes import prefix_of
 from pubsub.store_interfaces import StoreFailed
@@ -160,7 +160,8 @@ class Space:
     def _relieve(self, messages: Sequence[NewMessage], *, adds_keys: bool) -> bool:
         """Whether all messages delete a key, or are dead letters that take a job's place."""
         return bool(messages) and all(
-            (not adds_keys and is_delete_marker(headers)) or may_overdraw(self._stream, headers)
+            (not adds_keys and is_delete_marker(headers))
+            or may_overdraw_memory(self._stream, headers)
             for *_, headers in messages
         )
 

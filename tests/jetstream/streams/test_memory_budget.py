@@ -287,10 +287,22 @@ def test_a_third_of_the_limit_stays_free_besides_the_processes(limit_, workers, 
     assert budget_for(0, workers) == -1
 
 
-@pytest.mark.parametrize(("moves", "moved"), [("true", 3), ("false", 0)])
-def test_a_failed_job_can_leave_its_queue_at_the_budget(world, moves, moved):
-    world.stream("DEAD", "dead.>")
-    jobs.queue(world, 3, 10, metadata=jobs.MOVING | {jobs.MOVE: moves})
+@pytest.mark.parametrize(
+    ("queue", "dead", "moves", "moved"),
+    [
+        ("file", "file", "true", 3),
+        ("file", "file", "false", 0),
+        ("memory", "file", "true", 3),
+        ("memory", "memory", "true", 3),
+        ("file", "memory", "true", 0),
+    ],
+)
+def test_a_failed_job_can_leave_its_queue_at_the_budget(world, queue, dead, moves, moved):
+    world.stream("DEAD", "dead.>", storage=dead)
+    world.stream("ORDERS", retention="workqueue", storage=queue)
+    world.consumer(stream="ORDERS", max_deliver=1, metadata=jobs.MOVING | {jobs.MOVE: moves})
+    for _ in range(3):
+        world.publish("ORDERS.new", bytes(10))
     world.stream()
     budget = limit(world)
     fill(world)
