@@ -197,6 +197,8 @@ def test_greedy_user_takes_nothing_from_another_on_any_server_or_after_a_crash(t
         assert take_all(ann) == {take: most for take, (_, most) in GREED.items()}
         assert ann.device.subscribe("$share/g/devices/ann/a") == [0x87]
         assert ann.device.subscribe("devices/bob/#") == [0x87]
+        assert ann.device.subscribe("devices/ann/#") == [1]
+        assert ann.device.unsubscribe("devices/ann/#") == [0]
         assert ann.device.publish("devices/bob/a", retain=True) == 0x87
         assert not ann.succeeds("$KV.carts.bob.a")
         assert hoard(ann) == {"orders": 100, "filters": 100, "pulls": 10}
