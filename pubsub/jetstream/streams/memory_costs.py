@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.notes import MessageTtls
     from pubsub.store_interfaces import IStreamStore
 
-__all__ = ["ID", "KEY", "MESSAGE", "TTL", "Holdings"]
+__all__ = ["ID", "KEY", "MESSAGE", "TTL", "Holdings", "is_sparse"]
 
 #: A subject in the index, and a node of its tree: ``devices.ID.state`` takes one for each id.
 KEY, _BRANCH = (122, 40) if COMPILED else (450, 400)
@@ -40,6 +40,8 @@ _ROW = 20
 MESSAGE = 52 + _ROW
 #: Python keeps objects up to this size in pools, each for one size.
 _POOLED = 512
+#: The empty rows of a stream that are too few to matter: a megabyte.
+_FEW_ROWS = 50_000
 
 
 class Holdings(NamedTuple):
@@ -62,6 +64,14 @@ class Holdings(NamedTuple):
         if ttls is not None:
             size += TTL * (len(ttls.ends) + len(ttls.kept))
         return size
+
+
+def is_sparse(store: IStreamStore) -> bool:
+    """Whether overwrites have made a stream in memory grow noticeably. Each one leaves an empty row
+    in the index, which stays as long as any message of its block does."""
+    if not isinstance(store, MemoryStream):
+        return False
+    return store.message_index.vacant_rows > max(_FEW_ROWS, store.messages)
 
 
 def _store_cost(store: IndexedStream, budget: int) -> int:

@@ -3,7 +3,9 @@
 import pytest
 from twisted.logger import capturedLogs, formatEvent
 
+from pubsub.jetstream.store.blocks import BLOCK
 from pubsub.jetstream.store.indexed import IndexedStream
+from pubsub.jetstream.streams import memory_costs
 from pubsub.jetstream.streams.intake import Intake
 from pubsub.jetstream.streams.memory_budget import budget_for
 from tests.jetstream.backups.copies import back_up, restore
@@ -117,6 +119,29 @@ def test_growing_overwrites_end_at_the_overdraft_and_others_never(world):
     assert budget.most < budget.used <= 1.1 * budget.most
     limit(world, 1000)
     assert "error" not in world.publish(*key(count - 1))
+
+
+@pytest.mark.parametrize("pins", [True, False])
+def test_overwrites_in_memory_end_before_their_empty_rows_use_up_the_limit(
+    world, monkeypatch, pins
+):
+    monkeypatch.setattr(memory_costs, "_FEW_ROWS", 5000)
+    world.stream(storage="memory", **_BUCKET)
+    for i in range(5):
+        world.publish(*key(i))
+    budget, client = limit(world, 100_000), world.client()
+    answers = []
+    for i in range(1, 5):
+        for _ in range(BLOCK):
+            client.publish(key(0)[0].encode(), _VALUE)
+        world.advance()
+        # A key that is seldom written keeps its block of the index.
+        answers.append(world.publish(*key(i if pins else 0)).get("error"))
+    assert answers == [None, *3 * [_REFUSAL if pins else None]]
+    assert budget.used < 2 * budget.most
+    assert "error" not in world.publish(key(4)[0], b"", "KV-Operation: DEL")
+    world.request("STREAM.PURGE.S", {"filter": "S.1.>"})
+    assert "error" not in world.publish(*key(0))
 
 
 @pytest.mark.parametrize("storage", ["file", "memory"])
