@@ -21,7 +21,7 @@ from pubsub.jetstream.streams import memory_costs
 from pubsub.jetstream.streams.config import NEW
 from pubsub.jetstream.streams.memory_budget import OVERDRAFT
 from pubsub.jetstream.streams.memory_share import out_of_memory
-from pubsub.jetstream.streams.overdraft import may_overdraw
+from pubsub.jetstream.streams.overdraft import may_overdraw_memory
 from pubsub.jetstream.streams.prefix_index import is_delete_marker
 from pubsub.jetstream.streams.prefixes import prefix_of
 from pubsub.store_interfaces import StoreFailed
@@ -42,6 +42,9 @@ _MESSAGES = 64
 #: The number of removed messages that count for the memory of each new one. One in a file frees
 #: none unless it is the last of its subject, so there is no other end to the search.
 _REPLACED = 256
+#: The share of a budget by which the empty rows that overwrites leave may exceed it. That is at
+#: most half of the memory that the budget keeps free.
+_SPARSE_EXCESS = 0.25
 
 
 class NewMessage(NamedTuple):
@@ -111,6 +114,10 @@ class Space:
         growth = self._cost(messages, new, skipped)
         if not growth or growth <= (room := stream.memory.room()).free:
             return
+        if memory_costs.is_sparse(store) and not self._relieve(messages, adds_keys=bool(new)):
+            last = stream.memory.room(_SPARSE_EXCESS)
+            if last.free < 0:
+                raise out_of_memory(stream.account, last.server)
         replaces = False
         for freed in islice(self._freed(messages, subjects), _REPLACED * len(messages)):
             growth, replaces = growth - freed, True
@@ -160,7 +167,8 @@ class Space:
     def _relieve(self, messages: Sequence[NewMessage], *, adds_keys: bool) -> bool:
         """Whether all messages delete a key, or are dead letters that take a job's place."""
         return bool(messages) and all(
-            (not adds_keys and is_delete_marker(headers)) or may_overdraw(self._stream, headers)
+            (not adds_keys and is_delete_marker(headers))
+            or may_overdraw_memory(self._stream, headers)
             for *_, headers in messages
         )
 

@@ -3,7 +3,9 @@
 import pytest
 from twisted.logger import capturedLogs, formatEvent
 
+from pubsub.jetstream.store.blocks import BLOCK
 from pubsub.jetstream.store.indexed import IndexedStream
+from pubsub.jetstream.streams import memory_costs
 from pubsub.jetstream.streams.intake import Intake
 from pubsub.jetstream.streams.memory_budget import budget_for
 from tests.jetstream.backups.copies import back_up, restore
@@ -119,6 +121,29 @@ def test_growing_overwrites_end_at_the_overdraft_and_others_never(world):
     assert "error" not in world.publish(*key(count - 1))
 
 
+@pytest.mark.parametrize("pins", [True, False])
+def test_overwrites_in_memory_end_before_their_empty_rows_use_up_the_limit(
+    world, monkeypatch, pins
+):
+    monkeypatch.setattr(memory_costs, "_FEW_ROWS", 5000)
+    world.stream(storage="memory", **_BUCKET)
+    for i in range(5):
+        world.publish(*key(i))
+    budget, client = limit(world, 100_000), world.client()
+    answers = []
+    for i in range(1, 5):
+        for _ in range(BLOCK):
+            client.publish(key(0)[0].encode(), _VALUE)
+        world.advance()
+        # A key that is seldom written keeps its block of the index.
+        answers.append(world.publish(*key(i if pins else 0)).get("error"))
+    assert answers == [None, *3 * [_REFUSAL if pins else None]]
+    assert budget.used < 2 * budget.most
+    assert "error" not in world.publish(key(4)[0], b"", "KV-Operation: DEL")
+    world.request("STREAM.PURGE.S", {"filter": "S.1.>"})
+    assert "error" not in world.publish(*key(0))
+
+
 @pytest.mark.parametrize("storage", ["file", "memory"])
 def test_a_stream_that_discards_as_much_as_it_gets_goes_on_above_the_budget(world, storage):
     world.stream(storage=storage, max_msgs=10)
@@ -138,6 +163,30 @@ def test_a_purge_makes_room_for_this_stream_and_for_others(world, storage, reque
     assert world.request("STREAM.PURGE.S", request_)["purged"]
     assert "error" not in world.publish("T.a")
     assert fill(world, lambda i: key(5000 + i)) > 0.4 * count
+
+
+def _small_among_large(i):
+    return (f"S.1.{i}", b"") if i % 100 else (f"S.0.{i:0500}", bytes(500))
+
+
+@pytest.mark.parametrize("share", [1.0, 0.6])
+@pytest.mark.parametrize("storage", ["file", "memory"])
+def test_a_filtered_purge_makes_room_whatever_stays_and_also_far_above_the_budget(
+    world, storage, share
+):
+    world.stream(storage=storage)
+    world.stream("T")
+    budget, client = limit(world, 100 * _MIB), world.client()
+    # Messages leave gaps only if others keep their blocks of the index.
+    for subject, payload in map(_small_among_large, range(9000)):
+        client.publish(subject.encode(), payload)
+    world.advance()
+    limit(world, int(budget.used * share))
+    assert world.publish("T.a")["error"] == _REFUSAL
+    assert world.request("STREAM.PURGE.S", {"filter": "S.1.>"})["purged"] == 8910
+    assert budget.used < 0.85 * budget.most
+    assert "error" not in world.publish("T.a")
+    assert "error" not in world.publish("S.1.new")
 
 
 def test_a_batch_is_stored_or_refused_as_a_whole(world):
@@ -263,10 +312,22 @@ def test_a_third_of_the_limit_stays_free_besides_the_processes(limit_, workers, 
     assert budget_for(0, workers) == -1
 
 
-@pytest.mark.parametrize(("moves", "moved"), [("true", 3), ("false", 0)])
-def test_a_failed_job_can_leave_its_queue_at_the_budget(world, moves, moved):
-    world.stream("DEAD", "dead.>")
-    jobs.queue(world, 3, 10, metadata=jobs.MOVING | {jobs.MOVE: moves})
+@pytest.mark.parametrize(
+    ("queue", "dead", "moves", "moved"),
+    [
+        ("file", "file", "true", 3),
+        ("file", "file", "false", 0),
+        ("memory", "file", "true", 3),
+        ("memory", "memory", "true", 3),
+        ("file", "memory", "true", 0),
+    ],
+)
+def test_a_failed_job_can_leave_its_queue_at_the_budget(world, queue, dead, moves, moved):
+    world.stream("DEAD", "dead.>", storage=dead)
+    world.stream("ORDERS", retention="workqueue", storage=queue)
+    world.consumer(stream="ORDERS", max_deliver=1, metadata=jobs.MOVING | {jobs.MOVE: moves})
+    for _ in range(3):
+        world.publish("ORDERS.new", bytes(10))
     world.stream()
     budget = limit(world)
     fill(world)
