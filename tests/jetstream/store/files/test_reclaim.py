@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 
+from pubsub.jetstream.store.blocks import BLOCK
 from pubsub.jetstream.store.files import reclaim, rollover
 from pubsub.jetstream.store.files import stream as stream_module
 from tests.jetstream.store.files.crashes import contents
@@ -139,6 +140,27 @@ def test_filtered_purge_joins_no_more_messages_than_a_full_segment_has(
     assert len(stream.log.segments) < before
     kept = [each.last_seq // 3 - each.base // 3 for each in stream.log.closed()]
     assert (max(kept) <= 500) == is_bounded
+
+
+@pytest.mark.parametrize(("most", "is_bounded"), [(8, True), (1000, False)])
+def test_join_changes_few_blocks_of_the_index(monkeypatch, most, is_bounded):
+    """A single message keeps its block, which a join converts to arrays and copies."""
+    monkeypatch.setattr(rollover, "MOST_SEQUENCES", 4 * BLOCK)
+    monkeypatch.setattr(reclaim, "_MOST_BLOCKS", most)
+    files, kept = Files(), []
+    stream = files.create()
+    for number in range(40):
+        kept.append(stream.append(number, b"seldom", b"", b"x"))
+        busy = [stream.append(number, b"busy", b"", b"x") for _ in range(50)]
+        stream.skip(BLOCK)
+        stream.remove_all(busy)
+        assert files.settle(stream.commit()) is None
+        stream.settle()
+        let_work(files)
+    counts = [sum(each.base < seq <= each.last_seq for seq in kept) for each in stream.log.closed()]
+    assert max(counts) > 4
+    assert (max(counts) <= 8) == is_bounded
+    assert [stream.load(seq).subject for seq in kept] == [b"seldom"] * 40
 
 
 @pytest.mark.parametrize(("most", "is_copied"), [(50, False), (5000, True)])
