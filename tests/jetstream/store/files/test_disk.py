@@ -199,7 +199,7 @@ def test_only_a_lock_that_is_held_means_another_server(tmp_path, monkeypatch, nu
     def refuse(*_: int) -> None:
         raise OSError(number, os.strerror(number))
 
-    monkeypatch.setattr("fcntl.flock", refuse)
+    monkeypatch.setattr("pubsub.portable_files.lock", refuse)
     with pytest.raises(StoreFailed, match=text):
         Marker(Disk(), str(tmp_path))
     with pytest.raises(StoreFailed, match=text):
