@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.jetstream.replicas.replica import Replica
     from pubsub.jetstream.store.interfaces import IReplicatedStream
+    from pubsub.jetstream.streams.memory_budget import MemoryRoom
     from pubsub.jetstream.streams.notes import MessageNotes
     from pubsub.steps import Steps
 
@@ -77,7 +78,7 @@ class Leadership:
         #: fires when the account can run the stream again
         self._released: Deferred[None] = succeed(None)
         self._described: tuple[object, dict[str, Any]] = None, {}
-        self.memory_room = ReplicaBudgets(replica).room
+        self._budgets = ReplicaBudgets(replica)
         hosted.stream.replicate(self)
 
     def start(self, notes: MessageNotes) -> Deferred[None]:
@@ -133,6 +134,10 @@ class Leadership:
         if self._described[0] != key:
             self._described = key, info.cluster_info(self._replica)
         return {**self._described[1]}
+
+    def memory_room(self, size: int, excess: float) -> MemoryRoom:
+        """The least room in the memory budgets of the other replicas."""
+        return self._budgets.room(size, excess)
 
     def consumer_added(self, name: str) -> None:
         """Announce the leader of a new consumer."""

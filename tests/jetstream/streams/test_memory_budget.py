@@ -329,8 +329,9 @@ def test_a_failed_job_can_leave_its_queue_at_the_budget(world, queue, dead, move
     for _ in range(3):
         world.publish("ORDERS.new", bytes(10))
     world.stream()
-    budget = limit(world)
-    fill(world)
+    # A tenth of this holds three letters, also with the larger keys of pure Python.
+    budget = limit(world, 60_000)
+    assert fill(world)
     limit(world, budget.used)
     for job in world.pull({"batch": 3}, stream="ORDERS"):
         world.client().publish(job.reply.encode(), b"-NAK")
