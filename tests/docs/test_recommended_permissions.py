@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, NamedTuple
 
 import pytest
@@ -47,8 +48,10 @@ def sets_in(path: str) -> list[str]:
             at = _end_of_brackets(text, found.start())
             body = text[found.end() : at - 1]
         if found[0] == "Permissions(":
-            given = eval(text[found.start() : at], {"Permissions": Permissions})
-            body = _body(given.publish_allow, given.subscribe_allow)
+            names = {"Permissions": Permissions, "user": SimpleNamespace(pk=1)}
+            given = eval(text[found.start() : at], names)
+            publish = {"deny": given.publish_deny} if given.publish_deny else given.publish_allow
+            body = _body(publish, given.subscribe_allow)
         elif found[0].endswith('"pub"'):
             given = eval(f'{{"pub"{body}}}', {"subjects": ["staff.>"]})
             body = _body(given["pub"]["allow"], given["sub"]["allow"])
@@ -113,6 +116,10 @@ ROWS = {
     "guest": Row(
         "docs/howto/security/live.rst", 0, "PUB wishes.a, SUB news.>, SUB _INBOX.a",
         "PUB people.add, SUB people.add, PUB news.a, SUB wishes.>",
+    ),
+    "django": Row(
+        "docs/howto/django.rst", 0, "SUB customers.1.>",
+        "PUB jobs.pack, PUB customers.1.packed, SUB customers.2.>, SUB jobs.>, SUB _INBOX.>",
     ),
     "staff": Row(
         "docs/howto/auth-callout.rst", 0, "PUB staff.a, SUB _INBOX.a",
