@@ -178,7 +178,9 @@ def let_any_server_take_changes_from_hubs(simulation: Simulation) -> None:
 
 def let_any_server_take_imported_changes(simulation: Simulation) -> None:
     _from_origin(simulation, "plain")
-    simulation.late.kinds = [simulation.late.frozen_server] * 6
+    late = simulation.late
+    late.kinds, late.remote_kinds = [late.frozen_server], []
+    late.changes = ["delete", "purge", "limit", "consumer"]
     simulation.cluster.patch.setattr(founding, "LEVEL", LEVEL_5)
 
 
