@@ -24,6 +24,7 @@ RELEASES = [
     "0.4.1",
     "0.5.0",
     "0.5.1",
+    "0.6.0",
 ]
 #: The server implements these, and plugins call them: they may get members.
 PROVIDED = {"IAccounts", "IServerAccess", "IServerIdentity", "IUsers", "IInternalClient"}
