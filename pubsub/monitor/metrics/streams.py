@@ -91,8 +91,9 @@ def _jetstream(scrape: Scrape) -> Rows:
         )
         totals = yield from stream_totals(running)
         disk = {"sync_age": service.disk.age, "disk_slow": len(service.disk.problems())}
-        api = admission_figures(scrape.state)
-        yield Labelled((), {"disabled": 0, **totals, **disk, **api, **service.usage.most})
+        api, usage = admission_figures(scrape.state), service.usage
+        budget = {"budget": usage.memory.most, "budget_used": usage.memory.used}
+        yield Labelled((), {"disabled": 0, **totals, **disk, **api, **budget, **usage.most})
 
 
 def _server(name: str, description: str, key: str) -> Metric:
@@ -111,6 +112,16 @@ JETSTREAM = MetricGroup(
         _server("total_message_bytes", "Bytes of these streams.", "bytes"),
         _server("max_memory", "Memory limit for streams in bytes.", "memory"),
         _server("max_storage", "Disk limit for streams in bytes.", "file"),
+        Metric(
+            "pubsub_memory_budget_bytes",
+            "The memory budget of keys, message ids and memory streams; -1 if there is none.",
+            field_of("budget"),
+        ),
+        Metric(
+            "pubsub_memory_budget_used_bytes",
+            "What streams take of the memory budget. It is counted only if there is one.",
+            field_of("budget_used"),
+        ),
         Metric(
             "pubsub_store_sync_age_seconds",
             "Time for which the oldest sync of the streams or the Raft log has been under way.",

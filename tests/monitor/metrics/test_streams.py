@@ -41,6 +41,16 @@ def test_streams_have_the_numbers_of_jsz(busy: Everything) -> None:
     assert state["messages"] == 3
 
 
+@pytest.mark.parametrize("most", [-1, 20_000])
+def test_memory_budget_and_its_use(busy: Everything, most: int) -> None:
+    budget = busy.world.jetstream.usage.memory
+    budget.configure(1 << 28, most)
+    found = samples(page_of(busy))
+    assert [*found["pubsub_memory_budget_bytes"].values()] == [most]
+    assert [*found["pubsub_memory_budget_used_bytes"].values()] == [budget.used]
+    assert (budget.used > 0) == (most > 0)
+
+
 def test_sources_are_listed_worst_first(busy: Everything) -> None:
     busy.world.request("STREAM.MSG.DELETE.S", {"seq": 2})
     busy.world.request(
