@@ -52,7 +52,8 @@ def test_permissions_apply_to_live_stored_and_retained_messages(start: Start) ->
     for topic in ("closed", "open/secret", "open/a"):
         sender.publish(topic, retain=True)
     few = site.session("a", 5, **_login("few"))
-    assert few.subscribe("closed", "open/+") == [0x87, 1]
+    assert few.subscribe("closed", "open/#", "open/+") == [0x87, 0x87, 1]
+    assert '"open.>": not authorized (a filter that ends in # also needs "open")' in site.server.log
     assert [few.receive()[::3][:2] for _ in range(2)] == [("open/a", False), ("open/a", True)]
     assert (few.publish("closed"), few.unread()) == (0x87, 0)
     nats = site.nats("few")

@@ -103,7 +103,8 @@ _DOMAIN_TOO_EARLY = (
 )
 _ISOLATED = (
     "JetStream waits for one of {names}: this server has no streams yet, and the others may have "
-    "the streams of a cluster. Start them, or remove them from routes and gateways"
+    "the streams of a cluster. Start them, or remove them from routes and gateways. If they run, "
+    "look for failed connections in the log"
 )
 _IMPORTED = (
     "JetStream waits for {count} more of {size} servers: this one has imported replicas, and the "

@@ -83,7 +83,7 @@ class MemoryWatch:
         if self._of_budget.rises(self._share):
             self._log.warn(
                 "JetStream: {use}. Beyond it, writes that add to them are rejected: purge streams, "
-                "or raise the limit{largest}",
+                "or raise the cgroup's limit or memory_limit{largest}",
                 use=self._describe(),
                 largest=self._largest(),
             )

@@ -154,6 +154,8 @@ def _add(session: ClientSession, wanted: Filter, options: int, identifier: int) 
         reason = session.mqtt.subscribe(wanted, of_link, identifier, is_stored)
     if reason >= Reason.UNSPECIFIED_ERROR:
         why = Reason(reason).name.lower().replace("_", " ")
+        if reason == Reason.NOT_AUTHORIZED and wanted.subject.endswith(b".>"):
+            why += f" (a filter that ends in # also needs {go_quote(wanted.subject[:-2][:256])})"
         text = f"Subscription Violation - Subject {go_quote(wanted.subject[:256])}: {why}"
         session.client.log(LogLevel.error, text)
         return reason

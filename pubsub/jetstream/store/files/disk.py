@@ -96,9 +96,9 @@ def lock_failed(directory: str, error: OSError) -> StoreFailed:
     # SMB reports the lock of another process as EACCES.
     if error.errno in (errno.EAGAIN, errno.EACCES):
         return StoreFailed(
-            f"{directory} is in use by another server; stop that one, or choose another store_dir. "
-            "For several processes, such as web workers, run one pubsub-server and connect each "
-            "to its URL"
+            f"{directory} is in use by another server; stop that one and wait for its exit, or "
+            "choose another store_dir. For several processes, such as web workers, run one "
+            "pubsub-server and connect each to its URL"
         )
     return StoreFailed(
         f"cannot lock {directory}: {error.strerror}; its file system has to support flock"
