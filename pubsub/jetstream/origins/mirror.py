@@ -34,7 +34,8 @@ def divergence(seq: int) -> str:
         return ""
     return (
         "the mirror has diverged: the origin was replaced, and its new messages up to sequence"
-        f" {seq} are not copied: create the mirror again"
+        f" {seq} are not copied: create the mirror again, but first save any messages that only"
+        " it has"
     )
 
 

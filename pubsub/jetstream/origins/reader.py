@@ -257,7 +257,8 @@ class OriginReader:
             # an answer that is under way is about a position that is lost
             self._end_inbox()
         elif self._state != _State.CLOSED:
-            self._report(self._requests.error("the store cannot write"), lasting=True)
+            text = "the store cannot write: free space, or repair the disk"
+            self._report(self._requests.error(text), lasting=True)
             self._retries.stopped_at(self._copier.seq)
             self._back_off()
 
@@ -549,7 +550,10 @@ class OriginReader:
             )
             self._inbox = self._client.subscribe(self._probe_reply, self._probe_answered)
         elif self._liveness.is_congested(now):
-            text = "no message, heartbeat or answer: the link is congested or down"
+            text = (
+                "no message, heartbeat or answer: the link is congested or down. Check the"
+                " network; if the link is only slow, the transfer continues"
+            )
             self._report(self._requests.error(text), lasting=True)
         self._enter(_State.READING, self._liveness.probe(now), self._check_silence)
         if not self._client.publish(self._requests.subject.encode(), _PROBE, self._probe_reply):

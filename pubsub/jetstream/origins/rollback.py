@@ -84,7 +84,11 @@ class RollbackCheck:
             return agreed if agreed <= store.last_seq else 0
         if store.last_seq <= agreed < position and not epochs.is_informed:
             # it may get the same messages again
-            raise ApiError(errors.CONSUMER_CREATE, "the mirror is behind, and waits for its origin")
+            raise ApiError(
+                errors.CONSUMER_CREATE,
+                "the mirror is behind, and waits for its origin: the stream to copy is a restored"
+                " mirror. Copying resumes when it reaches its own origin",
+            )
         return agreed
 
     def restored_from(self, identity: bytes, known: Epochs) -> int | None:
