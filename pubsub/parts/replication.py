@@ -310,7 +310,8 @@ class Replication:
             self._log.info("JetStream: waiting for other servers to take over the leaderships")
         self._log.warn(
             "JetStream: not all leaderships were handed over; the remaining streams will fail "
-            "over, and their in-flight messages may be lost"
+            "over, and their in-flight messages may be lost. Retry unacknowledged messages with "
+            "the same Nats-Msg-Id"
         )
 
     def close(self) -> Deferred[None]:

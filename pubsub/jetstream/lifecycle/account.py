@@ -223,13 +223,19 @@ class JetStreamAccount:
         is_full = self._is_full.get(storage)
         if is_full is not None and is_full():
             raise ApiError(errors.INSUFFICIENT_RESOURCES)
-        # Both texts are those of nats-server, which alerts may match.
+        # Both texts begin like those of nats-server, which alerts may match.
         if size > self.server_usage.free_space(storage):
-            text = f"JetStream {storage} resource limits exceeded for server"
+            text = (
+                f"JetStream {storage} resource limits exceeded for server; purge streams, or raise"
+                f" max_{storage}_store and reload"
+            )
             self.rejections.report("server_storage", text, self.name, warns=True)
             raise ApiError(errors.INSUFFICIENT_RESOURCES)
         if size > self.usage.free_space(storage, replicas):
-            text = f'JetStream {storage} resource limits exceeded for account: "{self.name}"'
+            text = (
+                f'JetStream {storage} resource limits exceeded for account: "{self.name}"; purge'
+                " its streams, or raise its storage limit"
+            )
             self.rejections.report("account_storage", text, self.name, warns=True)
             raise ApiError(errors.ACCOUNT_RESOURCES_EXCEEDED)
 

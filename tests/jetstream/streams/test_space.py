@@ -36,8 +36,20 @@ def fill(world: World, subjects: str = "abc", **config: Any) -> None:
 @pytest.mark.parametrize(
     ("of_server", "text"),
     [
-        (False, 'JetStream file resource limits exceeded for account: "A"'),
-        (True, "JetStream file resource limits exceeded for server"),
+        (
+            False,
+            (
+                'JetStream file resource limits exceeded for account: "A"; purge its streams,'
+                " or raise its storage limit"
+            ),
+        ),
+        (
+            True,
+            (
+                "JetStream file resource limits exceeded for server; purge streams, or raise"
+                " max_file_store and reload"
+            ),
+        ),
     ],
 )
 def test_a_reached_limit_is_logged_once_and_warns_while_it_rejects(
