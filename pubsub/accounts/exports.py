@@ -182,10 +182,12 @@ def _wrong_latency(account: AccountOptions, export: ServiceExport) -> str:
     if not 0 <= latency.sampling <= 100:
         return "bad sampling percentage, should be 1-100"
     if not is_publishable(encode(latency.subject)):
-        return "invalid publish subject"
+        return "invalid publish subject: use a valid subject without wildcards"
     if find_export(account.exports, latency.subject, ServiceExport) is not None:
         # each measurement would itself be a request, which would be measured again
-        return "invalid publish subject"
+        return (
+            "invalid publish subject: use a subject that no service export of this account matches"
+        )
     if export.response_type is not ResponseType.SINGLETON:
-        return "bad service response type"
+        return "bad service response type: latency requires response_type: singleton"
     return ""

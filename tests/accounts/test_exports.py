@@ -170,16 +170,22 @@ LATENCY = LatencyOptions("lat")
             ServiceExport("q", latency=LatencyOptions("lat", 101)),
             "bad sampling percentage, should be 1-100",
         ),
-        (ServiceExport("q", latency=LatencyOptions("lat.*")), "invalid publish subject"),
-        (ServiceExport("q.>", latency=LatencyOptions("q.lat")), "invalid publish subject"),
+        (
+            ServiceExport("q", latency=LatencyOptions("lat.*")),
+            "invalid publish subject: use a valid subject without wildcards",
+        ),
+        (
+            ServiceExport("q.>", latency=LatencyOptions("q.lat")),
+            "invalid publish subject: use a subject that no service export of this account matches",
+        ),
         (
             ServiceExport("q", response_type=ResponseType.STREAM, latency=LATENCY),
-            "bad service response type",
+            "bad service response type: latency requires response_type: singleton",
         ),
     ],
 )
 def test_invalid_exports_are_refused(export: StreamExport | ServiceExport, text: str) -> None:
-    """With the texts of nats-server."""
+    """The texts begin like those of nats-server."""
     with pytest.raises(ConfigError) as raised:
         check_exports(exporter(export))
     assert text in raised.value.message

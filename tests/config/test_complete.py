@@ -157,7 +157,9 @@ class TestOperators:
 def test_explicit_default_system_account_must_be_configured() -> None:
     with pytest.raises(InvalidOption) as caught:
         options('\nsystem_account: "$SYS"')
-    assert str(caught.value) == ('f:2:1: error resolving system account: account missing: "$SYS"')
+    assert str(caught.value) == (
+        'f:2:1: error resolving system account: account missing: "$SYS"; define it in accounts'
+    )
     assert options('system_account: ""').system_account == "$SYS"
     assert options('system_account: "$SYS"; accounts { "$SYS" {} }').system_account == "$SYS"
 

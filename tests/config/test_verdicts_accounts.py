@@ -203,21 +203,21 @@ INVALID = [
         exports('{service: foo, latency: "bar.*"}'),
         (
             'f:1:42: Error adding service latency sampling for "foo" on subject "bar.*": invalid '
-            "publish subject"
+            "publish subject: use a valid subject without wildcards"
         ),
     ),
     (
         exports('{service: foo, latency: "bar..x"}'),
         (
             'f:1:42: Error adding service latency sampling for "foo" on subject "bar..x": invalid '
-            "publish subject"
+            "publish subject: use a valid subject without wildcards"
         ),
     ),
     (
         exports("{service: foo, response: stream, latency: bar}"),
         (
             'f:1:60: Error adding service latency sampling for "foo" on subject "bar": bad service '
-            "response type"
+            "response type: latency requires response_type: singleton"
         ),
     ),
     (
@@ -350,8 +350,14 @@ INVALID = [
 
 #: Valid for ``nats-server -t``, which does not check this, but refused when nats-server starts.
 REFUSED_AT_START = [
-    ("system_account: X", 'f:1:1: error resolving system account: account missing: "X"'),
-    ('system_account: "$SYS"', 'f:1:1: error resolving system account: account missing: "$SYS"'),
+    (
+        "system_account: X",
+        'f:1:1: error resolving system account: account missing: "X"; define it in accounts',
+    ),
+    (
+        'system_account: "$SYS"',
+        'f:1:1: error resolving system account: account missing: "$SYS"; define it in accounts',
+    ),
     (
         "accounts { A { exports: [ {service: a, latency: b} ] } }; no_system: true",
         'f:1:27: Error adding service latency sampling for "a": system account not setup',

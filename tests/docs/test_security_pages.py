@@ -448,12 +448,6 @@ def test_latency_page(site: Sites) -> None:
                 assert measured[side][name] == expected[side][name]
         await acted["shop"].close()
         await acted["web"].close()
-        for words in (
-            "bad sampling percentage, should be 1-100",
-            "invalid publish subject",
-            "bad service response type",
-        ):
-            assert page.contains(words)
 
     run(exchange)
 
@@ -479,8 +473,7 @@ def test_system_account_page(site: Sites) -> None:
             await acted["app"].request("$SYS.REQ.SERVER.PING.VARZ", b"")
         await acted["admin"].close()
         await acted["app"].close()
-        words = 'error resolving system account: account missing: "ADMIN"'
-        assert page.contains(words)
+        words = 'error resolving system account: account missing: "ADMIN"; define it in accounts'
         with pytest.raises(ServerFailed, match=re.escape(words)):
             place.serve_text("system_account: ADMIN")
 

@@ -44,8 +44,8 @@ _OF_SERVICES = {
 }
 
 _BAD_SAMPLING = "bad sampling percentage, should be 1-100"
-_BAD_PUBLISH_SUBJECT = "invalid publish subject"
-_BAD_SERVICE_TYPE = "bad service response type"
+_BAD_PUBLISH_SUBJECT = "invalid publish subject: use a valid subject without wildcards"
+_BAD_SERVICE_TYPE = "bad service response type: latency requires response_type: singleton"
 
 
 # exports

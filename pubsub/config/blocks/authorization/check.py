@@ -19,7 +19,7 @@ __all__ = ["unknown_system_account", "validate_security"]
 
 def unknown_system_account(name: str) -> str:
     """The error text for a system account that is not declared."""
-    return f'error resolving system account: account missing: "{name}"'
+    return f'error resolving system account: account missing: "{name}"; define it in accounts'
 
 
 def validate_security(options: Options, places: Places) -> None:

@@ -153,10 +153,13 @@ def test_all_errors_in_exports_are_reported_together() -> None:
         ('{subject: m, sampling: "101%"}', "bad sampling percentage, should be 1-100"),
         ('{subject: m, sampling: ""}', 'Failed to parse latency sample: "" is not an integer'),
         ("{subject: m, sampling: true}", "Expected latency sample to be a string or map/struct"),
-        ('"m.*"', "invalid publish subject"),
-        ('"m.>"', "invalid publish subject"),
-        ('"m..x"', "invalid publish subject"),
-        ("m, response: stream", "bad service response type"),
+        ('"m.*"', "invalid publish subject: use a valid subject without wildcards"),
+        ('"m.>"', "invalid publish subject: use a valid subject without wildcards"),
+        ('"m..x"', "invalid publish subject: use a valid subject without wildcards"),
+        (
+            "m, response: stream",
+            "bad service response type: latency requires response_type: singleton",
+        ),
     ],
 )
 def test_invalid_latency_is_refused(text: str, complaint: str) -> None:
