@@ -118,12 +118,15 @@ def test_program_ends_the_clients_of_a_server_itself() -> None:
     loaded = configure(text="server_name: one")
     assert loaded.places is loaded.options.places
     options = replace(loaded.options, dont_listen=True)
-    server, transport = PubSubServer(options, MemoryReactorClock()), StringTransport()
+    reactor = MemoryReactorClock()
+    server, transport = PubSubServer(options, reactor), StringTransport()
     server.open()
     with pytest.deprecated_call():
         client = server.factory.buildProtocol(transport.getPeer())
         client.makeConnection(transport)
         client.dataReceived(b'CONNECT {"protocol":1}\r\nPING\r\n')
+        # On a busy machine, the client's slice of the turn ends before its PING.
+        reactor.advance(0)
         server.stop_listening()
         server.send_lame_duck_info()
         (connection,) = server.connections()
