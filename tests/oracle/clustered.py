@@ -59,6 +59,19 @@ def backup_of_a_missing_stream(s: Situation) -> object:
 
 
 @RULES.add
+def mirror_with_a_late_start_and_a_gap(s: Situation) -> object:
+    """Only nats-server's leader skips to the start. Its followers fail at the gap, and stop."""
+    mirror = s.fields.get("mirror") or {}
+    if s.request != "STREAM.CREATE" or not mirror or s.fields.get("num_replicas", 1) < 2:
+        return False
+    origins = s.view.streams("A" if "external" in mirror else s.step.account)
+    state = origins.get(mirror.get("name"), {}).get("state", {})
+    is_late = state.get("first_seq", 0) > 1 or mirror.keys() & {"opt_start_seq", "opt_start_time"}
+    is_filtered = mirror.keys() & {"filter_subject", "subject_transforms"}
+    return is_late and (is_filtered or state.get("num_deleted"))
+
+
+@RULES.add
 def subject_filter_with_a_copy(s: Situation) -> object:
     """A cluster of nats-server takes the name of a stream without subjects for its subject."""
     configs = (each["config"] for each in s.view.streams(s.step.account).values())
