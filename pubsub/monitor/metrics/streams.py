@@ -119,7 +119,7 @@ JETSTREAM = MetricGroup(
         ),
         Metric(
             "pubsub_memory_budget_used_bytes",
-            "What streams take of the memory budget. It is counted only if there is one.",
+            "What streams take of the memory budget. It is counted only while some member has one.",
             field_of("budget_used"),
         ),
         Metric(
