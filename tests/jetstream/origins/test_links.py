@@ -286,6 +286,7 @@ def test_mirror_of_a_restored_site_answers_no_gets(pair: Pair, config: dict[str,
     pair.restore(image, 9)
     for _ in range(2):
         assert "the mirror has diverged" in pair.error
+        assert "first save any messages that only it has" in pair.error
         assert (answers(), pair.warnings) == (False, ["copying_blocked"])
         assert pair.ask(pair.site, "INFO.O")["state"]["messages"] == config.get(
             "max_msgs_per_subject", 9
