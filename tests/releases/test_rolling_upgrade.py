@@ -29,7 +29,7 @@ import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ServerFailed
 from pubsub.testing.cluster import ChildCluster, ClusterServer
-from pubsub.values.levels import LEVEL, LEVEL_1, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5
+from pubsub.values.levels import LEVEL, LEVEL_1, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6
 from tests.consensus.kit import needs_engine
 from tests.jetstream.processes.edge import WAYS, Edge
 from tests.mqtt.device import Device
@@ -49,6 +49,7 @@ RELEASES = [
     ("0.4.1", "4a5ac086", LEVEL_4),
     ("0.5.0", "e1977a9b", LEVEL_5),
     ("0.5.1", "5e06e0d0", LEVEL_5),
+    ("0.6.0", "c4c69534", LEVEL_6),
 ]
 #: CI upgrades from this release, and the release gate from all others.
 _LAST_MINOR = [version for version, _, _ in RELEASES if version.endswith(".0")][-1]
@@ -56,6 +57,8 @@ _CASES = [
     pytest.param(commit, level, id=version, marks=[pytest.mark.gate] * (version != _LAST_MINOR))
     for version, commit, level in RELEASES
 ]
+#: The last release in which servers other than the leader take changes from elsewhere.
+_BEFORE_6 = [each for each in RELEASES if each[2] < LEVEL_6][-1]
 ROOT = Path(__file__).parents[2]
 _CONFIG = 'mqtt { listen: "127.0.0.1:-1", stream_replicas: 3 }'
 _QUEUE = f"\njetstream {{ request_queue_limit: {QUEUE_LIMIT} }}"
@@ -318,7 +321,7 @@ def test_nothing_is_lost_or_repeated(upgrade: Upgrade, previous: Sequence[str], 
     upgrade.check()
 
 
-@pytest.mark.parametrize(("release", "level"), [RELEASES[-1][1:]], ids=[RELEASES[-1][0]])
+@pytest.mark.parametrize(("release", "level"), [_BEFORE_6[1:]], ids=[_BEFORE_6[0]])
 def test_no_change_from_elsewhere_runs_twice(tmp_path, previous, level):
     """Its clients never retry. Once the level has risen, a restart loses none of their changes."""
     with ExitStack() as stack:
