@@ -92,7 +92,9 @@ def _jetstream(scrape: Scrape) -> Rows:
         totals = yield from stream_totals(running)
         disk = {"sync_age": service.disk.age, "disk_slow": len(service.disk.problems())}
         api, usage = admission_figures(scrape.state), service.usage
-        budget = {"budget": usage.memory.most, "budget_used": usage.memory.used}
+        # After a reload has removed the last budget, the count is no longer kept up.
+        used = usage.memory.used if usage.memory.is_active else 0
+        budget = {"budget": usage.memory.most, "budget_used": used}
         yield Labelled((), {"disabled": 0, **totals, **disk, **api, **budget, **usage.most})
 
 
@@ -119,7 +121,7 @@ JETSTREAM = MetricGroup(
         ),
         Metric(
             "pubsub_memory_budget_used_bytes",
-            "What streams take of the memory budget. It is counted only while some member has one.",
+            "What streams take of the memory budget; 0 if no member of the cluster has one.",
             field_of("budget_used"),
         ),
         Metric(

@@ -49,6 +49,8 @@ def test_memory_budget_and_its_use(busy: Everything, most: int) -> None:
     assert [*found["pubsub_memory_budget_bytes"].values()] == [most]
     assert [*found["pubsub_memory_budget_used_bytes"].values()] == [budget.used]
     assert (budget.used > 0) == (most > 0)
+    budget.configure(0, -1)
+    assert [*samples(page_of(busy))["pubsub_memory_budget_used_bytes"].values()] == [0]
 
 
 def test_sources_are_listed_worst_first(busy: Everything) -> None:
