@@ -64,8 +64,8 @@ def mirror_with_a_late_start_and_a_gap(s: Situation) -> object:
     mirror = s.fields.get("mirror") or {}
     if s.request != "STREAM.CREATE" or not mirror or s.fields.get("num_replicas", 1) < 2:
         return False
-    origins = s.view.streams("A" if "external" in mirror else s.step.account)
-    state = origins.get(mirror.get("name"), {}).get("state", {})
+    streams = s.view.streams("A" if "external" in mirror else s.step.account)
+    state = streams.get(mirror.get("name"), {}).get("state", {})
     is_late = state.get("first_seq", 0) > 1 or mirror.keys() & {"opt_start_seq", "opt_start_time"}
     is_filtered = mirror.keys() & {"filter_subject", "subject_transforms"}
     return is_late and (is_filtered or state.get("num_deleted"))

@@ -347,6 +347,32 @@ def test_consumer_of_a_removed_source_is_deleted_when_its_site_returns(
 
 
 @needs_engine
+def test_each_replica_of_a_mirror_follows_a_late_start_and_a_gap() -> None:
+    """The oracle cannot compare this, since such a mirror of nats-server stops."""
+    with Cluster() as cluster:
+        client = cluster.client()
+        client.stream("O")
+        for subject in "aaba":
+            client.publish(f"O.{subject}")
+        client.request("STREAM.MSG.DELETE.O", {"seq": 1})
+        mirror = {"name": "O", "filter_subject": "O.a"}
+        client.request("STREAM.CREATE.M", {"name": "M", "num_replicas": 3, "mirror": mirror})
+        cluster.advance(3)
+        for subject in "ba":
+            client.publish(f"O.{subject}")
+        cluster.advance(3)
+        for server in cluster:
+            if cluster.leader_of("M") is not server:
+                client.request(
+                    "STREAM.LEADER.STEPDOWN.M", {"placement": {"preferred": server.name}}
+                )
+                cluster.advance(3)
+            assert cluster.leader_of("M") is server
+            state = client.request("STREAM.INFO.M", {"deleted_details": True})["state"]
+            assert (state["first_seq"], state["deleted"], state["last_seq"]) == (2, [3, 5], 6)
+
+
+@needs_engine
 def test_no_replica_of_a_diverged_mirror_answers_gets_until_it_is_promoted() -> None:
     with Cluster() as cluster:
         client, last = cluster.client(), {"last_by_subj": "O.key"}
