@@ -60,17 +60,6 @@ class AnonymousPlugin:
 
         :raises pubsub.errors.NotConfigured: the configuration requires credentials.
         """
-        authorization = options.authorization
-        if (
-            options.users
-            or options.operator
-            or options.trusted_keys
-            or authorization.token
-            or authorization.user
-            or authorization.plugin
-            or authorization.plugins
-            or authorization.oidc
-            or authorization.auth_callout is not None
-        ):
+        if options.has_credentials:
             raise NotConfigured("credentials are configured")
         return AnonymousAuthenticator()

@@ -275,6 +275,46 @@ class Options:
         return max(self.mqtt.stream_replicas, 0) or by_routes
 
     @property
+    def has_logins(self) -> bool:
+        """Whether some client or leaf node has to log in. Such a server is closed to strangers on
+        its other ports, too. The credentials with which it connects to others are no logins."""
+        return (
+            self.has_credentials
+            or self.has_port_credentials
+            or self.requires_certificates
+            or self.authorization.proxy_required
+        )
+
+    @property
+    def has_credentials(self) -> bool:
+        """Whether the server has users, a token, an operator or an authenticator for all ports."""
+        block = self.authorization
+        return bool(
+            self.users
+            or self.operator
+            or self.trusted_keys
+            or block.user
+            or block.token
+            or block.plugin
+            or block.plugins
+            or block.oidc
+            or block.auth_callout is not None
+        )
+
+    @property
+    def has_port_credentials(self) -> bool:
+        """Whether ``websocket``, ``mqtt`` or ``leafnodes`` has a port with its own credentials."""
+        blocks = (self.websocket, self.mqtt, self.leafnodes)
+        return any(block.port and block.has_credentials for block in blocks)
+
+    @property
+    def requires_certificates(self) -> bool:
+        """Whether a port for clients or leaf nodes requires their certificates."""
+        blocks = (self.websocket, self.mqtt, self.http_gateway, self.leafnodes)
+        ports = (self.tls, *(block.tls for block in blocks if block.port))
+        return any(tls is not None and tls.requires_certificate for tls in ports)
+
+    @property
     def has_links(self) -> bool:
         """Whether the server may be connected to others."""
         leafs = self.leafnodes

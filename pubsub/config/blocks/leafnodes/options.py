@@ -193,3 +193,8 @@ class LeafNodeOptions:
     compression: CompressionOptions = DEFAULT_COMPRESSION
     #: seconds for which the other end may be unreachable, 0.0 for the default
     outage_timeout: float = 0.0
+
+    @property
+    def has_credentials(self) -> bool:
+        """Whether leaf nodes authenticate differently from clients."""
+        return bool(self.user or self.nkey or self.users)

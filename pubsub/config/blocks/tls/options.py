@@ -99,3 +99,8 @@ class TlsOptions:
     verify_optional: bool = False
     #: ``None``: no OCSP checks
     ocsp_peer: OcspPeerOptions | None = None
+
+    @property
+    def requires_certificate(self) -> bool:
+        """Whether a port with this block refuses a peer without a certificate."""
+        return bool(self.verify or self.verify_and_map or self.pinned_certs)
