@@ -17,7 +17,7 @@ from __future__ import annotations
 import sys
 from array import array
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from itertools import count
 from typing import TYPE_CHECKING, NamedTuple, cast
@@ -143,13 +143,6 @@ class Block(_Fields):
         while found % width and found >= 0:
             found = data.find(wanted, found + 1)
         return found // width
-
-    def each_of(self, number: int, at: int) -> Iterator[int]:
-        """The positions of the messages of a subject, from ``at`` on."""
-        at = self.next_of(number, at)
-        while at >= 0:
-            yield at
-            at = self.next_of(number, at + 1)
 
     def last_of(self, number: int, end: int) -> int:
         """The position of the last message of a subject before ``end``; -1 if there is none."""

@@ -15,7 +15,7 @@ from __future__ import annotations
 from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from itertools import accumulate, compress
+from itertools import accumulate, compress, islice
 from typing import TYPE_CHECKING, Any
 
 from pubsub.jetstream.store import queries
@@ -193,9 +193,14 @@ class MessageIndex:
                 numbers[seq - start] = block.subject[seq - start]
                 block.subject[seq - start] = 0
             block.live -= len(seqs)
+        oldest = self.table.numbered(numbers[seqs[0] - start])
+        is_trimmed = oldest is not None and oldest.first == seqs[0] and oldest.messages > len(seqs)
         subjects, without_last = self.table.subtract(numbers, start)
         for known in without_last:
             known.last = self._preceding(known.last, known)
+        if oldest is not None and is_trimmed and len(subjects) == 1:
+            # A subject's limit asks for it next, and the search would begin at the stream's start.
+            oldest.first = self._second(seqs[0], oldest)
         self.messages -= len(seqs)
         self.size -= sum(compress(block.size, numbers))
         self.first_seq = self._next_live(self.first_seq)
@@ -316,7 +321,11 @@ class MessageIndex:
         """The new first message of a subject after the first one, ``seq``, was removed."""
         blocks = (known.last - seq) // known.messages // BLOCK + 1
         if known.messages > _STEPS * blocks:
-            return next(self._each(known.number, seq + 1))
+            # They may all be far away: search only as long as the walk from the last one takes.
+            for number in islice(self._numbers_from(seq + 1), known.messages // _STEPS):
+                start = number * BLOCK
+                if (at := self._blocks[number].next_of(known.number, max(seq + 1 - start, 0))) >= 0:
+                    return start + at
         first = known.last
         for _ in range(known.messages - 1):
             first = self._preceding(first, known)
@@ -342,13 +351,6 @@ class MessageIndex:
             if found >= 0:
                 return number * BLOCK + found
         raise AssertionError("a subject with messages has a last one")
-
-    def _each(self, subject: int, seq: int) -> Iterator[int]:
-        """The messages with this subject number, at or after ``seq``."""
-        for number in self._numbers_from(seq):
-            block, start = self._blocks[number], number * BLOCK
-            for at in block.each_of(subject, max(seq - start, 0)):
-                yield start + at
 
     # search
 

@@ -353,3 +353,28 @@ def test_a_filter_for_all_subjects_is_counted_at_once(examined: list[int]) -> No
     assert not examined
     assert own.count(SubjectFilter([b"KV.*.*"]), 2) == 19_999
     assert examined
+
+
+@pytest.mark.parametrize(("history", "hot"), [(10, 1), (10, 3), (2000, 1)])
+def test_a_write_does_not_search_the_blocks_of_idle_keys(
+    monkeypatch: pytest.MonkeyPatch, history: int, hot: int
+) -> None:
+    own, keys = index.MessageIndex(), [b"hot.%d" % key for key in range(hot)]
+    for key in range(200):
+        own.append(b"idle.%d" % key, 1, 0)
+        own.skip(blocks.BLOCK)
+    own.skip(-own.last_seq % blocks.BLOCK)
+    seqs = [own.append(key, 1, 0) for key in keys * (history + 150)]
+    searched: list[int] = []
+    numbers_from = own._numbers_from
+
+    def watched(seq: int) -> Iterable[int]:
+        for number in numbers_from(seq):
+            searched.append(number)
+            yield number
+
+    monkeypatch.setattr(own, "_numbers_from", watched)
+    own.remove_all(seqs[: 50 * hot])
+    for key, first in zip(keys, seqs[50 * hot :], strict=False):
+        assert own.subject_state(key) == (first, first + (history + 99) * hot, history + 100)
+    assert len(searched) < 20 * hot
