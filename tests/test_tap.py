@@ -16,6 +16,7 @@ from zope.interface.verify import verifyObject
 
 from pubsub.service import PubSubService
 from pubsub.tap import Options, makeService
+from pubsub.testing.logged import logged_exception
 
 
 def _options(*arguments: str) -> Options:
@@ -125,7 +126,7 @@ def test_twistd_runs_reloads_and_ends_the_server(tmp_path: Path) -> None:
     assert process.wait() == 0, seen
     assert "Reloaded: max_payload = 8192" in seen
     assert 'invalid use of field "ping_interval"' in seen
-    assert "Traceback" not in seen
+    assert not logged_exception(seen)
 
 
 def test_twistd_ends_with_the_reason_if_the_port_cannot_be_opened(tmp_path: Path) -> None:

@@ -62,6 +62,8 @@ def message_of(event: Mapping[str, Any]) -> str:
             text = "Unhandled error in Deferred"
         summary = summary_of(failure)
         text = f"{text}: {summary}" if text else summary
+        # Without debug, no traceback follows. Searches and the test fixtures look for this mark.
+        return f"{redact(text)} [exception]"
     return redact(text)
 
 

@@ -27,6 +27,7 @@ from typing import IO, TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
 from pubsub.errors import PubSubError
+from pubsub.testing.logged import logged_exception
 from pubsub.testing.processes import send_signal, start_guard, start_program
 from pubsub.testing.stores import CannotReset, delete, stored_state
 
@@ -58,7 +59,6 @@ _REPORT = "streams.report"
 #: Maximum seconds for the declared streams of a server that may need others, which the test has yet
 #: to start.
 _LINKED_TIMEOUT = 5.0
-_TRACEBACK = "Traceback (most recent call last)"
 _FILE_NAME = re.compile(r"(?!//)[\w./-]+\.conf")
 
 
@@ -414,7 +414,7 @@ class ChildServer:
         # nats-server before 2.10 exits with code 1 after SIGTERM
         if code and not (code == 1 and self._foreign):
             raise self._failure(f"ended with code {code} on SIGTERM")
-        if _TRACEBACK in self.log:
+        if logged_exception(self.log):
             raise self._failure("logged an exception")
 
     def kill(self) -> None:
@@ -520,7 +520,7 @@ class ChildServer:
             self._signal("SIGINT")
             self.wait(STOP_TIMEOUT)
         self.kill()
-        if failure is None and _TRACEBACK in self.log:
+        if failure is None and logged_exception(self.log):
             return self._failure("logged an exception")
         return failure
 

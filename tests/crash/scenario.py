@@ -19,6 +19,7 @@ from nats.errors import Error as NatsError
 from pubsub.jetstream.store.files.references import is_reference
 from pubsub.testing import child
 from pubsub.testing.child import ServerFailed
+from pubsub.testing.logged import logged_exception
 from tests.crash.child import CrashServer
 from tests.crash.clients import KINDS, Clients, Slot, Totals
 from tests.crash.lab import Broken
@@ -271,10 +272,8 @@ class Scenario:
     def _check_log(self) -> None:
         new = self.server.log[self._log_end :]
         self._log_end += len(new)
-        if "Traceback" in new:
-            raise Broken(
-                f"the server has logged an exception: {new[new.index('Traceback') :][:3000]}"
-            )
+        if found := logged_exception(new):
+            raise Broken(f"the server has logged an exception: {found}")
 
     # clients
 

@@ -15,6 +15,7 @@ from pathlib import Path
 import nats
 
 from pubsub.embed import serve
+from pubsub.testing.logged import logged_exception
 from tests.patience import PATIENCE, wait_for
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "embedded"
@@ -45,7 +46,7 @@ def shop(directory, loop, ending):
         finally:
             process.kill()
     assert "Application shutdown complete" in log
-    assert "Traceback" not in log
+    assert not logged_exception(log)
 
 
 def test_fastapi_and_faststream_work_off_a_queue_under_uvicorn(tmp_path):

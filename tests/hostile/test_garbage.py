@@ -8,6 +8,7 @@ from contextlib import suppress
 
 import pytest
 
+from pubsub.testing.logged import logged_exception
 from tests.fuzz.test_fuzz_parser import CORPUS, mutate
 from tests.hostile.peers import Witness, hello
 from tests.hostile.servers import Starter, eventually
@@ -48,4 +49,4 @@ def test_server_survives_and_other_clients_receive_everything(start: Starter, ki
             witness.check()
     witness.check()
     eventually(lambda: server.varz("connections") == 2, "all of them are gone")
-    assert "Traceback" not in server.child.log
+    assert not logged_exception(server.child.log)

@@ -8,6 +8,7 @@ import threading
 
 import pytest
 
+from pubsub.testing.logged import logged_exception
 from tests.hostile.peers import Witness, hello
 from tests.hostile.servers import Server, Starter, eventually
 from tests.hostile.test_slow_consumers import Deaf, load
@@ -61,7 +62,7 @@ def test_sigterm_with_many_clients_under_load_exits_with_0(
         server.child.stop()
         for peer in peers:
             peer.rest()
-    assert "Traceback" not in server.child.log
+    assert not logged_exception(server.child.log)
 
 
 def test_lame_duck_mode_notifies_all_clients_even_if_some_do_not_read(start: Starter) -> None:
@@ -83,5 +84,5 @@ def test_lame_duck_mode_notifies_all_clients_even_if_some_do_not_read(start: Sta
         # in lame duck mode, nats-server ignores SIGTERM, too
         os.kill(server.child.pid, signal.SIGINT)
         eventually(lambda: not server.child.running, "the end")
-    assert "Traceback" not in server.child.log
+    assert not logged_exception(server.child.log)
     server.child.kill()

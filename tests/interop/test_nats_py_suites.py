@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND
+from pubsub.testing.logged import logged_exception
 from tests.router.recording import native_backend
 
 pytestmark = pytest.mark.interop
@@ -103,5 +104,5 @@ def test_suites_of_nats_py_pass(suite: Path, tmp_path: Path, router: str) -> Non
     assert passed, done.stdout
     assert int(passed[1]) >= LEAST
     assert "skipped" not in done.stdout.splitlines()[-1], done.stdout
-    assert "Traceback" not in log.read_text()
+    assert not logged_exception(log.read_text())
     assert "Server is ready" in log.read_text()

@@ -96,20 +96,22 @@ def test_failure_is_one_line_with_file_and_line_number() -> None:
         Level.ERR, event("reload failed", log_failure=a_failure()), 1
     )
     assert line.startswith("[1] [ERR] reload failed: pubsub.errors.InvalidSubject: foo..bar (")
-    assert line.endswith("in a_failure)")
+    assert line.endswith("in a_failure) [exception]")
     assert __file__ in line
 
 
 def test_failure_without_text_is_shown_as_its_type() -> None:
-    assert message_of(event("", log_failure=Failure(ValueError()))) == "ValueError"
-    assert message_of(event("x", log_failure=Failure(OSError("no")))) == "x: OSError: no"
+    assert message_of(event("", log_failure=Failure(ValueError()))) == "ValueError [exception]"
+    assert (
+        message_of(event("x", log_failure=Failure(OSError("no")))) == "x: OSError: no [exception]"
+    )
 
 
 def test_unhandled_deferred_has_the_text_of_twisted() -> None:
     failure_event = event(
         "", log_failure=Failure(ValueError("no")), log_namespace="twisted.internet.defer"
     )
-    assert message_of(failure_event) == "Unhandled error in Deferred: ValueError: no"
+    assert message_of(failure_event) == "Unhandled error in Deferred: ValueError: no [exception]"
 
 
 def test_traceback_has_one_log_line_for_each_line() -> None:

@@ -108,7 +108,7 @@ def test_unhandled_error_in_a_deferred_is_one_error_line(logged_failures: object
         publisher.removeObserver(log)
     assert len(logged_failures.flush()) == 2  # type: ignore[attr-defined]
     assert shown(stderr.getvalue()) == [
-        "[ERR] Unhandled error in Deferred: ValueError: nobody asked"
+        "[ERR] Unhandled error in Deferred: ValueError: nobody asked [exception]"
     ]
 
 

@@ -15,6 +15,7 @@ import pytest
 
 from pubsub.consensus.library import missing
 from pubsub.testing.child import ChildServer
+from pubsub.testing.logged import logged_exception
 from tests.mqtt.device import Device, Nats
 from tests.patience import PATIENCE, wait_for
 
@@ -83,7 +84,7 @@ class Site:
         self._clients.close()
         self.server.stop()
         print(self.server.log[-4000:])  # noqa: T201  pytest shows it for a failure
-        assert "Traceback" not in self.server.log
+        assert not logged_exception(self.server.log)
 
 
 Start = Callable[..., Site]

@@ -24,6 +24,7 @@ import pytest
 from pubsub.config.table import TABLE
 from pubsub.monitor.pages import Pages
 from pubsub.testing.child import OWN_COMMAND
+from pubsub.testing.logged import logged_exception
 from tests.consensus.kit import needs_engine
 from tests.interop.conftest import program
 from tests.interop.test_nats_go import go_program  # noqa: F401 - a fixture
@@ -56,8 +57,8 @@ async def _failed_rows(directory: Path, command: Sequence[str], go: str, cli: st
                 verdict = "FAILED" if faults else "ok"
                 sys.stdout.write(f"{time.monotonic() - began:5.1f} s {verdict} {text}\n")
         for server in SERVERS:
-            _, found, rest = runner.deployment.log(server).partition("Traceback (most recent")
-            failed += [f"{server} has logged an exception: {rest[:3000]}"] if found else []
+            if found := logged_exception(runner.deployment.log(server)):
+                failed.append(f"{server} has logged an exception: {found}")
     return failed
 
 

@@ -9,6 +9,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from pubsub.testing.child import ServerFailed
+from pubsub.testing.logged import logged_exception
 from tests.ordinary.deployments import LAYOUTS, Deployment
 from tests.ordinary.scripts import SCRIPTS
 from tests.ordinary.verdict import Figures
@@ -73,7 +74,7 @@ def _measure(row, deployment, program):
         seconds = time.monotonic() - began
         beside = _figures_of(bystander)
     for name, server in deployment.servers.items():
-        if not server.running or "Traceback (most recent" in server.log[logged[name] :]:
+        if not server.running or logged_exception(server.log[logged[name] :]):
             raise Breakdown(f"{name} has died, or logged an exception")
     if row.is_paced:
         work["lag"] = work.pop("wait")

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND
+from pubsub.testing.logged import logged_exception
 from tests.certs import Authority
 from tests.patience import PATIENCE, wait_for
 from tests.router.recording import native_backend
@@ -105,7 +106,7 @@ class Process:
         assert self.process.stdout is not None
         self.log += self.process.stdout.read()
         code = self.process.wait(PATIENCE)
-        assert "Traceback" not in self.log, self.log
+        assert not logged_exception(self.log), self.log
         return code
 
 

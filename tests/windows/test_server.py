@@ -25,6 +25,7 @@ from pubsub.errors import PubSubError
 from pubsub.jetstream.store.files import rollover
 from pubsub.process.signals import Signals
 from pubsub.testing.child import ChildServer, ServerFailed
+from pubsub.testing.logged import logged_exception
 from tests.certs import Authority
 from tests.embedding.clients import PONG, REFUSED, connected, log_in, store
 from tests.jetstream.store.files.damaged import Directory
@@ -75,7 +76,7 @@ def test_ctrl_c_stops_the_server_cleanly(tmp_path, command):
         subprocess.run([sys.executable, "-c", KEYBOARD, str(process.pid)], check=True)
         code = process.wait(PATIENCE)
     output = (tmp_path / "output").read_text()
-    assert (code, "Traceback" in output) == (0, False), output
+    assert (code, logged_exception(output)) == (0, ""), output
     assert "for development and tests" in output
     assert b"closed" in marker.read_bytes()
 

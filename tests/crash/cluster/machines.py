@@ -11,6 +11,7 @@ from random import Random
 from urllib.error import HTTPError
 from urllib.request import urlopen
 
+from pubsub.testing.logged import logged_exception
 from pubsub.testing.relays import RouteRelays
 from tests.crash.child import CrashServer
 from tests.crash.lab import Broken
@@ -119,8 +120,8 @@ class Machine:
     def check(self) -> None:
         """Check that the server has neither ended by itself, nor logged an exception."""
         log = self.server.log
-        if "Traceback" in log:
-            raise Broken(f"{self.name} has logged: {log[log.index('Traceback') :][:3000]}")
+        if found := logged_exception(log):
+            raise Broken(f"{self.name} has logged: {found}")
         if self.is_up and not self.server.running:
             raise Broken(f"{self.name} has ended by itself: {log[-3000:]}")
 

@@ -9,6 +9,7 @@ import pytest
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync.client import connect
 
+from pubsub.testing.logged import logged_exception
 from tests.monitor.dashboard.test_contents import DENIED, MARKUP, PASSWORD, app, page, server, tab
 from tests.patience import PATIENCE, wait_for
 
@@ -183,4 +184,4 @@ def test_the_socket_needs_a_login_is_bounded_and_ends_with_the_login(server):
             socket = open_socket("page=b&replay=1")
             socket.send(json.dumps(order | change | {"sends": 1, "removes": 1}).encode() + b"\n")
             assert ("error" in json.loads(socket.recv(PATIENCE))) == bool(change)
-    assert "Traceback" not in server.log
+    assert not logged_exception(server.log)

@@ -19,6 +19,7 @@ from nats.js.errors import APIError
 from bench import go_programs
 from bench.servers import ServerFailed
 from pubsub.testing.child import OWN_COMMAND
+from pubsub.testing.logged import logged_exception
 from tests.cluster.processes import until
 from tests.operations.application import Application, connect
 from tests.operations.deployment import HUB, Deployment
@@ -297,9 +298,8 @@ class Run:
 
     def _check_logs(self) -> None:
         for server in self._deployment.servers:
-            _, found, rest = self._deployment.log(server).partition("Traceback (most recent")
-            if found:
-                raise Finding(f"{server} has logged an exception: {found}{rest[:2000]}")
+            if found := logged_exception(self._deployment.log(server)):
+                raise Finding(f"{server} has logged an exception: {found}")
 
 
 def excuse(faults: list[str], before: dict[str, int], after: dict[str, int]) -> str:
