@@ -1,7 +1,7 @@
 """Runs ordinary but demanding work on this server and on nats-server, and compares the results.
 
 A row fails if this server refuses or loses what nats-server completes, or if a bystander waits much
-longer. It needs Linux, Go, HAProxy, strace, and an otherwise idle machine.
+longer. It needs Linux, root, Go, HAProxy, strace, and an otherwise idle machine.
 """
 
 # ruff: noqa: T201
@@ -18,7 +18,8 @@ from pathlib import Path
 
 from bench.go_programs import build
 from pubsub.testing.child import OWN_COMMAND
-from tests.ordinary.deployments import LAYOUTS
+from tests.machines import why_no_machines
+from tests.ordinary.deployments import LAYOUTS, NATS_SERVER
 from tests.ordinary.rows import ROWS
 from tests.ordinary.runner import run
 from tests.ordinary.verdict import faults
@@ -38,10 +39,12 @@ def _arguments():
     if unknown := [name for name in arguments.rows if name not in names]:
         parser.error(f"no row {', '.join(unknown)}; --help lists them")
     arguments.server = shlex.split(arguments.server or "") or OWN_COMMAND
-    arguments.peer = os.environ.get("NATS_SERVER", f"{sys.prefix}/peer/nats-server")
+    arguments.peer = NATS_SERVER
     programs = arguments.server[0], arguments.peer, "go", "haproxy", "strace"
     if missing := [each for each in programs if not shutil.which(each)]:
         parser.error(f"missing: {', '.join(missing)}; `.ci/run install ordinary` installs them")
+    if problem := why_no_machines():
+        parser.error(problem)
     return arguments
 
 

@@ -2,10 +2,12 @@
 and the memory limit that a container would give them."""
 
 import json
+import os
 import socket
 import subprocess
+import sys
 from contextlib import ExitStack
-from functools import partial
+from functools import cached_property, partial
 from typing import NamedTuple
 from urllib.request import urlopen
 
@@ -14,6 +16,8 @@ import bcrypt
 from pubsub.testing.child import ChildServer
 from tests.certs import Authority
 from tests.cluster.proxies import Proxies
+from tests.machines import Machines
+from tests.ordinary import logins
 from tests.patience import wait_for
 from tests.ports import free_port
 
@@ -29,6 +33,7 @@ _DOMAIN = "hub"
 #: The memory of a small container. nats-server has no option for it, and takes what it needs.
 SMALL = 256 * 1024 * 1024
 _MEMBERS = ("n1", "n2", "n3")
+NATS_SERVER = os.environ.get("NATS_SERVER", f"{sys.prefix}/peer/nats-server")
 
 
 class Place(NamedTuple):
@@ -47,6 +52,20 @@ def _address(port):
     return f"127.0.0.1:{port}"
 
 
+class _FarServer(ChildServer):
+    """A server on another machine."""
+
+    address = ""
+
+    @property
+    def host(self):
+        return self.address
+
+    @property
+    def http_url(self):
+        return f"http://{self.address}:8222"
+
+
 class Deployment(ExitStack):
     """Running servers of one program.
 
@@ -59,6 +78,39 @@ class Deployment(ExitStack):
         self.directory, self._command, self.is_ours = directory, command, is_ours
         self._proxies = self.enter_context(Proxies())
         self.servers, self.places, self.authority = {}, {}, ""
+        self._configs = {}
+
+    @cached_property
+    def machines(self):
+        """The network of :meth:`start_on`. From its first use on, the clients are on it, too."""
+        return self.enter_context(Machines(self.directory))
+
+    def start_on(self, name, config, login="", *, host="", is_peer=False):
+        """Start a server on a machine of its own, with the usual ports on all addresses.
+
+        :param login: what precedes the host in the URL of its clients.
+        :param host: the name of the machine, if it is not that of the server.
+        :param is_peer: it is nats-server in any case, without JetStream.
+        """
+        directory = self.directory / name
+        directory.mkdir(parents=True)
+        config = {"server_name": name, "http_port": 8222, **config}
+        is_leaf = "remotes" in config.get("leafnodes", {})
+        if not (is_leaf or is_peer):
+            config["jetstream"] = {"store_dir": str(directory / "store"), "domain": _DOMAIN}
+        self._configs[name] = config
+        command = *self.machines.add(host or name), *([NATS_SERVER] if is_peer else self._command)
+        flags = "-a", "0.0.0.0", "-p", "4222"
+        server = _FarServer(directory, json.dumps(config, indent=1), flags, command)
+        server.address = self.machines.address(host or name)
+        self.callback(server.kill)
+        self.servers[name] = server.start()
+        url = f"nats://{login}{server.address}:4222"
+        self.places[name] = Place(url, 0, _DOMAIN if is_leaf else "")
+
+    def reload(self, name, changes):
+        """Change the file of a server of :meth:`start_on`."""
+        self.servers[name].reload(json.dumps(self._configs[name] | changes, indent=1))
 
     def start(self, name, config, *, slow_disk=False, small=False):
         """Start a server. Unless it is a leaf node, it has JetStream."""
@@ -207,4 +259,10 @@ LAYOUTS = {
     "cluster-small": partial(_cluster, small=True),
     "regions": partial(_regions, round_trip=DISTANT),
     "continents": partial(_regions, round_trip=OVERSEAS),
+    "users-workers": logins.workers,
+    "users-cluster": logins.cluster,
+    "users-mixed": logins.mixed,
+    "operator": logins.operator,
+    "helm": logins.helm,
+    "helm-scaled": logins.helm_scaled,
 }

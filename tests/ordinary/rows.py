@@ -22,7 +22,7 @@ BESIDE = ("nothing", "slow client", "slow link", "slow disk")
 ORIGINS = ("same server", "another member", "another worker", "gateway", "leaf node", "HAProxy")
 
 _ORIGIN_OF = {"n1": "same server", "remote": "gateway", "haproxy": "HAProxy"}
-_ORIGIN_OF |= dict.fromkeys(("n2", "n3"), "another member")
+_ORIGIN_OF |= dict.fromkeys(("n2", "n3", "n4", "peer"), "another member")
 _ORIGIN_OF |= dict.fromkeys(("leaf", "slow-leaf"), "leaf node")
 
 
@@ -60,7 +60,7 @@ class Row(NamedTuple):
     @property
     def origin(self):
         # These rows have clients at both workers.
-        return "another worker" if self.layout == "workers" else _ORIGIN_OF[self.entries[0]]
+        return "another worker" if "workers" in self.layout else _ORIGIN_OF[self.entries[0]]
 
 
 def _row(client, where, layout, entries="n1", slow="", **sizes):
@@ -126,4 +126,11 @@ ROWS = (
     _row("applications", "gateway", "regions", "remote", count=300),
     _row("lookups", "overseas", "continents", "remote", count=2000),
     _row("watches", "overseas", "continents", "remote", count=1000),
+    _row("burst", "users-workers", "users-workers", "n1 n1", count=2000),
+    _row("gets", "users-member", "users-cluster", _MEMBERS, count=2000),
+    _row("jobs", "users-leaf", "users-cluster", "leaf", count=1000),
+    _row("gets", "beside-nats", "users-mixed", "peer n2", count=2000),
+    _row("jobs", "jwt-leaf", "operator", "leaf", count=1000),
+    _row("gets", "helm", "helm", _MEMBERS, count=2000),
+    _row("gets", "helm-scaled", "helm-scaled", "n4", count=2000),
 )
