@@ -20,14 +20,15 @@ it is better to compare them all, which can be done in steps.
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import islice
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.router.subjects import has_empty_token
 
-__all__ = ["TokenTree", "matcher"]
+__all__ = ["TokenTree", "matcher", "shrunk"]
 
 #: The deepest level with nodes, which bounds recursion. Longer subjects are among its ``ends``.
 _DEEPEST = 32
@@ -35,6 +36,23 @@ _DEEPEST = 32
 _FIRST_TRY = 64
 #: The regular expressions for one token, and for one or more tokens. No token is empty.
 _TOKENS = {b"*": rb"[^.]+", b">": rb"[^.]+(?:\.[^.]+)*"}
+#: The removals from a dictionary after which its size is checked.
+_CHECKED = 256
+#: The bytes for each item from which on a dictionary is mostly empty; a growing one has up to 110.
+_WASTEFUL = 256
+
+_K = TypeVar("_K")
+_V = TypeVar("_V")
+
+
+def shrunk(items: dict[_K, _V]) -> dict[_K, _V]:
+    """A dictionary after a removal, or a smaller copy: removals alone never free its memory.
+
+    The copy takes less time than the last growth of the dictionary did.
+    """
+    if len(items) % _CHECKED != _CHECKED - 1 or sys.implementation.name != "cpython":
+        return items
+    return dict(items) if sys.getsizeof(items) > _WASTEFUL * len(items) else items
 
 
 def matcher(patterns: Sequence[bytes]) -> Callable[[bytes], object]:
@@ -129,10 +147,12 @@ class TokenTree:
                 break
         else:
             del path[-1].ends[subject]
+            path[-1].ends = shrunk(path[-1].ends)
         node = path.pop()
         while path and node.tail is None and not node.ends and not node.children:
             node = path.pop()
             del node.children[tokens[len(path)]]
+            node.children = shrunk(node.children)
             self.branches -= 1
         self._count -= 1
         self.text_size -= len(subject)
@@ -140,8 +160,10 @@ class TokenTree:
         alike = self._alike[key]
         if isinstance(alike, dict) and len(alike) > 1:
             del alike[subject]
+            self._alike[key] = shrunk(alike)
         else:
             del self._alike[key]
+            self._alike = shrunk(self._alike)
 
     def covers(self, pattern: bytes) -> bool:
         """Whether all subjects are known to match a valid pattern."""

@@ -30,10 +30,13 @@ cdef struct Chains:
 
 
 cdef int reserve(Pages* pages, uint32_t at, size_t size) except -1
+cdef void trim_pages(Pages* pages, uint32_t top) noexcept
 cdef void free_pages(Pages* pages) noexcept
 cdef int reserve_link(Chains* chains, uint32_t id) except -1
 cdef void link(Chains* chains, uint32_t id, uint32_t h) noexcept
 cdef void unlink(Chains* chains, uint32_t id) noexcept
+cdef void relink(Chains* chains, uint32_t id, uint32_t to) noexcept
+cdef void trim_chains(Chains* chains, uint32_t top) noexcept
 cdef void free_chains(Chains* chains) noexcept
 
 

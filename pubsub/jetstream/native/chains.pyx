@@ -1,8 +1,8 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Arrays and hash tables for millions of small items, which grow without a pause.
+"""Arrays and hash tables for millions of small items, which change size without a pause.
 
-An array grows by a page, and a table by a bucket, so nothing large is ever copied. Items refer to
-each other by ids of 32 bits: a table takes 12 bytes for each.
+An array grows or shrinks by a page, and a table by a bucket, so nothing large is ever copied. Items
+refer to each other by ids of 32 bits: a table takes 12 bytes for each.
 """
 
 from cpython.mem cimport PyMem_Calloc, PyMem_Free, PyMem_Realloc
@@ -44,6 +44,13 @@ cdef int reserve(Pages* pages, uint32_t at, size_t size) except -1:
         pages.pages[count] = <char*>grown
         pages.room = room
     return 0
+
+
+cdef void trim_pages(Pages* pages, uint32_t top) noexcept:
+    """Free the pages after the one with the item ``top``."""
+    while pages.room > <size_t>top + PAGE:
+        pages.room -= PAGE
+        PyMem_Free(pages.pages[pages.room >> PAGE_BITS])
 
 
 cdef void free_pages(Pages* pages) noexcept:
@@ -116,14 +123,55 @@ cdef void add_bucket(Chains* chains) noexcept:
             place = &each.next
 
 
+cdef void remove_bucket(Chains* chains) noexcept:
+    """Undo the last ``add_bucket``, in a table with several buckets."""
+    cdef uint32_t removed = chains.size - 1
+    cdef uint32_t* head = <uint32_t*>item_at(&chains.heads, removed, 4)
+    cdef uint32_t* other = <uint32_t*>item_at(&chains.heads, removed & (chains.mask >> 1), 4)
+    cdef uint32_t id
+    while head[0]:
+        id = head[0]
+        head[0] = link_of(chains, id).next
+        link_of(chains, id).next = other[0]
+        other[0] = id
+    chains.size = removed
+    if removed == (chains.mask >> 1) + 1:
+        chains.mask >>= 1
+
+
+cdef void trim_chains(Chains* chains, uint32_t top) noexcept:
+    """Free the room for the ids above ``top``, which is not 0. The table has none of them."""
+    while chains.size > top:
+        remove_bucket(chains)
+    trim_pages(&chains.heads, top)
+    trim_pages(&chains.links, top)
+
+
+cdef inline uint32_t* reference_to(Chains* chains, uint32_t id) noexcept:
+    """The field that has an id; the end of a chain if the table, which is not empty, lacks it."""
+    cdef uint32_t* place = head_of(chains, link_of(chains, id).hash)
+    while place[0] and place[0] != id:
+        place = &link_of(chains, place[0]).next
+    return place
+
+
+cdef void relink(Chains* chains, uint32_t id, uint32_t to) noexcept:
+    """Replace an id, if the table has it, by one that it does not have. Both have room."""
+    cdef uint32_t* place
+    if chains.count == 0:
+        return
+    place = reference_to(chains, id)
+    if place[0]:
+        place[0] = to
+        link_of(chains, to)[0] = link_of(chains, id)[0]
+
+
 cdef void unlink(Chains* chains, uint32_t id) noexcept:
     """Remove an id for which room was reserved, if the table has it."""
     cdef uint32_t* place
     if chains.count == 0:
         return
-    place = head_of(chains, link_of(chains, id).hash)
-    while place[0] and place[0] != id:
-        place = &link_of(chains, place[0]).next
+    place = reference_to(chains, id)
     if place[0]:
         place[0] = link_of(chains, id).next
         chains.count -= 1

@@ -3,6 +3,12 @@
 
 Nodes and lists know only the hashes of tokens. Two tokens with the same hash share their node or
 list, which does no harm, as each subject that is found there is compared with the pattern.
+
+A tree shrinks by moving its highest leaves and nodes to free ids. A node can have millions of
+members, so they move one by one to a *twin*: a node with the same parent and hash. Searches visit
+all twins.
+
+This is one file because adding, removing, moving and searching all rely on the same links.
 """
 
 from array import array as make_array
@@ -14,8 +20,8 @@ from libc.stdint cimport UINT32_MAX, uint32_t
 from libc.string cimport memcmp, memcpy, memset
 
 from pubsub.jetstream.native.chains cimport (
-    PAGE, first_with, free_chains, free_pages, head_of, link, link_of, next_with, reserve,
-    reserve_link, unlink,
+    PAGE, first_with, free_chains, free_pages, head_of, link, link_of, next_with, relink,
+    reserve, reserve_link, trim_chains, trim_pages, unlink,
 )
 from pubsub.router.native.hashing cimport HashKey, hash_bytes, prefetch_memory, secret_key
 
@@ -26,6 +32,8 @@ cdef enum:
 
 cdef enum:
     ROOT = 1
+    # The steps towards fewer nodes after a removal, which can free ``DEEPEST`` of them.
+    MOVES = 4 * DEEPEST
 
 cdef array SLOTS = make_array("I")
 # One for all trees, so that a hash stays valid when a stream gets a new tree.
@@ -36,9 +44,13 @@ cdef uint32_t hash_of(const char* text, size_t length) noexcept:
     return <uint32_t>hash_bytes(text, length, &key)
 
 
+cdef inline uint32_t spread(uint32_t number) noexcept:
+    return number * <uint32_t>0x9E3779B1
+
+
 cdef inline uint32_t hash_with(const char* token, size_t length, uint32_t number) noexcept:
     """The hash of a token together with its parent, or with its position."""
-    return hash_of(token, length) + number * <uint32_t>0x9E3779B1
+    return hash_of(token, length) + spread(number)
 
 
 cdef inline const char* token_end(const char* at, const char* end) noexcept:
@@ -116,32 +128,79 @@ cdef inline Node* node_at(TokenTree tree, uint32_t id) noexcept:
     return <Node*>item_at(&tree.nodes, id, sizeof(Node))
 
 
-cdef uint32_t child_of(TokenTree tree, uint32_t parent, uint32_t h) noexcept:
-    cdef uint32_t id = first_with(&tree.by_token, h)
+cdef inline uint32_t with_parent(TokenTree tree, uint32_t id, uint32_t parent) noexcept:
     while id and node_at(tree, id).parent != parent:
         id = next_with(&tree.by_token, id)
     return id
 
 
-cdef uint32_t add_child(TokenTree tree, uint32_t parent, uint32_t h) noexcept:
-    """Add a node, for which there has to be room."""
-    cdef uint32_t id = tree.free_nodes
-    cdef Node* above = node_at(tree, parent)
-    cdef Node* node
-    if id:
-        tree.free_nodes = node_at(tree, id).next
-    else:
-        tree.top_node += 1
-        id = tree.top_node
-    node = node_at(tree, id)
+cdef uint32_t child_of(TokenTree tree, uint32_t parent, uint32_t h) noexcept:
+    return with_parent(tree, first_with(&tree.by_token, h), parent)
+
+
+cdef uint32_t next_twin(TokenTree tree, uint32_t id) noexcept:
+    return with_parent(tree, next_with(&tree.by_token, id), node_at(tree, id).parent)
+
+
+cdef inline void take_node(TokenTree tree, uint32_t id) noexcept:
+    """Take a node out of the ring of the free ones."""
+    cdef Node* node = node_at(tree, id)
+    node_at(tree, node.previous).next = node.next
+    node_at(tree, node.next).previous = node.previous
     memset(node, 0, sizeof(Node))
+
+
+cdef inline void take_leaf(TokenTree tree, uint32_t slot) noexcept:
+    """Take a slot out of the ring of the free ones."""
+    cdef Leaf* leaf = leaf_at(tree, slot)
+    leaf_at(tree, leaf.previous).next = leaf.next
+    leaf_at(tree, leaf.next).previous = leaf.previous
+    leaf.next = leaf.previous = 0
+
+
+cdef inline void attach(TokenTree tree, uint32_t id, uint32_t parent, uint32_t h) noexcept:
+    cdef Node* above = node_at(tree, parent)
+    cdef Node* node = node_at(tree, id)
     node.parent = parent
+    node.previous = 0
     node.next = above.children
     if node.next:
         node_at(tree, node.next).previous = id
     above.children = id
     link(&tree.by_token, id, h)
+
+
+cdef inline void detach(TokenTree tree, uint32_t id) noexcept:
+    cdef Node* node = node_at(tree, id)
+    unlink(&tree.by_token, id)
+    if node.previous:
+        node_at(tree, node.previous).next = node.next
+    else:
+        node_at(tree, node.parent).children = node.next
+    if node.next:
+        node_at(tree, node.next).previous = node.previous
+
+
+cdef uint32_t add_child(TokenTree tree, uint32_t parent, uint32_t h) noexcept:
+    """Add a node, for which there has to be room."""
+    cdef uint32_t id = node_at(tree, 0).next
+    if id:
+        take_node(tree, id)
+    else:
+        tree.top_node += 1
+        id = tree.top_node
+    attach(tree, id, parent, h)
     return id
+
+
+cdef inline void add_to_ends(TokenTree tree, uint32_t slot, uint32_t id) noexcept:
+    cdef Leaf* leaf = leaf_at(tree, slot)
+    cdef Node* node = node_at(tree, id)
+    leaf.node = id
+    leaf.next = node.ends
+    if leaf.next:
+        leaf_at(tree, leaf.next).previous = slot
+    node.ends = slot
 
 
 cdef void add_to_node(TokenTree tree, uint32_t slot) noexcept:
@@ -152,7 +211,6 @@ cdef void add_to_node(TokenTree tree, uint32_t slot) noexcept:
     cdef uint32_t id = ROOT
     cdef uint32_t child, h
     cdef int depth = 0
-    cdef Node* node
     while dot < end and depth < DEEPEST:
         h = hash_with(at, dot - at, id)
         child = child_of(tree, id, h)
@@ -164,12 +222,7 @@ cdef void add_to_node(TokenTree tree, uint32_t slot) noexcept:
             leaf.node = id
             node_at(tree, id).tail = slot
             return
-    node = node_at(tree, id)
-    leaf.node = id
-    leaf.next = node.ends
-    if leaf.next:
-        leaf_at(tree, leaf.next).previous = slot
-    node.ends = slot
+    add_to_ends(tree, slot, id)
 
 
 cdef void remove_from_node(TokenTree tree, uint32_t slot) noexcept:
@@ -184,18 +237,103 @@ cdef void remove_from_node(TokenTree tree, uint32_t slot) noexcept:
         node.ends = leaf.next
     if leaf.next:
         leaf_at(tree, leaf.next).previous = leaf.previous
+    prune(tree, id)
+
+
+cdef inline void prune(TokenTree tree, uint32_t id) noexcept:
+    """Free a node if it has no members, and likewise those above it."""
+    cdef Node* node = node_at(tree, id)
+    cdef uint32_t parent
     while id != ROOT and not (node.tail or node.ends or node.children):
-        unlink(&tree.by_token, id)
-        if node.previous:
-            node_at(tree, node.previous).next = node.next
-        else:
-            node_at(tree, node.parent).children = node.next
-        if node.next:
-            node_at(tree, node.next).previous = node.previous
-        node.next = tree.free_nodes
-        tree.free_nodes = id
-        id = node.parent
+        detach(tree, id)
+        parent = node.parent
+        node.parent = node.previous = 0
+        node.next = node_at(tree, 0).next
+        node_at(tree, node.next).previous = node_at(tree, 0).next = id
+        id = parent
         node = node_at(tree, id)
+
+
+cdef uint32_t twin_for(TokenTree tree, uint32_t id) noexcept:
+    """Find or add a twin that can take the next member of a node. There has to be a free node."""
+    cdef Node* node = node_at(tree, id)
+    cdef uint32_t h = link_of(&tree.by_token, id).hash
+    cdef uint32_t twin = child_of(tree, node.parent, h)
+    while twin and (twin == id or (node.tail and node_at(tree, twin).tail)):
+        twin = next_twin(tree, twin)
+    if twin == 0:
+        twin = node_at(tree, 0).previous
+        take_node(tree, twin)
+        attach(tree, twin, node.parent, h)
+    return twin
+
+
+cdef void move_member(TokenTree tree, uint32_t id) noexcept:
+    """Move one member of a node to a twin. The node is freed after the last one."""
+    cdef Node* node = node_at(tree, id)
+    cdef uint32_t twin = twin_for(tree, id)
+    cdef uint32_t member, h
+    if node.tail:
+        leaf_at(tree, node.tail).node = twin
+        node_at(tree, twin).tail = node.tail
+        node.tail = 0
+    elif node.ends:
+        member = node.ends
+        node.ends = leaf_at(tree, member).next
+        if node.ends:
+            leaf_at(tree, node.ends).previous = 0
+        add_to_ends(tree, member, twin)
+    else:
+        member = node.children
+        h = link_of(&tree.by_token, member).hash - spread(id) + spread(twin)
+        detach(tree, member)
+        attach(tree, member, twin, h)
+    prune(tree, id)
+
+
+cdef void shrink_nodes(TokenTree tree) noexcept:
+    cdef int _
+    for _ in range(MOVES):
+        if not is_sparse(tree.by_token.count + ROOT, tree.top_node):
+            return
+        if node_at(tree, tree.top_node).parent:
+            move_member(tree, tree.top_node)
+            continue
+        take_node(tree, tree.top_node)
+        tree.top_node -= 1
+        trim_pages(&tree.nodes, tree.top_node)
+        trim_chains(&tree.by_token, tree.top_node)
+
+
+cdef void move_leaf(TokenTree tree, uint32_t slot, uint32_t to) noexcept:
+    """Move a subject to a slot that was taken from the free ones."""
+    cdef Leaf* leaf = leaf_at(tree, to)
+    cdef Node* node
+    cdef char* text
+    leaf[0] = leaf_at(tree, slot)[0]
+    memset(leaf_at(tree, slot), 0, sizeof(Leaf))
+    # the few texts that are left would each hold a pool of the allocator
+    text = <char*>PyMem_Malloc(leaf.length)
+    if text != NULL:
+        memcpy(text, leaf.text, leaf.length)
+        PyMem_Free(leaf.text)
+        leaf.text = text
+    relink(&tree.by_text, slot, to)
+    node = node_at(tree, leaf.node)
+    if node.tail == slot:
+        node.tail = to
+    elif leaf.previous:
+        leaf_at(tree, leaf.previous).next = to
+    else:
+        node.ends = to
+    if leaf.next:
+        leaf_at(tree, leaf.next).previous = to
+    if leaf.previous_alike:
+        leaf_at(tree, leaf.previous_alike).next_alike = to
+    else:
+        relink(&tree.by_last, slot, to)
+    if leaf.next_alike:
+        leaf_at(tree, leaf.next_alike).previous_alike = to
 
 
 cdef void add_to_alike(TokenTree tree, uint32_t slot, uint32_t h) noexcept:
@@ -279,7 +417,9 @@ cdef class Lookup:
             return True
         if not is_rest and not is_wildcard(token, self.end, c'*'):
             each = child_of(tree, id, hash_with(token, dot - token, id))
-            return each == 0 or self.walk(each, dot + 1, depth + 1)
+            while each and self.walk(each, dot + 1, depth + 1):
+                each = next_twin(tree, each)
+            return each == 0
         each = node.children
         while each:
             if not self.walk(each, token if is_rest else dot + 1, depth + 1):
@@ -364,6 +504,8 @@ cdef class TokenTree:
         if slot == 0:
             raise KeyError(subject)
         self.release(slot)
+        while is_sparse(self.used, self.top):
+            self.lower_top()
 
     def covers(self, bytes pattern not None):
         """Whether all subjects are known to match a valid pattern."""
@@ -407,10 +549,10 @@ cdef class TokenTree:
 
     cdef uint32_t reserve_slot(self) except 0:
         """Return a slot without a subject. It is at most ``top + 1``."""
-        cdef uint32_t slot = self.free_leaves
-        if slot:
-            self.free_leaves = leaf_at(self, slot).next
-            leaf_at(self, slot).next = 0
+        cdef uint32_t slot = 0
+        if self.used < self.top:
+            slot = leaf_at(self, 0).next
+            take_leaf(self, slot)
         else:
             if self.top >= UINT32_MAX >> 1:
                 raise MemoryError("too many subjects")
@@ -460,15 +602,34 @@ cdef class TokenTree:
             remove_from_alike(self, slot)
             PyMem_Free(leaf.text)
             self.text_size -= leaf.length
+            if is_sparse(self.by_token.count + ROOT, self.top_node):
+                shrink_nodes(self)
         memset(leaf, 0, sizeof(Leaf))
-        leaf.next = self.free_leaves
-        self.free_leaves = slot
+        leaf.next = leaf_at(self, 0).next
+        leaf_at(self, leaf.next).previous = leaf_at(self, 0).next = slot
         self.used -= 1
         if self.used == 0:
             self.shared = None
             # a work queue is empty again and again
             if self.top >= PAGE:
                 self.free_all()
+
+    cdef void lower_top(self) noexcept:
+        """Give up the highest slot of a sparse tree, unless it is only reserved.
+
+        Its subject moves to the oldest free slot. Only the owner knows what else refers to a slot,
+        so ``release`` does not do this.
+        """
+        cdef uint32_t to = oldest_free_slot(self)
+        if leaf_at(self, self.top).text == NULL:
+            take_leaf(self, self.top)
+        else:
+            take_leaf(self, to)
+            move_leaf(self, self.top, to)
+        self.top -= 1
+        trim_pages(&self.leaves, self.top)
+        trim_chains(&self.by_text, self.top)
+        trim_chains(&self.by_last, self.top)
 
     cdef void free_all(self) noexcept:
         """Free all memory but that of the texts."""
@@ -477,4 +638,4 @@ cdef class TokenTree:
         free_chains(&self.by_text)
         free_chains(&self.by_last)
         free_chains(&self.by_token)
-        self.top = self.free_leaves = self.top_node = self.free_nodes = 0
+        self.top = self.top_node = 0

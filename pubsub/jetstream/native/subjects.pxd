@@ -20,6 +20,8 @@ cdef class SubjectTable:
     cdef Pages states
     cdef Chains by_number
     cdef uint32_t secret
+    # the ``Scan`` of each unfinished ``scan``
+    cdef list scans
     cdef readonly uint32_t numbers
     cdef Subject* find(self, const char* text, size_t length, uint32_t h) noexcept
     cdef Subject* existing(self, uint32_t number) except NULL

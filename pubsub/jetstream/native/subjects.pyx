@@ -15,10 +15,13 @@ from libc.string cimport memcpy
 from pubsub.store_interfaces import SubjectState
 
 from pubsub.jetstream.native.chains cimport (
-    free_chains, free_pages, head_of, link, link_of, reserve, reserve_link, unlink,
+    free_chains, free_pages, head_of, link, link_of, relink, reserve, reserve_link, trim_chains,
+    trim_pages, unlink,
 )
 from pubsub.jetstream.native.columns cimport Column, close_column, number_in, open_column
-from pubsub.jetstream.native.subject_tree cimport Leaf, hash_of, is_match, leaf_at, text_at
+from pubsub.jetstream.native.subject_tree cimport (
+    Leaf, hash_of, is_match, is_sparse, leaf_at, oldest_free_slot, text_at,
+)
 from pubsub.router.native.hashing cimport prefetch_memory
 
 cdef enum:
@@ -68,11 +71,11 @@ cdef class IndexedSubject:
     cdef readonly uint32_t number
 
     cdef Subject* known(self) except NULL:
-        if (
-            self.table is None or self.slot > self.table.tree.top
-            or state_at(self.table, self.slot).number != self.number
-        ):
+        if self.table is None:
             raise KeyError(self.number)
+        if self.slot > self.table.tree.top or state_at(self.table, self.slot).number != self.number:
+            # it has moved, or was removed
+            self.slot = self.table.existing(self.number).slot
         return state_at(self.table, self.slot)
 
     @property
@@ -199,12 +202,47 @@ cdef class Texts:
             self.tree.top -= 1
 
 
+cdef class Scan:
+    """The progress of ``SubjectTable.scan``."""
+
+    # the last slot that it has examined
+    cdef uint32_t slot
+    # the numbers of subjects that it has yet to examine, but which have moved to earlier slots
+    cdef list moved
+
+
+cdef int shrink(SubjectTable table) except -1:
+    """Move the subjects in the highest slots to free ones. A removal takes at most two moves."""
+    cdef TokenTree tree = table.tree
+    cdef Subject* known
+    cdef Scan scan
+    cdef uint32_t to
+    while is_sparse(tree.used, tree.top):
+        known, to = state_at(table, tree.top), oldest_free_slot(tree)
+        if known.number:
+            if leaf_at(tree, tree.top).text == NULL:
+                # ``load`` has not finished
+                break
+            for scan in table.scans:
+                if to <= scan.slot < tree.top:
+                    scan.moved.append(known.number)
+            relink(&table.by_number, tree.top, to)
+            known.slot = to
+            state_at(table, to)[0] = known[0]
+            known.number = 0
+        tree.lower_top()
+        trim_pages(&table.states, tree.top)
+        trim_chains(&table.by_number, tree.top)
+    return 0
+
+
 cdef class SubjectTable:
     """The subjects that have messages, by their texts and their numbers."""
 
     def __cinit__(self, uint32_t numbers=0):
         self.tree = TokenTree()
         self.secret = SECRET
+        self.scans = []
         self.numbers = numbers
 
     def __dealloc__(self):
@@ -305,21 +343,32 @@ cdef class SubjectTable:
         cdef TextFilter wanted = TextFilter(selected)
         cdef uint32_t step = QUICK_STEP if selected is None or wanted.patterns else SLOW_STEP
         cdef uint32_t highest = self.numbers
-        cdef uint32_t slot = 0
-        cdef uint32_t end, number
+        cdef Scan scan = Scan()
+        cdef uint32_t end
+        cdef Subject* known
         cdef Py_ssize_t count
         cdef array found
-        while slot < self.tree.top:
-            end = min(slot + step, self.tree.top)
-            found = clone(NUMBERS, end - slot, False)
-            count = 0
-            while slot < end:
-                slot += 1
-                number = state_at(self, slot).number
-                if 0 < number <= highest and wanted.matches(self.tree, slot):
-                    found.data.as_uints[count] = number
-                    count += 1
-            yield found[:count]
+        scan.moved = []
+        self.scans.append(scan)
+        try:
+            while scan.moved or scan.slot < self.tree.top:
+                end = min(step, len(scan.moved) or self.tree.top - scan.slot)
+                found = clone(NUMBERS, end, False)
+                count = 0
+                for _ in range(end):
+                    if scan.moved:
+                        known = numbered(self, scan.moved.pop())
+                    else:
+                        scan.slot += 1
+                        known = state_at(self, scan.slot)
+                    if known == NULL or not 0 < known.number <= highest:
+                        continue
+                    if wanted.matches(self.tree, known.slot):
+                        found.data.as_uints[count] = known.number
+                        count += 1
+                yield found[:count]
+        finally:
+            self.scans.remove(scan)
 
     def span(self, array numbers, uint64_t seq):
         cdef array later = clone(NUMBERS, len(checked(numbers)), False)
@@ -479,6 +528,12 @@ cdef class SubjectTable:
         if self.tree.top == 0:
             free_pages(&self.states)
             free_chains(&self.by_number)
+        elif is_sparse(self.tree.used, self.tree.top):
+            try:
+                shrink(self)
+            except MemoryError:
+                # the table is whole, and the next removal tries again
+                pass
 
     # With 100,000 subjects, each search waits for memory three times. These steps before it, each
     # for several subjects, let the processor load their data at the same time.

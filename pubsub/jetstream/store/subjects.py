@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence, Sized
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.extensions import COMPILED
-from pubsub.jetstream.subject_tree import TokenTree
+from pubsub.jetstream.subject_tree import TokenTree, shrunk
 from pubsub.store_interfaces import SubjectState
 
 if TYPE_CHECKING:
@@ -119,8 +119,10 @@ class SubjectTable:
     def remove(self, known: IndexedSubject) -> None:
         """Remove a subject, whose object must not be used any more."""
         del self._by_number[known.number]
+        self._by_number = shrunk(self._by_number)
         if self._by_text.get(known.text) is known:
             del self._by_text[known.text]
+            self._by_text = shrunk(self._by_text)
             self._tree.remove(known.text)
 
     def take_all(self) -> Sized:
