@@ -6,11 +6,13 @@ The format is that of nats-server: for the local daemon, the BSD format
 
 and for a remote one, the same with an RFC 3339 time and the host's name. Each line ends with a
 newline, which separates the messages over TCP. The server does not wait for an unavailable daemon:
-it keeps lines, up to a limit, and connects again at intervals.
+it keeps lines, up to a limit, and connects again at intervals. A line that does not fit into a
+datagram, or would displace the kept lines, is truncated.
 """
 
 from __future__ import annotations
 
+import errno
 import os
 import socket
 import time
@@ -56,6 +58,11 @@ _CONNECT_SECONDS = 0.1
 _RETRY_SECONDS = 5.0
 #: Maximum bytes of the lines that are kept while the daemon is unavailable: several thousand lines.
 _MAX_KEPT_BYTES = 1024 * 1024
+#: Maximum bytes of one line, so that it leaves room for the others.
+_MAX_LINE_BYTES = 512 * 1024
+#: Bytes of a datagram that every receiver has to accept (RFC 5426).
+_MIN_DATAGRAM_BYTES = 480
+_TRUNCATED = b" [truncated]\n"
 
 
 @dataclass(frozen=True)
@@ -141,7 +148,7 @@ class SyslogDestination:
 
     def write(self, level: Level, line: str) -> None:
         """Send one message; ``line`` is its text without header."""
-        self._keep(self._packet(level, line))
+        self._keep(_truncate(self._packet(level, line), _MAX_LINE_BYTES))
         has_answer = self._lookup is not None and self._lookup.done()
         if self._socket is None and (has_answer or self._monotonic() >= self._retry_at):
             self._reconnect()
@@ -182,8 +189,13 @@ class SyslogDestination:
             except (BlockingIOError, InterruptedError, TimeoutError):
                 return
             except OSError as error:
-                self._fail(error)
-                return
+                if error.errno != errno.EMSGSIZE or len(packet) <= _MIN_DATAGRAM_BYTES:
+                    self._fail(error)
+                    return
+                # The limit depends on the system and the kind of socket.
+                self._kept[0] = _truncate(packet, len(packet) * 3 // 4)
+                self._kept_bytes -= len(packet) - len(self._kept[0])
+                continue
             self._kept_bytes -= sent
             if sent < len(packet):
                 self._kept[0] = packet[sent:]
@@ -233,6 +245,13 @@ class SyslogDestination:
             raise OSError(f"DNS has not answered for {self._address.host}")
         self._lookup = None
         return lookup.result()
+
+
+def _truncate(packet: bytes, size: int) -> bytes:
+    if len(packet) <= size:
+        return packet
+    # Decoding drops a character that the cut has split.
+    return packet[: size - len(_TRUNCATED)].decode(errors="ignore").encode() + _TRUNCATED
 
 
 def _connect_ip(address: SyslogAddress, ip: str, timeout: float) -> socket.socket:

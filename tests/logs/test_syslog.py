@@ -237,3 +237,24 @@ def test_remote_syslog_gets_json_with_log_format_json(tcp: Daemon) -> None:
     log.close()
     with peer, peer.makefile() as lines:
         assert '"message":"hello"' in lines.readline()
+
+
+@pytest.mark.parametrize("characters", [1000, 35_000, 1_000_000])
+@pytest.mark.parametrize("network", ["udp", "unix"])
+def test_only_a_line_that_does_not_fit_is_truncated_and_later_ones_follow(
+    local: Daemon, network: str, characters: int
+) -> None:
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
+        udp.bind(("127.0.0.1", 0))
+        daemon, address = Daemon(udp), SyslogAddress("udp", *udp.getsockname())
+        if network == "unix":
+            daemon, address = local, LOCAL
+        destination = send_to(address, errors := io.StringIO(), Ticks())
+        destination.write(Level.INF, "é" * characters)
+        line = daemon.socket.recv(1 << 20).decode()
+        destination.write(Level.INF, "later")
+        destination.close()
+        assert daemon.datagram().endswith(b": later\n")
+    assert line.count("é") >= 500
+    assert line.endswith("é\n" if line.count("é") == characters else "é [truncated]\n")
+    assert errors.getvalue() == ""
