@@ -119,7 +119,9 @@ NO_META_LEADER = _row(
     "no_meta_leader",
     (STARTUP, ALERT),
     "The server has no contact with a meta leader.",
-    "Check the routes of this server, and start a majority of the servers.",
+    "Check the routes of this server, and start a majority of the servers. If a majority came "
+    "back with empty disks, stop a server that has the data, and run pubsub-admin force --streams "
+    "there.",
 )
 CATCHING_UP = _row(
     "catching_up",

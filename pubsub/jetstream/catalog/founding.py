@@ -14,7 +14,8 @@ all know only the id of their cluster and have no data,    the same, for a new c
 and the rest is as in the last rule                        higher id
 ========================================================== ====================================
 
-So a server that has lost its disk founds nothing while a server that may know better is away. Nor
+So a server that has lost its disk founds nothing while a server that may know better is away: one
+of its routes, or one that has shown data, whose address may have left a shared host name. Nor
 does it serve alone before it has reached any other: its new streams could not be kept. One with
 imported replicas waits for as many servers as their cluster had, since its own may be behind. The
 meta leader adds the record of each server that announces its group.
@@ -114,8 +115,10 @@ _IMPORTED = (
 _UNKNOWN = (
     "JetStream waits for the catalog of its cluster. Start the other servers. If the catalog or a "
     "majority of servers is permanently lost, request $JS.API.META.RESCUE in the system account "
-    "(nats server cluster rescue), which can discard catalog changes. If no server has any data "
-    "left, they bootstrap a new cluster when each has reached all its routes and gateways"
+    "(nats server cluster rescue), which can discard catalog changes. If a majority came back with "
+    "empty disks, stop a server that has the data, and run pubsub-admin force --streams there. If "
+    "no server has any data left, they bootstrap a new cluster when each has reached all its "
+    "routes and gateways, and each server that has shown data since this one started"
 )
 _ABANDONED = (
     "JetStream cluster {old:016x} has no catalog and no stream on any of {names}, so they "
@@ -175,6 +178,8 @@ class Founding:
         self._adding: set[int] = set()
         #: since when all servers have seemed to be empty members
         self._empty_since: float | None = None
+        #: the names of the servers that had data when this one, without a catalog, last heard them
+        self._holders: set[str] = set()
         self._announced: Hello | None = None
         self._considering: IDelayedCall | None = None
         self._hurrying: list[IDelayedCall] = []
@@ -316,6 +321,16 @@ class Founding:
             for hello in self.presence.peers.values()
         )
 
+    def _note_holders(self) -> None:
+        if self.meta.is_known:
+            self._holders.clear()
+            return
+        for hello in self.presence.peers.values():
+            if hello.has_streams or any(hello.progress):
+                self._holders.add(hello.record.name)
+            elif not hello.refusal:
+                self._holders.discard(hello.record.name)
+
     def _watch_emptiness(self) -> None:
         """Only a server itself knows that it is empty, and says so by naming a founder. It does
         not while another one shows data, so that no founder overlooks a server that it cannot
@@ -328,7 +343,7 @@ class Founding:
 
     def _absent(self) -> list[str]:
         """The routes, gateways and servers that may have data, and do not say so at present."""
-        names = {*self._site.unreached(), *self._site.silent(self.presence.ids())}
+        names = {*self._site.unreached(), *self._site.silent(self.presence.ids()), *self._holders}
         # Behind a gateway, the killed process of a restarted server is remembered for a minute.
         return sorted(names - {hello.record.name for hello in self.presence.peers.values()})
 
@@ -348,6 +363,7 @@ class Founding:
             return
         self.presence.require(self.meta.level)
         self._upgrade.find_outdated(self.presence.peers.values())
+        self._note_holders()
         self._watch_emptiness()
         meta, own = self.meta, self._hello()
         # A server that rejoins may be current before all others have noticed the end of its ban.

@@ -100,6 +100,27 @@ def test_any_data_on_one_server_prevents_a_new_cluster(kept):
         assert logged(cluster, ANEW) == ["n1"] * (not kept)
 
 
+@pytest.mark.parametrize("remembers", [True, False])
+def test_empty_servers_wait_for_one_that_has_shown_data_although_their_routes_lack_it(remembers):
+    with Cluster(3) as cluster:
+        if not remembers:
+            cluster.patch.setattr(Founding, "_note_holders", lambda _: None)
+        for machine in cluster.others("n3"):
+            route(machine, 1, 2)
+        unmount_all_but(cluster, "n3")
+        cluster.advance(2)
+        assert "pubsub-admin force" in health(cluster["n1"])
+        cluster["n3"].stop()
+        cluster.advance(8)
+        assert logged(cluster, ANEW) == ["n1"] * (not remembers)
+        if remembers:
+            assert "it has not reached n3" in health(cluster["n1"])
+            cluster["n3"].wipe()
+            cluster["n3"].start()
+            formed(cluster)
+            assert logged(cluster, ANEW) == ["n1"]
+
+
 def test_an_empty_server_of_an_earlier_release_counts_as_having_data():
     with Cluster(3) as cluster, pytest.MonkeyPatch.context() as patch:
         may_found = Founding._may_found
@@ -133,7 +154,7 @@ def test_empty_servers_wait_for_each_gateway():
         cluster.until(lambda: all(each.meta and each.meta.membership == old for each in cluster))
         cluster["n3"].wipe()
         cluster.advance(8)
-        assert "it has not reached the gateway D" in health(cluster["n1"])
+        assert "it has not reached n3, the gateway D" in health(cluster["n1"])
         assert not logged(cluster, ANEW)
         cluster["n3"].start()
         assert len(meta_of(formed(cluster)).catalog.servers) == 3
