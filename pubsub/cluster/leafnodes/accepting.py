@@ -362,6 +362,7 @@ class AcceptedLeaf(LeafProtocol):
         self.remote_cluster = connect.cluster.encode("utf-8", "surrogateescape")
         self.isolated = self.isolated or connect.isolate
         self.spoke = connect.is_hub
+        self.name_origin(connect.server_id)
         self.remote_jetstream, self.remote_domain = connect.jetstream, connect.domain
         self.learn_limit(connect)
         # the second INFO has the limit of the user

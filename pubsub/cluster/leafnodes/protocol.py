@@ -53,6 +53,7 @@ from pubsub.transport.tcp import watch
 from pubsub.values.accounts import LARGEST_LIMIT
 from pubsub.values.clusters import cluster_name_fault
 from pubsub.values.compression import OFF, CompressionOptions
+from pubsub.values.digests import short_hash
 from pubsub.values.links import HEADER_ROOM
 from pubsub.wire.connect import DEFAULT_CONNECT, ConnectOptions
 from pubsub.wire.server_lines import LeafConnect, LeafInfo
@@ -75,6 +76,8 @@ SAME_CLUSTER_DELAY = 30.0
 MIN_VERSION_DELAY = 5.0
 #: Seconds. TCP doubles its pause after each retransmission, so a link survives at least half.
 OUTAGE_TIMEOUT = 30.0
+#: Characters of a site's generated cluster name, enough for no two to be equal.
+_ORIGIN_LENGTH = 16
 
 SAME_CLUSTER = "remote leafnode has same cluster name"
 MIN_VERSION = "connection rejected since minimum version required is"
@@ -201,6 +204,13 @@ class LeafProtocol(CompressibleConnection, SynchronizedConnection):
             leafnodes.ping_interval or options.ping_interval,
             leafnodes.ping_max or options.ping_max,
         )
+
+    def name_origin(self, server_id: str) -> None:
+        """Make an isolated site without a cluster name a cluster of its own. Routes carry only that
+        name, so the other members would take its messages for those of clients, and pass them to
+        their sites. Names of servers need not be unique."""
+        if self.isolated and server_id and not (self.spoke or self.remote_cluster):
+            self.remote_cluster = short_hash(server_id, _ORIGIN_LENGTH)
 
     def configure_link(self, link: ILink) -> None:
         """Set the link's options, with the current information about the other end."""

@@ -191,6 +191,7 @@ class SolicitedLeaf(LeafProtocol):
         self.remote_server = info.server_name or info.server_id
         self.remote_jetstream, self.remote_domain = info.jetstream, info.domain
         self.remote_cluster = info.cluster.encode("utf-8", "surrogateescape")
+        self.name_origin(info.server_id)
         if self.info_protected or not encrypted:
             # An attacker could have changed an INFO before TLS, and this server would send its
             # credentials to these addresses. The INFO after CONNECT contains them, too.
