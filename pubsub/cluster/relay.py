@@ -43,8 +43,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 from twisted.internet.defer import ensureDeferred
 from twisted.internet.task import deferLater
 
-from pubsub.connection.kinds import GATEWAY, LEAFNODE
-from pubsub.interfaces import ISenderReports
+from pubsub.interfaces import ISenderReports, PeerKind
 from pubsub.steps import wait_until
 
 if TYPE_CHECKING:
@@ -162,7 +161,7 @@ class MarkerRelay:
         """Whether one copy of a message takes a gateway, and one does not take that gateway. Each
         worker then makes the copies itself, in no order with the markers of this process."""
         receivers = self._tokens.get(token, _Token()).receivers
-        has_gateway = any(each.kind is GATEWAY for each in receivers)
+        has_gateway = any(each.kind.peer == PeerKind.GATEWAY for each in receivers)
         return has_gateway and len(receivers) + (token in self.watchers) > 1
 
     async def _ping(self, connections: Sequence[SynchronizedConnection]) -> bool:
@@ -213,7 +212,7 @@ class MarkerRelay:
     ) -> None:
         requester.signal(b"path," + requester.sent_path)
         link, result = requester.link, Flushed()
-        is_limited = requester.kind is LEAFNODE
+        is_limited = requester.kind.peer == PeerKind.LEAF
         if not hops:
             result = Flushed(is_answered=True)
         elif not is_limited or requester.requests < _REQUESTS:

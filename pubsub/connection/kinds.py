@@ -15,7 +15,10 @@ __all__ = ["CLIENT", "GATEWAY", "LEAFNODE", "MQTT", "MQTT_WS", "ROUTE", "Connect
 
 @dataclass(frozen=True)
 class ConnectionKind:
-    """One kind of connection. All times are seconds."""
+    """One kind of connection. All times are seconds.
+
+    Compare ``peer``, never the object: connections over WebSocket have a copy of their kind.
+    """
 
     peer: PeerKind
     #: the peer in log lines: ``Router connection closed``

@@ -8,7 +8,7 @@ from weakref import WeakSet
 
 from twisted.internet.defer import Deferred, DeferredList, DeferredSemaphore, ensureDeferred
 
-from pubsub.connection.kinds import GATEWAY, LEAFNODE
+from pubsub.interfaces import PeerKind
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
@@ -55,7 +55,7 @@ class InterestFlush:
 
     def hubs(self) -> list[SynchronizedConnection]:
         """The connections of this server to hubs."""
-        return [each for each in self.relay.sources() if each.kind is LEAFNODE]
+        return [each for each in self.relay.sources() if each.kind.peer == PeerKind.LEAF]
 
     def everywhere(
         self, token: bytes = b"", *, is_far: bool = False, marks: bool = False
@@ -71,13 +71,14 @@ class InterestFlush:
 
     def sources(self, *, is_far: bool) -> list[SynchronizedConnection]:
         """The routes and the connections to hubs; with ``is_far``, also the inbound gateways."""
-        return [each for each in self.relay.sources() if is_far or each.kind is not GATEWAY]
+        sources = self.relay.sources()
+        return [each for each in sources if is_far or each.kind.peer != PeerKind.GATEWAY]
 
     def distance(self) -> float:
         """The seconds of a round trip to the farthest server of this cluster or another one."""
         by_server: dict[str, float] = {}
         for each in self.relay.sources():
-            if (rtt := each.shortest_rtt) and each.kind is not LEAFNODE:
+            if (rtt := each.shortest_rtt) and each.kind.peer != PeerKind.LEAF:
                 by_server[each.peer_name()] = min(rtt, by_server.get(each.peer_name(), rtt))
         return max(by_server.values(), default=0.0)
 

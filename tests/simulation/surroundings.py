@@ -156,6 +156,7 @@ def surround(scheduler: Scheduler, patch: pytest.MonkeyPatch) -> None:
     patch.setattr(stores, "_make_directory", _make_directory)
     patch.setattr(stores, "check_other_stores", lambda options: None)
     patch.setattr(mqtt, "Listeners", _Listeners)
+    patch.setattr("pubsub.parts.websocket.Listeners", _Listeners)
     for part in (routes, gateways, leafnodes):
         patch.setattr(part, "bind_tcp", _bind_tcp)
         patch.setattr(part, "connect_tcp", _connect_tcp)

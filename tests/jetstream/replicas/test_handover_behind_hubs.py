@@ -73,6 +73,21 @@ def test_equal_messages_are_stored_once_and_in_order(kind, more, seed):
         assert_clean(cluster)
 
 
+def use_websocket(cluster):
+    for each in cluster.machines[:3]:
+        each.config = each.config.replace("nats://A:", "ws://A:").replace(":7422", ":8080")
+    for each in cluster.machines[3:]:
+        each.config += f"websocket {{ host: {each.address}, port: 8080, no_tls: true }}\n"
+
+
+def test_a_hub_behind_websocket_takes_part_in_handovers():
+    with behind("cluster", edit=use_websocket) as (cluster, hubs):
+        assert all(each.is_websocket for each in cluster["n1"].server.leafs.linked())
+        step_down_under_load(cluster, hubs)
+        assert warnings(cluster) == []
+        assert_clean(cluster)
+
+
 @pytest.mark.parametrize(
     "step",
     [(MarkerRelay, "_mark"), (SynchronizedConnection, "sender_changed")],
@@ -193,8 +208,9 @@ def test_a_successor_without_its_hub_is_the_last_choice():
         assert warnings(cluster) == ["the successor lacks a connection to a hub"]
 
 
-def test_a_hub_bounds_what_a_leaf_node_asks_for_and_forgets_it():
-    with behind("cluster") as (cluster, hubs):
+@pytest.mark.parametrize("edit", [lambda _: None, use_websocket], ids=["", "websocket"])
+def test_a_hub_bounds_what_a_leaf_node_asks_for_and_forgets_it(edit):
+    with behind("cluster", edit=edit) as (cluster, hubs):
         cluster.patch.setattr("pubsub.cluster.relay._TOKENS", 5)
         cluster.patch.setattr("pubsub.cluster.relay._LIFETIME", 2)
         (leaf,), relays = cluster["n1"].server.leafs.linked(), []
