@@ -6,6 +6,8 @@ import time
 from collections.abc import Callable
 from typing import TextIO
 
+from pubsub.admin.terminal import printable
+
 __all__ = ["ProgressBar"]
 
 #: seconds between two changes of the bar
@@ -52,7 +54,7 @@ class ProgressBar:
         share = min(share, 1.0)
         filled = round(share * _WIDTH)
         bar = ("=" * filled + ">")[:_WIDTH].ljust(_WIDTH)
-        self._output.write(f"{_CLEAR}{self.label}  [{bar}] {share:4.0%}  {note}")
+        self._output.write(_CLEAR + printable(f"{self.label}  [{bar}] {share:4.0%}  {note}"))
         self._output.flush()
         self._shown = True
 

@@ -60,6 +60,9 @@ def export_streams(
             # nats-server removes directories with a dot when it starts
             unfinished = directory.with_name(f".{stream.name}")
             shutil.rmtree(unfinished, ignore_errors=True)
+            # The files with the configurations have the default mode.
+            for path in (base, base / account, directory.parent, unfinished):
+                path.mkdir(0o700, parents=True, exist_ok=True)
             count = write_stream(unfinished, stream, partial(progress, stream.name))
             sync_file_system(unfinished)
             unfinished.rename(directory)

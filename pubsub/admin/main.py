@@ -19,6 +19,7 @@ from pubsub.admin.imports import import_streams
 from pubsub.admin.places import StorePlace, find_place
 from pubsub.admin.repair import acknowledge, repair
 from pubsub.admin.survey import StreamReport, Survey, is_database, survey
+from pubsub.admin.terminal import print_line, printable
 from pubsub.admin.transferred import Transferred
 from pubsub.errors import PubSubError, UsageError
 from pubsub.jetstream.store.files.ranges import SequenceRanges
@@ -141,7 +142,9 @@ def _permissions(options: argparse.Namespace) -> int:
     # only this command needs the authenticators
     from pubsub.admin.permissions import describe_permissions
 
-    sys.stdout.write(describe_permissions(options.config, options.user or "", options.claims or ""))
+    text = describe_permissions(options.config, options.user or "", options.claims or "")
+    for line in text.splitlines():
+        print_line(line)
     return 0
 
 
@@ -253,7 +256,8 @@ def _move(options: argparse.Namespace) -> int:
 
 
 def _complain(text: str) -> None:
-    sys.stderr.write(f"{_PROGRAM}: {text}\n")
+    # The errors of a configuration have a line each.
+    sys.stderr.writelines(f"{printable(line)}\n" for line in f"{_PROGRAM}: {text}".split("\n"))
 
 
 def _list(options: argparse.Namespace) -> int:
@@ -281,14 +285,14 @@ def _print_table(streams: Sequence[StreamReport]) -> None:
     for row in rows:
         names = [text.ljust(width) for text, width in zip(row[:2], widths[:2], strict=True)]
         figures = [text.rjust(width) for text, width in zip(row[2:], widths[2:], strict=True)]
-        sys.stdout.write("  ".join([*names, *figures]) + "\n")
+        print_line("  ".join([*names, *figures]))
 
 
 def _print_faults(found: Survey) -> None:
     if found.faults or found.cluster_faults or found.notes:
-        sys.stdout.write("problems found:\n")
+        print_line("problems found:")
     for fault in (*found.faults, *found.cluster_faults, *found.notes):
-        sys.stdout.write(f"  {fault}\n")
+        print_line(f"  {fault}")
 
 
 def _in_words(seqs: Sequence[int]) -> str:
@@ -325,9 +329,9 @@ def _examine(place: StorePlace) -> Survey:
         if stream.lost:
             lost = _in_words(stream.lost)
             verb = "is a replica that lacks" if stream.replica else "has lost"
-            sys.stdout.write(f"{stream.account} > {stream.name} {verb} {lost}\n")
+            print_line(f"{stream.account} > {stream.name} {verb} {lost}")
     if any(stream.lost for stream in found.streams):
-        sys.stdout.write("these sequences can include messages that had already been deleted\n")
+        print_line("these sequences can include messages that had already been deleted")
     return found
 
 
@@ -336,13 +340,13 @@ def _verify(options: argparse.Namespace) -> int:
     messages = sum(stream.messages for stream in found.streams)
     summary = f"{_counted(len(found.streams), 'stream')} with {messages} readable messages"
     if not found.faults and not found.cluster_faults:
-        sys.stdout.write(f"{summary}: {'nothing is lost' if found.notes else 'no damage found'}\n")
+        print_line(f"{summary}: {'nothing is lost' if found.notes else 'no damage found'}")
         return 0
     if found.is_repairable:
         summary += f"; repair the damage with: {_PROGRAM} repair"
-    sys.stdout.write(f"{summary}\n")
+    print_line(summary)
     if found.cluster_faults:
-        sys.stdout.write("the server gets the log and the catalog from the others when it starts\n")
+        print_line("the server gets the log and the catalog from the others when it starts")
     _print_unusable(found)
     return _DAMAGED
 
@@ -350,7 +354,7 @@ def _verify(options: argparse.Namespace) -> int:
 def _print_unusable(found: Survey) -> None:
     if found.unusable:
         advice = "Restore them from a backup; their files are kept"
-        sys.stdout.write(f"unreadable streams: {found.unusable}. {advice}\n")
+        print_line(f"unreadable streams: {found.unusable}. {advice}")
 
 
 def _repair(options: argparse.Namespace) -> int:
@@ -359,18 +363,18 @@ def _repair(options: argparse.Namespace) -> int:
     damaged = [stream for stream in found.streams if stream.damaged]
     if not found.is_repairable:
         _print_unusable(found)
-        sys.stdout.write("there is nothing to repair\n")
+        print_line("there is nothing to repair")
         return _DAMAGED if found.unusable else 0
     if damaged and not is_database(place):
         _copy_streams(place, damaged)
     for each in damaged:
         if each.replica:
-            sys.stdout.write(
+            print_line(
                 f"{each.account} > {each.name} is a replica: "
-                "the server rebuilds it from the others at its next start\n"
+                "the server rebuilds it from the others at its next start"
             )
     for text in acknowledge(place):
-        sys.stdout.write(f"{text}\n")
+        print_line(text)
     found = survey(place, thorough=bool(found.unusable))
     _print_unusable(found)
     return _DAMAGED if found.unusable else 0
@@ -386,10 +390,8 @@ def _copy_streams(place: StorePlace, damaged: Sequence[StreamReport]) -> None:
     for each in repaired:
         lost = f", without {_in_words(each.lost)}" if each.lost else ""
         messages = _counted(each.messages, "message")
-        sys.stdout.write(
-            f"{each.account} > {each.name} is repaired: {messages}{lost}\n"
-            f"  the original is in {each.original}\n"
-        )
+        print_line(f"{each.account} > {each.name} is repaired: {messages}{lost}")
+        print_line(f"  the original is in {each.original}")
 
 
 def _both_places(options: argparse.Namespace) -> tuple[Path, StorePlace]:
@@ -451,12 +453,12 @@ def _report(result: Transferred) -> int:
     """Print the result for one stream; return the exit code for it."""
     name = f"{result.account} > {result.name}"
     for fault in (*result.faults, *result.notes):
-        sys.stdout.write(f"{name}: {fault}\n")
+        print_line(f"{name}: {fault}")
     if result.error:
         _complain(f"{name} is left out: {result.error}")
         return _FAILED
     messages = _counted(result.messages, "message")
-    sys.stdout.write(f"{name}: {messages}, {_counted(result.consumers, 'consumer')}\n")
+    print_line(f"{name}: {messages}, {_counted(result.consumers, 'consumer')}")
     return _DAMAGED if result.faults else 0
 
 
@@ -493,8 +495,9 @@ def _new_groups(
             for each in force(server):
                 bar.clear()
                 at = each.position and f"term {each.position.term}, index {each.position.index}, "
-                sys.stdout.write(f"{each.name}: {at or ''}{each.contents}\n")
-                sys.stdout.writelines(f"  {note}\n" for note in each.notes)
+                print_line(f"{each.name}: {at or ''}{each.contents}")
+                for note in each.notes:
+                    print_line(f"  {note}")
                 notes |= bool(each.notes)
     finally:
         bar.clear()

@@ -1,4 +1,4 @@
-"""The output and the question of the commands that connect to a server."""
+"""The output and the question of the commands."""
 
 from __future__ import annotations
 
@@ -7,14 +7,19 @@ from contextlib import suppress
 
 from pubsub.errors import UsageError
 
-__all__ = ["QUESTION", "is_confirmed", "print_line"]
+__all__ = ["QUESTION", "is_confirmed", "print_line", "printable"]
 
 QUESTION = "Continue? [y/N] "
 
 
+def printable(text: str) -> str:
+    """Replace control characters, since names and errors come from clients and other systems."""
+    return "".join(c if c.isprintable() else "?" for c in text)
+
+
 def print_line(text: str) -> None:
-    """Print a line without control characters, since names and errors come from other systems."""
-    sys.stdout.write("".join(c if c.isprintable() else "?" for c in text) + "\n")
+    """Print a line without control characters."""
+    sys.stdout.write(printable(text) + "\n")
     sys.stdout.flush()
 
 

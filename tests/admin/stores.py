@@ -31,7 +31,7 @@ def fill(directory: Path, name: str = "S", messages: int = 10) -> Path:
     for each in (*others, stream):
         clock.finish(each.close())
     clock.finish(store.close())
-    (path,) = (place / "streams/A").glob(f"{name}.*/00000001.log")
+    (path,) = (place / "streams/A").glob(f"{name[0]}*/00000001.log")
     return path
 
 

@@ -37,3 +37,11 @@ def test_nothing_is_written_to_a_file() -> None:
     bar.add(5)
     bar.clear()
     assert output.getvalue() == ""
+
+
+def test_label_is_printed_as_text():
+    output = _Terminal()
+    bar = ProgressBar(output, 1)
+    bar.label = "a\x1b[2J"
+    bar.show(0.0, "b\x07")
+    assert output.getvalue() == f"\r\x1b[Ka?[2J  [>{' ' * 29}]   0%  b?"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from pathlib import Path
 
 import pytest
@@ -50,3 +51,15 @@ def test_a_running_server_is_noticed(tmp_path: Path) -> None:
     path = tmp_path / "jetstream/A/streams/S/msgs/1.blk"
     with path.open("rb"), pytest.raises(ConfigError, match="is in use by process"):
         _export(tmp_path)
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no modes")
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_only_the_owner_can_read_an_export(tmp_path: Path, is_shared: bool) -> None:
+    fill(tmp_path)
+    directory = tmp_path / "jetstream/A/streams/S"
+    if is_shared:
+        directory.parent.mkdir(parents=True)
+    _export(tmp_path)
+    for path in (directory,) if is_shared else (directory, *directory.parents[:3]):
+        assert path.stat().st_mode & 0o777 == 0o700

@@ -117,3 +117,17 @@ def test_errors_have_their_exit_codes(
     error = capsys.readouterr().err
     assert error.startswith("pubsub-admin: ")
     assert reason in error
+
+
+@pytest.mark.parametrize("name", ["a\x1b]0;title\x07", "a\x9b2J", "a\u202eb"])
+def test_names_are_printed_as_text(tmp_path, capsys, name):
+    store, target = str(tmp_path / "store"), str(tmp_path / "target")
+    path = fill(tmp_path / "store", name)
+    commands = [["list"], ["list", "--json"], ["export", target], ["export", target], ["verify"]]
+    for command in (*commands, ["repair"]):
+        if command == ["verify"]:
+            damage(path, b"payload 4")
+        main([*command, store])
+        output = "".join(capsys.readouterr())
+        assert "a?" in output or "--json" in command
+        assert output.replace("\n", "").isprintable(), output

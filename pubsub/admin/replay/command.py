@@ -21,7 +21,7 @@ from pubsub.admin.move.login import find_endpoint
 from pubsub.admin.move.side import connected
 from pubsub.admin.replay.backups import BackupLetters, find_archive
 from pubsub.admin.replay.driver import ReplayDriver
-from pubsub.admin.terminal import QUESTION, is_confirmed, print_line
+from pubsub.admin.terminal import QUESTION, is_confirmed, print_line, printable
 from pubsub.config.durations import parse_with_days
 from pubsub.errors import UsageError
 from pubsub.jetstream.fields import InvalidField, parse_moment
@@ -90,7 +90,7 @@ async def _with_progress(
         bar.show(run.done / run.selected if run.done else read, text)
         if not sys.stderr.isatty() and time.monotonic() >= next_line:
             next_line = time.monotonic() + _LOG_INTERVAL
-            sys.stderr.write(f"{label}: {text}\n")
+            sys.stderr.write(printable(f"{label}: {text}") + "\n")
 
     try:
         await driver.drive(work, report)
