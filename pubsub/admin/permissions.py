@@ -50,7 +50,7 @@ def _of_user(options: Options, name: str) -> Identity:
     if user := listed.users.by_name(name) or listed.users.by_nkey(name):
         return listed.identity(user)
     if name and name == options.authorization.user:
-        return Identity(name)
+        return listed.with_defaults(Identity(name))
     raise UsageError(f"the configuration has no user {name!r}; for an OIDC user, use --claims FILE")
 
 

@@ -24,11 +24,12 @@ class AnonymousAuthenticator:
     """Accepts every client as anonymous, and ignores its credentials.
 
     After a program has added users to the server, it accepts no further client.
+
+    :param required: clients have to send CONNECT, since only that gives them their permissions.
     """
 
-    required = False
-
-    def __init__(self) -> None:
+    def __init__(self, required: bool = False) -> None:
+        self.required = required
         self._users: IUsers | tuple[()] = ()
 
     def use_server(self, server: IServerAccess) -> None:
@@ -62,4 +63,4 @@ class AnonymousPlugin:
         """
         if options.has_credentials:
             raise NotConfigured("credentials are configured")
-        return AnonymousAuthenticator()
+        return AnonymousAuthenticator(options.authorization.default_permissions is not None)

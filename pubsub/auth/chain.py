@@ -31,7 +31,7 @@ from zope.interface import implementer
 from pubsub.auth.discovery import make_authenticators
 from pubsub.auth.proxies import TrustedProxies, require_proxy
 from pubsub.auth.slowwork import DeferToThread, SlowWork
-from pubsub.auth.users import UsersAuthenticator
+from pubsub.auth.users import UserList, UsersAuthenticator
 from pubsub.config.options import Options
 from pubsub.credentials.allowed import AllowedAlgorithms
 from pubsub.errors import (
@@ -80,6 +80,7 @@ class AuthenticatorChain:
         users.
     :param built_in: the names of this package's authenticators. They report an outage as such, so
         an exception closes even a connected client. That of a plugin is retried.
+    :param with_defaults: adds the default permissions to an identity.
     """
 
     _log = Logger()
@@ -93,6 +94,7 @@ class AuthenticatorChain:
         proxy_required: bool = False,
         users: IUsers | None = None,
         built_in: Iterable[str] = (),
+        with_defaults: Callable[[Identity], Identity] = lambda identity: identity,
     ) -> None:
         self._authenticators = tuple(authenticators)
         self._clock = clock
@@ -101,6 +103,7 @@ class AuthenticatorChain:
         self._proxy_required = proxy_required
         self._users = users
         self._built_in = frozenset(built_in)
+        self._with_defaults = with_defaults
         self._policy_version = -1
         self._policy = ClientPolicy(True, False, None)
         self._last_logged: dict[str, float] = {}
@@ -148,7 +151,7 @@ class AuthenticatorChain:
         common: Identity | None = getattr(busy[0], "common_identity", None) if busy else None
         if self._proxies or self._proxy_required:
             common = None
-        return ClientPolicy(required, nonce, common)
+        return ClientPolicy(required, nonce, common and self._with_defaults(common))
 
     @property
     def names(self) -> Sequence[str]:
@@ -274,7 +277,7 @@ class AuthenticatorChain:
         """Return ``answer`` if its type is valid: ``True`` is a plausible mistake, and must not
         accept a client."""
         if isinstance(answer, Identity):
-            return answer
+            return self._with_defaults(answer)
         raise self._failed(
             name, Failure(TypeError(f"it returned {type(answer).__name__}, not an Identity"))
         )
@@ -332,6 +335,9 @@ def create_chain(
     """
     made = make_authenticators(options, plugins)
     slow_work = SlowWork(defer_to_thread, clock.seconds)
+    listed = UserList(options)
+    if server is not None:
+        listed.use_server(server)
     chain = AuthenticatorChain(
         [(name, authenticator) for name, authenticator, _ in made],
         clock,
@@ -340,6 +346,7 @@ def create_chain(
         options.authorization.proxy_required,
         server.users if server is not None and all(built_in for *_, built_in in made) else None,
         [each.name for each in made if each.built_in],
+        listed.with_defaults,
     )
     try:
         for name, authenticator, built_in in made:

@@ -8,6 +8,7 @@ this authenticator requires no credentials and accepts no client.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
 
@@ -99,13 +100,18 @@ class UserList:
         It does not contain the default permissions of the account, which may change while the
         client is connected.
         """
-        permissions = user.permissions
-        if permissions is None and user.account == GLOBAL_ACCOUNT:
-            account = self._account(user.account)
-            if account is None or account.default_permissions is None:
-                permissions = self._global_permissions
         name, kind = (user.nkey, "nkey") if user.nkey else (user.user, "user")
-        return Identity(name, user.account, permissions, nkey=user.nkey, login_kind=kind)
+        own = Identity(name, user.account, user.permissions, nkey=user.nkey, login_kind=kind)
+        return self.with_defaults(own)
+
+    def with_defaults(self, identity: Identity) -> Identity:
+        """Add the default permissions of ``authorization`` to an identity that they apply to."""
+        defaults = self._global_permissions
+        if defaults and identity.permissions is None and identity.account == GLOBAL_ACCOUNT:
+            account = self._account(GLOBAL_ACCOUNT)
+            if account is None or account.default_permissions is None:
+                return replace(identity, permissions=defaults)
+        return identity
 
     def admitted(self, user: UserOptions | None, attempt: ConnectionAttempt) -> Identity | None:
         """Return the identity of a user without checking credentials, if it may connect in this

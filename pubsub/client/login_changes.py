@@ -68,21 +68,17 @@ class LoginChanges:
 
     def concern(self, connection: LoggedInConnection) -> bool:
         """Whether anything else that has decided the login of a connection has changed."""
-        identity, connect, listed = connection.identity, connection.connect, connection.listed
+        identity, connect = connection.identity, connection.connect
         if self._methods or self.concern_keys(connection):
             return True
         if identity.login_kind == "oidc":
             return identity.login_issuer in self._issuers
+        has_defaults = identity.permissions in (None, self._old.authorization.default_permissions)
+        if self._defaults and has_defaults and identity.account == GLOBAL_ACCOUNT:
+            return True
         if identity is ANONYMOUS or not (identity.user or connect.auth_token):
             # Credentials may have become necessary, or unnecessary.
             return self._token or bool(self._users or self._issuers)
-        if (
-            self._defaults
-            and listed
-            and listed.account == GLOBAL_ACCOUNT
-            and not listed.permissions
-        ):
-            return True
         return self._operator and self._has_new_issuer(connection)
 
     def concern_keys(self, connection: LoggedInConnection) -> bool:
@@ -155,7 +151,7 @@ def _users(options: Options) -> dict[str, object]:
 
 
 def _global_defaults(options: Options) -> tuple[object, ...]:
-    """These become part of the identities of listed users, unlike those of other accounts."""
+    """These become part of the identities, unlike those of other accounts."""
     own = [each.default_permissions for each in options.accounts if each.name == GLOBAL_ACCOUNT]
     return options.authorization.default_permissions, any(own)
 

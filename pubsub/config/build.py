@@ -75,6 +75,7 @@ def from_written(
         digest, places = written.digest, written.places
     complete(settings, read_file, places)
     options = _finished(with_flags(settings, flags), path, digest, places)
+    _keep_logins(settings, flags, options)
     validate_system(options)
     validate(options, places)
     options, lowered = within_limits(options)
@@ -85,6 +86,25 @@ def from_written(
 
         warnings += tuple(oidc_cautions(options))
     return Loaded(options, warnings, places)
+
+
+def _keep_logins(
+    settings: Mapping[str, object], flags: Mapping[str, object], options: Options
+) -> None:
+    """Refuse flags that replace a block of the file without mentioning its login."""
+    if settings.get("tls.verify") and "tls.cert_file" in flags and "tls.verify" not in flags:
+        raise options.places.error(
+            "the flags of TLS would replace this block, and lose its client certificates; "
+            "add --tlsverify and --tlscacert, or --tlsverify=false",
+            "tls",
+        )
+    written = cast("ClusterOptions", settings.get("cluster", options.cluster))
+    if written.user and options.cluster.port and not options.cluster.user:
+        raise options.places.error(
+            "--cluster would replace this block, and lose its login; "
+            "write --cluster nats://USER:PASSWORD@HOST:PORT",
+            "cluster.authorization",
+        )
 
 
 def _finished(settings: Mapping[str, object], path: str, digest: str, places: Places) -> Options:

@@ -209,6 +209,8 @@ def _boolean(name: str, text: str) -> bool:
 
 
 def _value(row: Option, name: str, text: str) -> object:
+    if not text and row.parent == "authorization":
+        raise ConfigError(f"the value of -{name} is empty; give it one, or remove the flag")
     if row.kind is ValueKind.COUNT and text == "auto":
         return AUTOMATIC
     if row.kind not in (ValueKind.PORT, ValueKind.INTEGER, ValueKind.COUNT, ValueKind.SIZE):
@@ -293,15 +295,17 @@ def _tls_settings(values: Mapping[str, object]) -> dict[str, object]:
         raise ConfigError("TLS Server certificate must be present and valid: add --tlscert FILE")
     if not values.get("tls.key_file"):
         raise ConfigError("TLS Server private key must be present and valid: add --tlskey FILE")
-    return {
+    settings = {
         "tls": True,
         **_REPLACED_TLS,
         "tls.cert_file": values["tls.cert_file"],
         "tls.key_file": values["tls.key_file"],
         "tls.ca_file": values.get("tls.ca_file", ""),
-        "tls.verify": values.get("tls.verify", False) is True,
         "tls.verify_optional": values.get("tls.verify") == _OPTIONAL,
     }
+    if "tls.verify" in values:
+        settings["tls.verify"] = values["tls.verify"] is True
+    return settings
 
 
 def _signal(text: str) -> CommandLine:

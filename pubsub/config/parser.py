@@ -191,7 +191,11 @@ class _Parser:
             container.append(Token(value, self._file, item.line, item.column))
         else:
             key = self._keys.pop()
-            _set(container, key.text, Token(value, self._file, key.line, key.column))
+            token = Token(value, self._file, key.line, key.column)
+            if item.kind is Kind.VARIABLE:
+                defined = self._definition(item.text)
+                token.variable = item.text if defined is None else defined.variable
+            _set(container, key.text, token)
 
     # scalars
 
@@ -235,14 +239,17 @@ class _Parser:
 
     # variables
 
+    def _definition(self, name: str) -> Token | None:
+        maps = (each for each in reversed(self._containers) if isinstance(each, dict))
+        return next((each[name] for each in maps if name in each), None)
+
     def _variable(self, item: Item) -> Value:
         name = item.text
         if name.startswith(_BCRYPT):
             return "$" + name
-        for container in reversed(self._containers):
-            if isinstance(container, dict) and name in container:
-                container[name].used_variable = True
-                return self._repeat(container[name].value, item)
+        if (defined := self._definition(name)) is not None:
+            defined.used_variable = True
+            return self._repeat(defined.value, item)
         if name in self._expansion.variables:
             return self._repeat(self._expansion.variables[name], item)
         if name in self._references:
@@ -323,11 +330,12 @@ class _Parser:
 
 
 def _set(entries: dict[str, Token], key: str, token: Token) -> None:
-    """The last value of a key counts, as in nats-server. Some blocks of our own reject that."""
+    """The last value of a key counts, as in nats-server. Protections must not be lost so."""
     old = entries.get(key)
-    if old is not None and not old.used_variable and not token.replaces:
+    if old is not None and not old.used_variable:
         # a file that is included twice has the same objects
-        token.replaces = old.replaces if old.value is token.value else f"{old.file}:{old.line}"
+        lost = old.replaced if old.value is token.value else (old,)
+        token.replaced = tuple(dict.fromkeys(token.replaced + lost))
     entries[key] = token
 
 

@@ -6,6 +6,7 @@ The parser creates them. Readers and checks use them, so that each error can rep
 from __future__ import annotations
 
 from collections.abc import Callable
+from copy import copy
 from datetime import datetime
 from typing import Union
 
@@ -25,10 +26,11 @@ class Token:
     :ivar line: the line of its key, or of the value itself in an array; starts at 1.
     :ivar column: the column of the same place.
     :ivar used_variable: a ``$`` reference uses the value, so that its key need not be an option.
-    :ivar replaces: ``FILE:LINE`` of an earlier value of the same key, which is lost; or ``""``.
+    :ivar variable: the environment variable that the value comes from, or ``""``.
+    :ivar replaced: earlier values of the same key, which are lost; see :meth:`all_replaced`.
     """
 
-    __slots__ = ("column", "file", "line", "replaces", "used_variable", "value")
+    __slots__ = ("column", "file", "line", "replaced", "used_variable", "value", "variable")
 
     def __init__(self, value: Value, file: str = "", line: int = 0, column: int = 0) -> None:
         self.value = value
@@ -36,7 +38,29 @@ class Token:
         self.line = line
         self.column = column
         self.used_variable = False
-        self.replaces = ""
+        self.variable = ""
+        self.replaced: tuple[Token, ...] = ()
+
+    @property
+    def replaces(self) -> str:
+        """``FILE:LINE`` of an earlier value of the same key, which is lost; or ``""``."""
+        return next((f"{old.file}:{old.line}" for old in self.replaced), "")
+
+    def all_replaced(self) -> list[Token]:
+        """Return the values that this one has replaced, and those that they have."""
+        found: dict[Token, None] = {}
+        waiting = list(self.replaced)
+        while waiting:
+            if (old := waiting.pop()) not in found:
+                found[old] = None
+                waiting += old.replaced
+        return list(found)
+
+    def with_value(self, value: Value) -> Token:
+        """Return a token for the same entry with another value."""
+        changed = copy(self)
+        changed.value = value
+        return changed
 
     def __repr__(self) -> str:
         return f"Token({self.value!r}, {self.file!r}, {self.line}, {self.column})"

@@ -13,6 +13,7 @@ from pubsub.config.blocks.readers import finish_block, special
 from pubsub.config.digest import config_digest
 from pubsub.config.parser import parse, parse_file
 from pubsub.config.places import Places, find_places
+from pubsub.config.protections import check_protections
 from pubsub.config.reading import Problems, entries
 from pubsub.config.row import Option, ValueKind
 from pubsub.config.tokens import ReadFile, Token
@@ -72,6 +73,8 @@ def read_entries(path: str, written: dict[str, Token], warnings: Sequence[str] =
     if not written:
         reading.warnings.append(f"{path}: config has no values or is empty")
     reading.block(Token(written), "")
+    reading.problems.raise_all()
+    check_protections(written, reading.problems)
     reading.problems.raise_all()
     return Written(reading.settings, tuple(reading.warnings), digest, find_places(written))
 

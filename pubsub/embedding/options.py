@@ -95,8 +95,7 @@ def _merged(below: dict[str, Token], above: dict[str, Token], block: str) -> dic
                 # jetstream=True keeps the file's block, as -js does
                 new = {"enabled": token}
             if isinstance(new, dict):
-                token = Token(_merged(old.value, new, inner), old.file, old.line, old.column)
-                token.replaces = old.replaces
+                token = old.with_value(_merged(old.value, new, inner))
         merged[key] = token
     return merged
 
@@ -117,6 +116,5 @@ def _on_loopback(entries: dict[str, Token], block: str) -> dict[str, Token]:
     for name, key in given.items():
         token, inner = entries[key], rows[name].path
         if isinstance(token.value, dict) and "host" in children(inner):
-            value = _on_loopback(token.value, inner)
-            entries[key] = Token(value, token.file, token.line, token.column)
+            entries[key] = token.with_value(_on_loopback(token.value, inner))
     return entries

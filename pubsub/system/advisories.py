@@ -129,8 +129,12 @@ def traffic(of_clients: tuple[int, int], linked: Mapping[str, tuple[int, int]]) 
 
 def permissions_block(permissions: Permissions) -> dict[str, Any]:
     """Return the permissions of a user (``Permissions``), as configured."""
+    # Beside responses, a missing list already means that nothing else is allowed.
+    publish = (
+        permissions.publish_allow or None if permissions.responses else permissions.publish_allow
+    )
     shown: dict[str, Any] = {
-        "publish": _allowed(permissions.publish_allow, permissions.publish_deny),
+        "publish": _allowed(publish, permissions.publish_deny),
         "subscribe": _allowed(permissions.subscribe_allow, permissions.subscribe_deny),
     }
     if permissions.responses is not None:
@@ -142,4 +146,5 @@ def permissions_block(permissions: Permissions) -> dict[str, Any]:
 
 
 def _allowed(allow: Sequence[str] | None, deny: Sequence[str]) -> Mapping[str, Any]:
-    return omit_empty(allow=list(allow or ()), deny=list(deny))
+    # In this format, an empty allow list would mean all subjects.
+    return omit_empty(allow=list(allow or ()), deny=[">"] if allow == () else list(deny))

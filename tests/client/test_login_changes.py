@@ -61,7 +61,7 @@ LOGINS = {
         ({"users": (ANNA, replace(KEY, permissions=NARROW), GUEST)}, "key"),
         ({"users": (ANNA, KEY, replace(GUEST, password="new"))}, "guest"),
         ({"users": (*USERS, UserOptions("d", "local"))}, "callout"),
-        ({"authorization": replace(PLUGIN, default_permissions=NARROW)}, "anna"),
+        ({"authorization": replace(PLUGIN, default_permissions=NARROW)}, "anna proxied"),
         ({"authorization": replace(PLUGIN, user="eve", password="e")}, "proxied"),
         ({"authorization": replace(PLUGIN, token="t")}, "token"),
         ({"trusted_proxies": ("P",)}, "proxied"),

@@ -138,7 +138,7 @@ def test_warnings_of_the_file_are_returned() -> None:
 
 class TestTls:
     def test_flags_replace_certificates_of_the_file_and_keep_other_tls_options(self) -> None:
-        given = options("-c", "tls.conf", "--tls", "--tlscert", "x", "--tlskey", "y")
+        given = options("-c", "tls.conf", "--tlsverify=false", "--tlscert", "x", "--tlskey", "y")
         assert given.tls == TlsOptions(
             cert_file="x", key_file="y", timeout=5.0, handshake_first=True
         )

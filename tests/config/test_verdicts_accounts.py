@@ -22,7 +22,6 @@ def imports(text: str) -> str:
 #: Accepted.
 VALID = [
     "accounts { A { users: [ {user: a, password: b} ] } }",
-    "accounts { A { users: [] } }",
     'accounts { "$SYS" { users: [ {user: a, password: b} ] } }',
     'accounts { "$SYS" { users: [ {user: a, password: b} ] } }; system_account: "$SYS"',
     "accounts: [ A, B ]",

@@ -62,7 +62,6 @@ VALID = [
     "operator: op.jwt; resolver: MEMORY",
     "operator: op.deco; resolver: MEMORY",
     f"operator: [ {OPJWT} ]; resolver: MEMORY",
-    "operator: []; resolver: MEMORY",
     f"operator: [ {OPJWT}, {OPJWT} ]; resolver: MEMORY",
     f"operator: {OPJWT}; resolver: MEMORY; authorization {{ user: a, password: b }}",
     (

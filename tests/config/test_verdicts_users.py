@@ -28,10 +28,8 @@ VALID = [
         "{user: a, connection_types: [ mqtt, leafnode_ws, in_process, Websocket, mqtt_ws, "
         "leafnode ]}"
     ),
-    users("{user: a, clients: []}"),
     users("{user: a, proxy_required: true}"),
     users("{user: a, proxy_required: yes}"),
-    "authorization { users: [ {user: a} ], password: x }",
     "authorization { user: x, password: y, default_permissions: { publish: a } }",
     'authorization { default_permission: { sub: "a b" }, users: [ {user: a } ] }',
     'authorization { permissions: { sub: "a b" }, users: [ {user: a } ] }',
@@ -50,7 +48,6 @@ VALID = [
     permissions('{ publish_allow_responses: { max_msgs: -1, ttl: "-1s" } }'),
     permissions('{ allow_responses: { max_messages: 0, expiration: "0s" } }'),
     "authorization { users: [ {user: a, authorization: { pub: a } } ] }",
-    "authorization { password: b }; accounts { A { users: [ {user: a} ] } }",
     "authorization { user: a, password: b }; accounts { A { } }",
 ]
 

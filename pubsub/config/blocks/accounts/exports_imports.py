@@ -125,8 +125,8 @@ def _export_field(row: Option, token: Token, warn: Warn, fields: dict[str, Any])
             raise invalid(f"Expected {row.name} name to be string", token)
         fields[row.name] = token.value
     elif row.name == "accounts":
-        # an empty list allows all accounts
-        fields["accounts"] = _account_names(token) or None
+        # Unlike in nats-server, removing the last account does not make the export public.
+        fields["accounts"] = _account_names(token)
     elif row.name == "response_type":
         fields["response_type"] = _response_type(token)
     elif row.name == "response_threshold":

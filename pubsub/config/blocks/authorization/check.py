@@ -13,6 +13,7 @@ from pubsub.credentials.allowed import AllowedAlgorithms
 from pubsub.credentials.nkeys import algorithm_of
 from pubsub.values.accounts import ServiceExport, ServiceImport
 from pubsub.values.identity import GLOBAL_ACCOUNT, SYSTEM_ACCOUNT
+from pubsub.values.places import Path, shown_path
 
 __all__ = ["unknown_system_account", "validate_security"]
 
@@ -27,12 +28,39 @@ def validate_security(options: Options, places: Places) -> None:
 
     :raises InvalidOption: at the first error.
     """
+    _passwords(options, places)
+    _empty_lists(options, places)
     _operators(options, places)
     _no_auth_user(options, places)
     _system_account(options, places)
     _borders(options, places)
     _callout_accounts(options, places)
     _resolver(options, places)
+
+
+def _passwords(options: Options, places: Places) -> None:
+    blocks = {"authorization": options.authorization}
+    for name in ("websocket", "mqtt", "leafnodes", "cluster", "gateway"):
+        blocks[f"{name}.authorization"] = getattr(options, name)
+    for path, block in blocks.items():
+        if block.password and not block.user:
+            text = f"{path} has a password but no user, and would ask for neither; add the user"
+            raise places.error(text, f"{path}.password")
+
+
+def _empty_lists(options: Options, places: Places) -> None:
+    """Refuse lists of logins that are all empty, since the server would then be open."""
+    if options.has_credentials:
+        return
+    paths: list[Path] = [("authorization", "users"), ("authorization", "plugins")]
+    paths += [("operator",), ("trusted_keys",)]
+    paths += [("accounts", account.name, "users") for account in options.accounts]
+    if not options.leafnodes.has_credentials:
+        paths.append(("leafnodes", "authorization", "users"))
+    for path in paths:
+        if places.find(path) is not None:
+            text = "is empty, so the server would ask for no login; add one, or remove the option"
+            raise places.error(f"{shown_path(path)} {text}", path)
 
 
 def _operators(options: Options, places: Places) -> None:

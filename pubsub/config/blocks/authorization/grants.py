@@ -21,7 +21,6 @@ __all__ = [
     "GRANT_BLOCKS",
     "LIFTS_GRANTS",
     "NOT_RESTRICTED",
-    "REPLACED",
     "check_placeholders",
     "check_subscriptions",
     "read_grants",
@@ -51,9 +50,8 @@ LIFTS_GRANTS = (
     "allows the whole JetStream API, so grants do not restrict its users; "
     "confirm that with trusted: true, or set trusted: false"
 )
-REPLACED = "which is lost with any deny list in it; merge the two"
 #: The ends of the warnings with which a file is still valid.
-CAUTIONS = (_LITERAL, _BEYOND_GRANTS, NOT_RESTRICTED, API_IS_CLOSED, LIFTS_GRANTS, REPLACED)
+CAUTIONS = (_LITERAL, _BEYOND_GRANTS, NOT_RESTRICTED, API_IS_CLOSED, LIFTS_GRANTS)
 
 _NAME = re.compile(r"[^\s.*>/\\]+")
 _BUCKET = re.compile(r"[\w-]+", re.ASCII)

@@ -38,12 +38,12 @@ def permissions_rows(
     return (
         _part(path, K.BLOCK, description, *aliases, attribute=attribute, unsupported=unsupported),
         row("publish", K.ANY, "Subjects, or allow and deny lists", "pub", "import"),
-        row("publish.allow", K.STRINGS, "Allowed subjects; an empty list allows all"),
+        row("publish.allow", K.STRINGS, "Allowed subjects; an empty list allows none"),
         row("publish.deny", K.STRINGS, "Denied subjects"),
         row("subscribe", K.ANY, "Subjects and queue groups, or allow and deny lists",
             "sub", "export"),
         row("subscribe.allow", K.STRINGS,
-            'Allowed subscriptions, as "subject" or "subject queue"; an empty list allows all'),
+            'Allowed subscriptions, as "subject" or "subject queue"; an empty list allows none'),
         row("subscribe.deny", K.STRINGS, 'Denied subscriptions, as "subject" or "subject queue"'),
         row("allow_responses", K.ANY,
             "Allow answers to the reply subjects of received messages: true, or a block",
@@ -168,7 +168,7 @@ _AUTHORIZATION = (
         "authorization.default_permissions",
         "default_permission",
         "permissions",
-        description="Permissions of users that have none of their own",
+        description="Permissions of the global account's clients that have none of their own",
         attribute="default_permissions",
     ),
     Option(

@@ -12,7 +12,6 @@ from functools import partial
 
 from pubsub.config.blocks.authorization.grants import (
     GRANT_BLOCKS,
-    REPLACED,
     check_placeholders,
     check_subscriptions,
     read_grants,
@@ -122,8 +121,8 @@ def read_permissions(path: str, token: Token, warn: Warn, *, claims: bool = Fals
     """
     map_of(token, "Expected permissions to be a map/struct")
     if token.replaces:
-        warn(token, f"this permissions block replaces the one at {token.replaces}, {REPLACED}")
-    _warn_of_repeats(path, token, warn)
+        raise invalid(f"this block would replace the one at {token.replaces}; merge the two", token)
+    _refuse_repeats(path, token)
     problems = Problems()
     permissions = Permissions()
     with problems.caught():
@@ -152,9 +151,9 @@ def read_permissions(path: str, token: Token, warn: Warn, *, claims: bool = Fals
     return permissions
 
 
-def _warn_of_repeats(path: str, token: Token, warn: Warn) -> None:
-    """The last value of a key counts, also if it is written as an alias. nats-server accepts such
-    a file, so this is no error."""
+def _refuse_repeats(path: str, token: Token) -> None:
+    """Only the last value of a key would count, also if it is written as an alias, and a deny list
+    in an earlier one would be lost."""
     if not isinstance(token.value, dict):
         return
     rows = children(path)
@@ -164,10 +163,10 @@ def _warn_of_repeats(path: str, token: Token, warn: Warn) -> None:
         # Grants in two spellings add up.
         name = row.name if row and (not row.own or row.name == "trusted") else key
         if earlier := element.replaces or seen.get(name):
-            warn(element, f"{key} replaces the value at {earlier}, {REPLACED}")
+            raise invalid(f"{key} would replace the value at {earlier}; merge the two", element)
         seen[name] = f"{element.file}:{element.line}"
         if row is not None:
-            _warn_of_repeats(row.path, element, warn)
+            _refuse_repeats(row.path, element)
 
 
 def _subject_lists(
@@ -176,7 +175,7 @@ def _subject_lists(
     """Return the lists of ``allow`` and ``deny``; the old style without a block has only the
     first."""
     if not isinstance(token.value, dict):
-        return _subjects(token, queues=queues) or None, ()
+        return _subjects(token, queues=queues), ()
     problems = Problems()
     lists: dict[str, tuple[str, ...]] = {}
     unknown = (
@@ -187,8 +186,8 @@ def _subject_lists(
         with problems.caught():
             lists[inner.name] = _subjects(element, queues=queues)
     problems.raise_all()
-    # as in nats-server, an empty allow list is the same as none: everything is allowed
-    return lists.get("allow") or None, lists.get("deny", ())
+    # Unlike in nats-server, removing the last allowed subject does not allow all.
+    return lists.get("allow"), lists.get("deny", ())
 
 
 def _subjects(token: Token, *, queues: bool) -> tuple[str, ...]:

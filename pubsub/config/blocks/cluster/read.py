@@ -186,7 +186,7 @@ def _listening(text: str) -> dict[str, Any]:
     if port is None or (not port and not free):
         raise InvalidOption("-cluster: write nats://host:port")
     user, password = unquote(parts.username or ""), parts.password
-    if user and password is None:
+    if user and not password:
         raise InvalidOption("expected cluster password to be set")
     return {
         "host": parts.hostname or "0.0.0.0",

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from pubsub.config.blocks.authorization.grants import REPLACED
 from pubsub.config.blocks.authorization.options import OidcOptions
 from pubsub.config.blocks.authorization.users import read_permissions
 from pubsub.config.reading import Fields, Problems, Read, Settings, entries, map_of, read_fields
@@ -39,7 +38,7 @@ def _permissions(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
 def _roles(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
     roles = map_of(token, "roles must be a map from names to permissions")
     if token.replaces:
-        warn(token, f"roles replaces the value at {token.replaces}, {REPLACED}")
+        raise invalid(f"roles would replace the value at {token.replaces}; merge the two", token)
     fields["roles"] = {
         name: read_permissions(f"{row.path}.*", each, warn, claims=True)
         for name, each in roles.items()

@@ -39,8 +39,8 @@ def test_exports_keep_their_order() -> None:
     )
 
 
-def test_empty_list_of_accounts_makes_an_export_public() -> None:
-    assert exports("{stream: a, accounts: []}") == (StreamExport("a"),)
+def test_empty_list_of_accounts_lets_no_account_import() -> None:
+    assert exports("{stream: a, accounts: []}") == (StreamExport("a", accounts=()),)
 
 
 def test_export_without_a_subject_is_ignored() -> None:

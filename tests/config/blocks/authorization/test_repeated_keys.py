@@ -1,9 +1,9 @@
-"""A key that replaces an earlier one in permissions gets a warning, and the file stays valid."""
+"""A key that replaces an earlier one in permissions is an error, since a deny list may be lost."""
 
 import pytest
 
 from pubsub.config.build import configure
-from pubsub.config.flags import _verdict
+from pubsub.errors import ConfigError
 
 BUCKETS = "buckets { a { read: x } }"
 
@@ -32,10 +32,15 @@ BUCKETS = "buckets { a { read: x } }"
     ],
 )
 def test_repeated_key(outer, block, count):
-    loaded = configure(path="f", text=f"authorization {{ {outer.replace('@', block)} }}")
-    assert _verdict(loaded, "f").count("replaces the value at f:1") == len(loaded.warnings) == count
+    text = f"authorization {{ {outer.replace('@', block)} }}"
+    if count:
+        with pytest.raises(ConfigError, match="would replace the value at f:1"):
+            configure(path="f", text=text)
+    else:
+        assert not configure(path="f", text=text).warnings
 
 
 def test_repeated_block():
     text = "authorization { users: [{ user: u, permissions { pub: a }\npermissions {} }] }"
-    assert "replaces the one at f:1" in _verdict(configure(path="f", text=text), "f")
+    with pytest.raises(ConfigError, match="would replace the one at f:1"):
+        configure(path="f", text=text)

@@ -61,8 +61,7 @@ def test_proxy_required_is_read() -> None:
             Permissions(("a",), ("b",), ("c",), ("d",)),
         ),
         ('{ subscribe: [ "a.* q.>", b ] }', Permissions(None, (), ("a.* q.>", "b"))),
-        # as in nats-server, an empty list is the same as none
-        ("{ publish: [], subscribe: { allow: [] } }", Permissions()),
+        ("{ publish: [], subscribe: { allow: [] } }", Permissions((), (), ())),
         ("{ publish: {} }", Permissions()),
         ("{ allow_responses: false }", Permissions()),
         # with allow_responses, the user may publish nothing else unless publish is given

@@ -29,8 +29,8 @@ def options(text: str) -> Options:
         (TLS, f"{TLS}, compression: true", "Websocket.Compression: old=False, new=True"),
         (TLS, "port: 1, no_tls: true", "Websocket.TLS: old=on, new=off"),
         (
-            TLS,
-            f"{TLS}, authorization {{ password: secret }}",
+            f"{TLS}, authorization {{ user: a }}",
+            f"{TLS}, authorization {{ user: a, password: secret }}",
             "Websocket.Password: old=[REDACTED], new=[REDACTED]",
         ),
     ],
