@@ -4,8 +4,9 @@ The order of the checks is nats-server's (``processClientOrLeafAuthentication``)
 (or the default sentinel in its place), its validity, the pinned accounts, the account from the
 resolver, and finally the checks of :mod:`pubsub.auth.jwt.users`.
 
-A resolver gets its first JWTs from a user of the system account. So until that account has a JWT,
-the users that its own key has signed are accepted. They are checked again when the JWT arrives.
+A directory gets its first JWTs from a user of the system account. So until it has had a JWT for
+that account, the users that the account's own key has signed are accepted. They are checked again
+when the JWT arrives. From then on its absence denies, since it may have revoked them.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from pubsub.auth.jwt.account import check_activation
 from pubsub.auth.jwt.lookup import AccountBook, TooManyFetches
 from pubsub.auth.jwt.operators import TrustedOperators, system_account_of
 from pubsub.auth.jwt.resolvers.choose import create_resolver
-from pubsub.auth.jwt.resolvers.memory import MemoryResolver
+from pubsub.auth.jwt.resolvers.full import DirectoryResolver
 from pubsub.auth.jwt.users import admit, verified
 from pubsub.auth.jwt.validation import user_problems
 from pubsub.auth.proxies import require_proxy
@@ -111,9 +112,11 @@ class OperatorAuthenticator:
             self._book.find(self.system_account).addErrback(self._no_system_account)
 
     def _may_bootstrap(self) -> bool:
-        """Whether the system account's name is a key that all operators would let sign users."""
+        """Whether the resolver waits for its first JWT of the system account, and that account's
+        name is a key that all operators would let sign users."""
         return (
-            not isinstance(self.resolver, MemoryResolver)
+            isinstance(self.resolver, DirectoryResolver)
+            and self.resolver.directory.is_new
             and is_public_key(self.system_account, KeyKind.ACCOUNT)
             and all(
                 # the subject of a post-quantum operator is only the ID of its key
@@ -217,10 +220,15 @@ class OperatorAuthenticator:
         return check_activation(importer, import_, export, exporter, self._wall, self.trust.allowed)
 
     def _no_system_account(self, failure: Failure) -> None:
-        remedy = "; push its JWT as a user that the account's own key has signed"
+        if self.accounts.lacks_jwt(self.system_account):
+            remedy = "; push its JWT as a user that the account's own key has signed"
+        elif isinstance(self.resolver, DirectoryResolver):
+            remedy = "; if no other server has its JWT, add that to resolver_preload"
+        else:
+            remedy = ""
         self._log.error(
             "System account {account} could not be fetched: {error}{remedy}",
-            remedy=remedy if self.accounts.lacks_jwt(self.system_account) else "",
+            remedy=remedy,
             account=self.system_account,
             error=failure.getErrorMessage(),
         )

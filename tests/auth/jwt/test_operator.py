@@ -1,19 +1,17 @@
 from __future__ import annotations
 
-from dataclasses import replace
-from types import SimpleNamespace
-
 import pytest
 from twisted.internet.defer import Deferred, fail, maybeDeferred, succeed
+from twisted.python.failure import Failure
 from zope.interface.verify import verifyObject
 
 from pubsub.auth.jwt.operator import OperatorAuthenticator, OperatorPlugin
 from pubsub.auth.jwt.operators import TrustedOperators
 from pubsub.auth.jwt.resolvers.memory import MemoryResolver
-from pubsub.config.options import Options
+from pubsub.auth.jwt.resolvers.url import UrlResolver
+from pubsub.config.options import Options, ResolverOptions
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.errors import (
-    AccountEnded,
     AuthenticationFailed,
     CredentialsError,
     InvalidOption,
@@ -306,21 +304,50 @@ def test_after_its_operator_has_expired_only_connected_clients_are_accepted(w):
     assert authenticator.authenticate(w.attempt(w.user_jwt(), connected=True)).user
 
 
-@pytest.mark.parametrize("obstacle", ["", "strict", "invalid", "deleted", "memory"])
-def test_only_a_system_account_that_never_had_a_jwt_works_without_one(w, obstacle):
-    answers = {"invalid": ["no JWT"], "deleted": [AccountEnded("deleted")] * 3}.get(obstacle, [])
-
-    def fetch(name):
-        answer = answers.pop() if answers else CredentialsError("not found")
-        return succeed(answer) if isinstance(answer, str) else fail(answer)
-
-    resolver = SimpleNamespace(start=lambda server, book: None, fetch=fetch)
-    trust, name = TrustedOperators([w.operator_jwt()]), w.account.public_key
-    trust.operators[0] = replace(trust.operators[0], strict_signing_keys=obstacle == "strict")
-    authenticator = OperatorAuthenticator(
-        trust, MemoryResolver({}) if obstacle == "memory" else resolver, name, wall=lambda: NOW
-    )
-    authenticator.use_server(FakeServer(name))
+def logs_in_without_a_jwt(w, resolver, **values):
+    """Start a server; return whether a user that the system account's key has signed gets in."""
+    server = FakeServer(w.system.public_key)
+    authenticator = started(w, server, **{"resolver": resolver, "resolver_preload": {}, **values})
+    token = w.user_jwt(signer=w.system, issuer_account="")
     outcomes = []
-    maybeDeferred(authenticator.authenticate, w.attempt(w.user_jwt())).addBoth(outcomes.append)
-    assert outcomes[0].check(AuthenticationFailed) if obstacle else outcomes[0].account == name
+    maybeDeferred(authenticator.authenticate, w.attempt(token)).addBoth(outcomes.append)
+    server.clock.advance(5)
+    authenticator.stop()
+    if isinstance(outcomes[0], Failure):
+        outcomes[0].trap(AuthenticationFailed)
+        return False
+    return outcomes[0].account == w.system.public_key
+
+
+@pytest.mark.parametrize("kind", ["full", "cache"])
+@pytest.mark.parametrize(
+    "past", ["", "strict", "invalid", "unreadable", "deleted", "preloaded", "copied"]
+)
+def test_only_a_system_account_that_never_had_a_jwt_works_without_one(tmp_path, kind, past):
+    w = World(strict=past == "strict")
+    name, resolver = w.system.public_key, ResolverOptions(type=kind, dir=str(tmp_path))
+    path = tmp_path / f"{name}.jwt"
+    revoking = w.account_jwt(w.system, revocations={w.user.public_key: int(NOW)})
+    if past == "invalid":
+        path.write_text("no JWT")
+    elif past == "unreadable":
+        path.mkdir()
+    elif past == "deleted":
+        path.with_suffix(".jwt.deleted").write_text(w.deletion(name))
+    elif past == "preloaded":
+        assert not logs_in_without_a_jwt(w, resolver, resolver_preload={name: revoking})
+        path.unlink()
+    elif past == "copied":
+        path.write_text(revoking)
+        assert not logs_in_without_a_jwt(w, resolver)
+        path.unlink()
+    # An earlier start without the JWT changes nothing.
+    assert [logs_in_without_a_jwt(w, resolver) for _ in range(2)] == [not past] * 2
+
+
+@pytest.mark.parametrize("kind", ["memory", "url"])
+def test_resolver_that_stores_no_pushes_needs_the_jwt_of_the_system_account(w, kind, monkeypatch):
+    monkeypatch.setattr(UrlResolver, "start", lambda *_: None)
+    monkeypatch.setattr(UrlResolver, "fetch", lambda *_: fail(CredentialsError("no answer")))
+    url = "http://127.0.0.1:1/" if kind == "url" else ""
+    assert not logs_in_without_a_jwt(w, ResolverOptions(type=kind, url=url))

@@ -7,7 +7,7 @@ from typing import Any
 
 from twisted.logger import Logger
 
-from pubsub.auth.jwt.operators import TrustedOperators
+from pubsub.auth.jwt.operators import TrustedOperators, system_account_of
 from pubsub.config.options import Options
 from pubsub.credentials.jwt import decode_account, written_algorithm
 from pubsub.credentials.nkeys import key_id
@@ -56,7 +56,7 @@ def _create(options: Options, trust: TrustedOperators) -> IAccountResolver:
     if kind in ("full", "cache"):
         if not trust.operators:
             raise InvalidOption("resolver: no operator key found")
-        return _with_directory(kind, resolver, preload, trust)
+        return _with_directory(kind, resolver, preload, trust, system_account_of(options))
     if preload:
         raise InvalidOption(
             "resolver preloads only available for writeable resolver types MEM/DIR/CACHE_DIR"
@@ -97,7 +97,7 @@ def _usable(preload: Mapping[str, str], trust: TrustedOperators) -> dict[str, st
 
 
 def _with_directory(
-    kind: str, resolver: Any, preload: Mapping[str, str], trust: TrustedOperators
+    kind: str, resolver: Any, preload: Mapping[str, str], trust: TrustedOperators, system: str
 ) -> IAccountResolver:
     from pubsub.auth.jwt.resolvers.cache import DEFAULT_LIMIT, CacheResolver
     from pubsub.auth.jwt.resolvers.directory import AccountDirectory, Deletion
@@ -115,6 +115,7 @@ def _with_directory(
                 trusts=trust.trusts,
                 decode=trust.decode_account,
                 scan=False,
+                system_account=system,
             )
         else:
             removed = Deletion.REMOVED if resolver.hard_delete else Deletion.RENAMED
@@ -125,6 +126,7 @@ def _with_directory(
                 trusts=trust.trusts,
                 decode=trust.decode_account,
                 scan=False,
+                system_account=system,
             )
         for name, token in preload.items():
             claims = trust.decode_account(token)

@@ -1,11 +1,12 @@
 """A directory with one file for each account JWT, as nats-server has it (``dirstore.go``).
 
 The files are called ``<public key>.jwt``. For a deleted account, ``….jwt.deleted`` contains the
-operator's request to delete it, so that only a JWT that was issued later is accepted again. A
-directory can be moved between nats-server and this server. New files are written atomically. This
-module does not use the reactor: every method may be called in a thread, and those that access files
-should be. (nats-server: ``DirJWTStore``; :mod:`pubsub.auth.jwt.resolvers.packs` merges the JWTs of
-other servers, ``Merge``.)
+operator's request to delete it, so that only a JWT that was issued later is accepted again. The
+empty file ``….jwt.seen`` shows that the system account has had a JWT. A directory can be moved
+between nats-server and this server. New files are written atomically. This module does not use the
+reactor: every method may be called in a thread, and those that access files should be.
+(nats-server: ``DirJWTStore``; :mod:`pubsub.auth.jwt.resolvers.packs` merges the JWTs of other
+servers, ``Merge``.)
 """
 
 from __future__ import annotations
@@ -37,6 +38,7 @@ __all__ = ["AccountDirectory", "Deletion"]
 
 _EXTENSION = ".jwt"
 _DELETED = ".deleted"
+_SEEN = ".seen"
 #: as in nats-server; the JWTs contain no secrets, but reveal the users of the server
 _DIRECTORY_MODE = 0o700
 _FILE_MODE = 0o600
@@ -75,6 +77,7 @@ class AccountDirectory:
     :param decode: verifies the JWT of an account.
     :param scan: read the directory at once. Otherwise :meth:`scan` must be called in a thread,
         directly after preloading. JWTs can be loaded before that.
+    :param system_account: its name, for :attr:`is_new`.
     :raises OSError: the directory cannot be used.
     """
 
@@ -92,6 +95,7 @@ class AccountDirectory:
         trusts: Callable[[str], bool] = lambda issuer: True,
         decode: Callable[[str], AccountClaims] = decode_account,
         scan: bool = True,
+        system_account: str = "",
     ) -> None:
         self.path = Path(path).absolute()
         self.deletion = deletion
@@ -108,6 +112,11 @@ class AccountDirectory:
         self._scanned = False
         refuse_planted(self.path)
         self.path.mkdir(mode=_DIRECTORY_MODE, parents=True, exist_ok=True)
+        self._system_account = system_account
+        name = f"{system_account}{_EXTENSION}"
+        self._seen = self.path / f"{name}{_SEEN}"
+        #: whether the directory had never held the system account's JWT when it was opened
+        self.is_new = not any(map(os.path.lexists, (self.path / name, self._seen)))
         if scan:
             self.scan()
 
@@ -368,6 +377,10 @@ class AccountDirectory:
             return None
 
     def _track(self, key: str, digest: bytes, claims: AccountClaims | None) -> None:
+        if key == self._system_account and not self._seen.exists():
+            # A read-only directory is usable, and the server cannot remove the JWT from it.
+            with contextlib.suppress(OSError):
+                self._write(self._seen, "")
         if self._ttl:
             expires = self._wall() + self._ttl
         else:
