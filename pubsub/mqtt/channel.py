@@ -32,6 +32,9 @@ A new connection that would displace another, or end a session sooner, is *conte
 names the epoch and the age of the other. The server repeats ``attach`` with that epoch only if its
 own client is the later one: see :meth:`~pubsub.mqtt.clients.session.ClientSession.contested`. Each
 age is measured on one monotonic clock, so the times of two servers are never compared.
+
+If the subscriptions of a user are limited, ``RIGHTS`` precedes its ``attach`` or ``discard`` in the
+same list: see :mod:`pubsub.mqtt.takeover_rights`.
 """
 
 from __future__ import annotations
@@ -58,6 +61,7 @@ __all__ = [
     "PATIENCE",
     "READING",
     "RESERVES",
+    "RIGHTS",
     "ROWS",
     "NOTHING_RETAINED",
     "SILENCE",
@@ -209,6 +213,9 @@ TO_STORE = (
 )
 
 NOTES = ("left", "discard", "settle_will")
+#: The start of the operation with the takeover rights for the next one. No connection has this id,
+#: so a store of 0.6.0 ignores it.
+RIGHTS = ("denied", 0)
 
 #: The operations of the store with many rows, which are packed for another process: the position
 #: of the rows, and their shape.

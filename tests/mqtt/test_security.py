@@ -40,10 +40,10 @@ def test_credentials_of_the_block_replace_those_of_other_clients(start: Start) -
 
 
 def test_permissions_apply_to_live_stored_and_retained_messages(start: Start) -> None:
-    site = start(_users('"open.>"'), mqtt="no_auth_user: all")
+    site = start(_users('">"'), mqtt="no_auth_user: all")
     site.device(code=5, **_login("web"))
     site.device(version=5, will=LastWill("closed"), code=0x87, **_login("few"))
-    sender, before = site.device(), site.session("a")
+    sender, before = site.device(), site.session("a", **_login("few"))
     before.subscribe("open/+", "closed")
     site.device(will=LastWill("closed"), **_login("few")).close()
     sender.publish("closed", b"in flight")
@@ -51,6 +51,7 @@ def test_permissions_apply_to_live_stored_and_retained_messages(start: Start) ->
     before.leave()
     for topic in ("closed", "open/secret", "open/a"):
         sender.publish(topic, retain=True)
+    site.server.reload(site.config(_users('"open.>"'), "no_auth_user: all"))
     few = site.session("a", 5, **_login("few"))
     assert few.subscribe("closed", "open/#", "open/+") == [0x87, 0x87, 1]
     assert '"open.>": not authorized (a filter that ends in # also needs "open")' in site.server.log
@@ -99,10 +100,11 @@ def test_a_shared_message_waits_for_a_member_that_may_read_it(
 
 def test_a_missing_permission_destroys_nothing_of_a_session(start: Start) -> None:
     options = "no_auth_user: all, max_ack_pending: 4"
-    site = start(_users('"open.>"'), mqtt=options)
+    site = start(_users('">"'), mqtt=options)
     sender, numbers = site.device(), [b"%d" % n for n in range(6)]
-    site.offline("closed", "closed", "$share/g/closed/shared")
-    site.offline("both", "open/a", "closed")
+    site.offline("closed", "closed", "$share/g/closed/shared", **_login("few"))
+    site.offline("both", "open/a", "closed", **_login("few"))
+    site.server.reload(site.config(_users('"open.>"'), options))
     for payload in numbers:
         sender.publish("closed", payload)
     sender.publish("closed/shared", b"shared")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+from itertools import chain
 from typing import TYPE_CHECKING, cast
 
 from pubsub.mqtt import names
@@ -13,6 +14,7 @@ from pubsub.mqtt.clients.statistics import Statistics
 from pubsub.mqtt.clients.store_channel import StoreChannel
 from pubsub.mqtt.clients.takeovers import Takeovers
 from pubsub.mqtt.publisher import Publisher, StreamSubjects
+from pubsub.mqtt.takeover_rights import may_take_over
 from pubsub.router.mqtt_interfaces import IReservingTickets
 from pubsub.transport.admission import is_overtaken
 from pubsub.wire.mqtt.headers import correlation_line, parse_reply, with_lines
@@ -83,6 +85,13 @@ class MqttAccount:
         """Whether a later connection with the id of a client has overtaken it at the port."""
         other = self._by_client_id.get(client.session_id)
         return other is not None and is_overtaken(client.transport, other.client.transport)
+
+    def may_replace(self, session: ClientSession) -> bool:
+        """Whether a client may close the one that has its id in this process, if there is one."""
+        other = self._by_client_id.get(session.client_id)
+        return other is None or may_take_over(
+            session.rights, other.client.identity.user, chain(other.filters, other.withheld)
+        )
 
     def add(self, session: ClientSession) -> None:
         """Add a client, and close the one that has had its id."""

@@ -353,6 +353,9 @@ class MqttProtocol(ClientProtocol):
             self.log(LogLevel.warn, "CONNECT is late: its client id has been used since")
             self.close(ClosedState.SESSION_UNAVAILABLE, Reason.SERVER_BUSY)
             return
+        if not session.account.may_replace(session):
+            session.expel(Reason.NOT_AUTHORIZED)
+            return
         self.session = session
         session.begin()
 

@@ -18,12 +18,13 @@ from typing import TYPE_CHECKING, Any, cast
 from twisted.logger import LogLevel
 
 from pubsub.errors import ClosedState
-from pubsub.mqtt.channel import PATIENCE, WILL_WAIT, Attach
+from pubsub.mqtt.channel import PATIENCE, RIGHTS, WILL_WAIT, Attach
 from pubsub.mqtt.clients import connect, subscriptions
 from pubsub.mqtt.clients.deliveries import Deliveries
 from pubsub.mqtt.encoding import pack_ids, unpack_ids
 from pubsub.mqtt.hidden import HIDDEN_SUBJECTS
 from pubsub.mqtt.publisher import EVERYWHERE
+from pubsub.mqtt.takeover_rights import takeover_rights
 from pubsub.transport.admission import SESSION_PLACES, free_place, take_place
 from pubsub.transport.tcp import peer_state
 from pubsub.wire.mqtt.reasons import Reason
@@ -142,6 +143,11 @@ class ClientSession:
         """The bytes that the store sends without an acknowledgement."""
         return min(_WINDOW_BYTES, self.client.context.options.max_pending // 4)
 
+    @property
+    def rights(self) -> list[str]:
+        """Those of its user for taking the session of another."""
+        return takeover_rights(self.client.identity.user, self.client.permissions())
+
     def send(self, name: str, *arguments: object) -> None:
         """Send an operation to the store."""
         operation, is_attached = (name, self.cid, *arguments), self.is_attached
@@ -259,6 +265,8 @@ class ClientSession:
             is_shared = bool(options.cluster.port) or options.workers != 1
             self._is_will_held |= is_shared or not self.account.channel.is_nearby
         wills = [will] if will and (will.delay or self._is_will_held) else []
+        if not self._epoch and self.is_attached and (rights := self.rights):
+            self.account.channel.send((*RIGHTS, rights))
         if most := self._most_sessions():
             self.send("attach_bounded", request, wills, most)
         else:
@@ -414,6 +422,10 @@ class ClientSession:
             client.log(LogLevel.warn, "Replaced by a new connection with the same client id")
         elif reason == Reason.ADMINISTRATIVE_ACTION:
             state = ClosedState.KICKED
+        elif reason == Reason.NOT_AUTHORIZED:
+            state = ClosedState.AUTHENTICATION_VIOLATION
+            text = "The client id is that of another user, whose session has a filter denied to"
+            client.log(LogLevel.error, f"{text} this one")
         elif reason != Reason.SERVER_BUSY:
             reason = Reason.QUOTA_EXCEEDED
             limits = "max_sessions, max_sessions_per_user or the space of JetStream"
@@ -489,7 +501,8 @@ class ClientSession:
         is_known = channel.unattached.pop(self.client_id, None) or self._epoch
         if client.is_accepted and not is_known and len(channel.notes) < _DISCARDS:
             seq = channel.committed_before(self._arrived - _SIMULTANEOUS)
-            channel.note("discard", self.client_id, seq if self._has_others else _ANY_EPOCH)
+            seq = seq if self._has_others else _ANY_EPOCH
+            channel.note("discard", self.client_id, seq, rights=self.rights)
         elif client.is_accepted and not is_known:
             client.log(LogLevel.warn, "Too many clean starts wait: an earlier session may stay")
         self.is_closed = True

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import OrderedDict, deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from itertools import chain
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -25,6 +26,7 @@ from pubsub.mqtt.channel import (
     NEARBY,
     PATIENCE,
     RESERVES,
+    RIGHTS,
     ROWS,
     WILL_GRACE,
     Nearby,
@@ -83,7 +85,7 @@ class StoreChannel:
     :ivar is_moving: the store is in a handover, which delays its answers.
     :ivar keeps_members: whether the last store has announced ``KEEPS_MEMBERS``.
     :ivar bounds_users: the same for ``BOUNDS_USERS``.
-    :ivar notes: by number, those that no store has confirmed.
+    :ivar notes: by number, the operations of those that no store has confirmed.
     :ivar retained: the subject for requests of retained messages.
     """
 
@@ -117,7 +119,7 @@ class StoreChannel:
         self._incoming: deque[Operation] = deque()
         #: by number, the lists of a successor that have overtaken those of the old leader
         self._early: dict[int, list[Operation]] = {}
-        self.notes: dict[int, Operation] = {}
+        self.notes: dict[int, list[Operation]] = {}
         self._last_note = self._seconds_open = 0
         #: the connections whose wills wait for their acknowledgements
         self._publishing: set[int] = set()
@@ -203,7 +205,7 @@ class StoreChannel:
     def _opened(self) -> None:
         self._context.deadlines.cancel(self._deadline)
         self.is_open, self._seconds_open, self.problem = True, 0, ""
-        self._outgoing += self.notes.values()
+        self._outgoing += chain.from_iterable(self.notes.values())
 
     def _has_lasted(self) -> None:
         """A channel that ends at once is one more failed attempt, for the pauses and the log."""
@@ -276,11 +278,14 @@ class StoreChannel:
             self._outgoing.append(operation)
             self._work.plan()
 
-    def note(self, name: str, *arguments: object) -> None:
-        """Send an operation until a store has committed it."""
+    def note(self, name: str, *arguments: object, rights: Sequence[str] = ()) -> None:
+        """Send an operation, after the takeover rights for it, until a store has committed it."""
         self._last_note += 1
-        operation = self.notes[self._last_note] = name, self._last_note, *arguments
-        self.send(operation)
+        operations: list[Operation] = [(*RIGHTS, rights)] if rights else []
+        operations.append((name, self._last_note, *arguments))
+        self.notes[self._last_note] = operations
+        for operation in operations:
+            self.send(operation)
 
     def send_will(self, client_id: bytes, will: WillMessage, cid: int) -> None:
         """Publish a will. With the id of its connection, tell the store afterwards."""
@@ -312,6 +317,8 @@ class StoreChannel:
             operations: list[Operation] = []
             while outgoing and len(operations) < _OPERATIONS and type(outgoing[0]) is not _Will:
                 operations.append(outgoing.popleft())
+                if operations[-1][:2] == RIGHTS:
+                    operations.append(outgoing.popleft())
             if operations:
                 self._publish(operations)
             else:

@@ -31,6 +31,7 @@ from pubsub.mqtt.channel import (
     NEARBY,
     NOTES,
     RESERVES,
+    RIGHTS,
     ROWS,
     SILENCE,
     TO_STORE,
@@ -469,7 +470,9 @@ class SessionService(StreamService):
         operations = server.lists.pop(number, operations)
         if server.received != number:
             operations = [("bye", 0)]
+        announced: Sequence[str] = ()
         for name, cid, *arguments in operations:
+            rights, announced = announced, ()
             if name == "bye":
                 self._drop(state, server, is_dead=False)
                 return
@@ -477,14 +480,20 @@ class SessionService(StreamService):
                 server.prompt.append(("pong", 0))
             elif name == "informed":
                 self._watch.informed(server, cid)
+            elif (name, cid) == RIGHTS:
+                announced = arguments[0]
             elif name in ("attach", "attach_bounded"):
                 self._bridge()
                 if cid not in server.attachments:
                     wills = [WillMessage(*each) for each in arguments[1] if is_publishable(each[0])]
                     request, will = Attach(*arguments[0]), wills[0] if wills else None
-                    state.attach(server, cid, request, will, *arguments[2:])
+                    if state.admits(rights, request.client_id):
+                        state.attach(server, cid, request, will, *arguments[2:])
+                    else:
+                        server.prompt.append(("ended", cid, Reason.NOT_AUTHORIZED))
             elif name in NOTES:
-                getattr(state, name)(server, *arguments)
+                if state.admits(rights, arguments[0]):
+                    getattr(state, name)(server, *arguments)
                 state.queues.output[server].append(("noted", cid))
             elif cid in server.attachments:
                 getattr(state, name)(server.attachments[cid], *arguments)

@@ -56,6 +56,7 @@ from pubsub.mqtt.store.state import (
     StoredSession,
 )
 from pubsub.mqtt.store.wills import Wills
+from pubsub.mqtt.takeover_rights import may_take_over
 from pubsub.router.subjects import is_publishable, is_valid, overlaps
 from pubsub.steps import for_each
 from pubsub.values.digests import short_hash
@@ -173,6 +174,11 @@ class SessionStore:
         return min(free, config.max_bytes - stream.store.size) if config.max_bytes > 0 else free
 
     # the life of a session
+
+    def admits(self, rights: Sequence[str], client_id: bytes) -> bool:
+        """Whether a user with these takeover rights may have a client id."""
+        known = self.sessions.get(client_id) if rights else None
+        return known is None or may_take_over(rights, known.user, known.read_filters())
 
     def attach(
         self,
