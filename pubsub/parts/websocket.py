@@ -42,9 +42,9 @@ HANDSHAKE_SECONDS = 5.0
 _MARGIN = 64 * 1024
 #: Maximum size of a frame as a multiple of ``max_payload``: nats-server's for compressed messages.
 _PAYLOADS = 8
-_ANY_PAGE = (
-    "websocket: any web page can connect with the cookies of a user; set same_origin or"
-    " allowed_origins"
+_IGNORED_COOKIES = (
+    "websocket: ignored the cookies of a page from {origin!r}, which is on another host name; if"
+    " the page is yours, list it in allowed_origins"
 )
 
 
@@ -142,6 +142,7 @@ class WebSockets(ServerPart):
             start_tls=tls.start_tls if tls is not None else None,
             tls_timeout=options.tls.timeout if options.tls is not None else 0.0,
             allow_handshake=self._rate.allow if self._rate is not None else _always,
+            has_certificate=lambda it: tls is not None and bool(tls.details(it).peer_certificates),
         )
         self._factory = UpgradeFactory(settings)
 
@@ -188,6 +189,10 @@ class WebSockets(ServerPart):
             )
             if name
         }
+        if upgrade.foreign_origin:
+            if any(cookies.values()) and self._clients.faults.admits(0):
+                self._log.warn(_IGNORED_COOKIES, origin=upgrade.foreign_origin)
+            cookies = {}
         return WebSocketClient(context, tls, upgrade.forwarded_for, cookies)
 
     def _refused(self, text: str) -> None:
@@ -271,8 +276,6 @@ class WebSockets(ServerPart):
             startup.log_lines(
                 self._log, startup.Line(f"Listening for websocket clients on {where}")
             )
-        if self._clients.options.websocket.trusts_any_page:
-            self._log.warn(_ANY_PAGE)
         tls = self._prepared.tls
         if tls is None:
             text = "Websocket not configured with TLS. DO NOT USE IN PRODUCTION!"

@@ -59,6 +59,7 @@ class WebSocketSettings:
     :ivar start_tls: begins TLS for ``(connection, protocol)``; ``None`` without TLS.
     :ivar tls_timeout: seconds for the TLS handshake.
     :ivar allow_handshake: returns whether another TLS handshake may begin now.
+    :ivar has_certificate: returns whether the client of a connection has presented one.
     """
 
     rules: UpgradeRules
@@ -72,6 +73,7 @@ class WebSocketSettings:
     start_tls: Callable[[Any, Any], None] | None = None
     tls_timeout: float = 0.0
     allow_handshake: Callable[[], bool] = lambda: True
+    has_certificate: Callable[[Any], bool] = lambda connection: False
 
 
 class UpgradeFactory(Factory):
@@ -153,7 +155,12 @@ class UpgradeProtocol(Protocol):
             if found is None:
                 return
             request, self._received = found
-            upgrade = check_request(request, settings.rules, settings.wall())
+            upgrade = check_request(
+                request,
+                settings.rules,
+                settings.wall(),
+                lambda: settings.has_certificate(self.transport),
+            )
             if self._received:
                 raise UpgradeRefused(_TOO_EARLY, b"", final=True)
         except UpgradeRefused as refusal:

@@ -10,13 +10,13 @@ import base64
 import binascii
 import hashlib
 import ipaddress
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from email.utils import formatdate
 from http import HTTPStatus
 from typing import NamedTuple
 
-from pubsub.values.origins import Origin
+from pubsub.values.origins import Origin, is_page_of_host
 
 __all__ = [
     "MAX_REQUEST",
@@ -36,6 +36,8 @@ MAX_REQUEST = 32 * 1024
 
 _GUID = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 _KEY_BYTES = 16
+#: Characters of an origin in the log; a host name has at most 253.
+_LOGGED = 300
 _END = b"\r\n\r\n"
 _DEFLATE = "permessage-deflate"
 _NO_CONTEXT = f"{_DEFLATE}; server_no_context_takeover; client_no_context_takeover"
@@ -136,6 +138,8 @@ class Upgrade(NamedTuple):
     window_bits: int = MAX_WINDOW_BITS
     #: the connection is that of an MQTT client
     mqtt: bool = False
+    #: the origin of a page of another site, which may not use the cookies; ``""`` for other senders
+    foreign_origin: str = ""
 
 
 def read_request(data: bytes) -> tuple[Request, bytes] | None:
@@ -181,10 +185,13 @@ def _malformed(
     return UpgradeRefused(reason, answer, final=True)
 
 
-def check_request(request: Request, rules: UpgradeRules, now: float) -> Upgrade:
+def check_request(
+    request: Request, rules: UpgradeRules, now: float, has_certificate: Callable[[], bool] = bool
+) -> Upgrade:
     """Return the answer to a request that the rules accept.
 
     :param now: epoch seconds, for the answer to others.
+    :param has_certificate: returns whether the client has presented one.
     :raises UpgradeRefused: the request is refused.
     """
 
@@ -207,6 +214,10 @@ def check_request(request: Request, rules: UpgradeRules, now: float) -> Upgrade:
     check(request.has_token("sec-websocket-version", "13"), 400, "invalid version")
     fault = _origin_fault(request, rules)
     check(not fault, 403, f"origin not allowed: {fault}")
+    foreign = _foreign_origin(request, rules)
+    # A browser presents the user's certificate for a page of any site.
+    fault = f"a client certificate logs in from {foreign[:_LOGGED]!r} only with allowed_origins"
+    check(not (foreign and has_certificate()), 403, f"origin not allowed: {fault}")
     leafnode = request.path.endswith("/leafnode")
     check(rules.leafnodes or not leafnode, 404, "not configured to accept leaf node connections")
     offers = request.tokens("sec-websocket-extensions") if rules.compression else ()
@@ -219,6 +230,7 @@ def check_request(request: Request, rules: UpgradeRules, now: float) -> Upgrade:
         leafnode,
         window_bits,
         bool(mqtt),
+        foreign[:_LOGGED],
     )
 
 
@@ -292,6 +304,16 @@ def _origin_fault(request: Request, rules: UpgradeRules) -> str:
     if rules.allowed_origins and origin not in rules.allowed_origins:
         return "not in the allowed list"
     return ""
+
+
+def _foreign_origin(request: Request, rules: UpgradeRules) -> str:
+    """Return the origin of a page that is neither on the port's host name nor listed, or ``""``."""
+    text = request.first("origin") or request.first("sec-websocket-origin")
+    if not text or rules.same_origin or rules.allowed_origins:
+        return ""
+    # A proxy may have replaced Host. A page cannot add a header to this request.
+    hosts = request.first("host"), next(request.tokens("x-forwarded-host"), "")
+    return "" if any(is_page_of_host(text, host) for host in hosts) else text
 
 
 def _forwarded_for(request: Request) -> str:

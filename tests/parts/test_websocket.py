@@ -305,14 +305,76 @@ def test_server_without_the_block_does_not_import_the_library() -> None:
     subprocess.run([sys.executable, "-c", code], check=True)
 
 
+OTHER_SITE = "Origin: https://other.example\r\n"
+#: options, headers, and whether the credentials that a browser adds count; Host is localhost:8080
+PAGES = [
+    ("", "", True),
+    ("", "Origin: http://localhost:8080\r\n", True),
+    ("", "Origin: https://LOCALHOST\r\n", True),
+    ("", "Origin: ws://localhost:8080\r\n", True),
+    ("", OTHER_SITE + "X-Forwarded-Host: other.example, inner\r\n", True),
+    ('allowed_origins: "https://other.example"', OTHER_SITE, True),
+    ("", OTHER_SITE, False),
+    ("", "Origin: http://localhost.other.example:8080\r\n", False),
+    ("", "Origin: null\r\n", False),
+    ("", "Sec-WebSocket-" + OTHER_SITE, False),
+]
+
+
+@pytest.mark.parametrize(("options", "headers", "counts"), PAGES)
 @pytest_twisted.ensureDeferred
-async def test_cookies_that_any_page_can_use_are_reported(
-    opened: Open, monkeypatch: pytest.MonkeyPatch
+async def test_cookies_count_only_for_own_and_listed_pages(
+    opened: Open, monkeypatch: pytest.MonkeyPatch, options: str, headers: str, counts: bool
 ) -> None:
     lines: list[str] = []
     log = Logger("pubsub.test", observer=lambda event: lines.append(formatEvent(event)))
     monkeypatch.setattr(WebSockets, "_log", log)
-    for limit in ("same_origin: true", 'allowed_origins: "https://example.com"', ""):
-        lines.clear()
-        await opened(f"no_tls: true, pass_cookie: secret, {limit}")
-        assert any("any web page can connect" in line for line in lines) == (not limit)
+    one = await opened(f"no_tls: true, token_cookie: t, {options}", "authorization { token: k }")
+    page, other = await browser(one), await browser(one)
+    for each in (page, other):
+        await each.upgrade(f"Cookie: t=k\r\n{headers}".encode())
+    # Credentials that a page knows count from anywhere.
+    await other.connect(b'{"auth_token":"k"}')
+    if counts:
+        await page.connect()
+    else:
+        page.send(b"CONNECT {}\r\n")
+        assert b"Authorization Violation" in await page.peer.closed()
+    assert any("list it in allowed_origins" in line for line in lines) != counts
+
+
+@pytest.mark.parametrize("verify", ["verify: true", "verify_and_map: true", "verify: false"])
+@pytest_twisted.ensureDeferred
+async def test_certificates_count_only_for_own_and_listed_pages(
+    opened: Open, tmp_path: Path, verify: str
+) -> None:
+    authority = Authority(tmp_path)
+    issued = authority.issue("server", names=["localhost"], addresses=["127.0.0.1"])
+    visitor = authority.issue("visitor", client=True)
+    files = f'cert_file: "{issued.cert_file}", key_file: "{issued.key_file}"'
+    context = ssl.create_default_context(cafile=authority.cert_file)
+    context.load_cert_chain(visitor.cert_file, visitor.key_file)
+    others = (
+        f'server_name: a, jetstream {{ store_dir: "{tmp_path}/%d" }}\n'
+        'mqtt { listen: "127.0.0.1:-1" }, leafnodes { listen: "127.0.0.1:-1" }\n'
+        'authorization { users [ { user: "CN=visitor" } ] }'
+    )
+    tls = f'tls {{ {files}, ca_file: "{authority.cert_file}", {verify} }}'
+    servers = {
+        options: await opened(f"{tls}, {options}", others % len(options))
+        for options in {options for options, _, _ in PAGES}
+    }
+
+    def status(port: int, path: str, headers: str) -> bytes:
+        with (
+            socket.create_connection(("127.0.0.1", port), timeout=PATIENCE) as plain,
+            context.wrap_socket(plain, server_hostname="localhost") as stream,
+        ):
+            request = REQUEST.replace(b"GET /", f"GET {path}".encode())
+            stream.sendall(request[:-2] + f"{headers}\r\n".encode())
+            return stream.recv(65536).split()[1]
+
+    for options, headers, counts in PAGES:
+        for path in ("/", "/mqtt", "/leafnode"):
+            found = await deferToThread(status, servers[options].websockets.port, path, headers)
+            assert found == (b"101" if counts or "false" in verify else b"403"), (path, headers)

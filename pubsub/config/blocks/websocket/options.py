@@ -50,12 +50,6 @@ class WebSocketOptions:
     token_cookie: str = ""
 
     @property
-    def trusts_any_page(self) -> bool:
-        """Whether any page that a user opens can connect with the cookies of this user."""
-        cookies = self.jwt_cookie or self.pass_cookie or self.token_cookie
-        return bool(cookies) and not (self.same_origin or self.allowed_origins)
-
-    @property
     def has_credentials(self) -> bool:
         """Whether clients over WebSocket authenticate differently from others (nats-server:
         wsConfigAuth)."""
