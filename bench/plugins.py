@@ -66,7 +66,7 @@ def _store(over_http: bool, server: ChildServer, seconds: float) -> int:
             if over_http:
                 address = server.host, urlsplit(server.http_gateway_url).port
                 peer = stack.enter_context(socket.create_connection(address, 30))
-                call = b"POST /v1/store/stored HTTP/1.1\r\nHost: bench\r\n"
+                call = b"POST /v1/store/stored HTTP/1.1\r\nHost: localhost\r\n"
                 call += b"Authorization: Basic c2hvcDpz\r\nContent-Length: 128\r\n\r\n" + _PAYLOAD
             else:
                 peer = _client(stack, server, b"SUB inbox.%d 1\r\n" % number)

@@ -7,6 +7,7 @@ A large body is read only after its sender has logged in.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import cached_property, lru_cache
@@ -25,7 +26,7 @@ from zope.interface import alsoProvides, implementer
 from pubsub.connection.closing import hang_up
 from pubsub.http_gateway.answers import HttpAnswer, HttpError
 from pubsub.http_gateway.arguments import credentials_of, subject_of, timeout_of
-from pubsub.http_gateway.routing import allowed_origin, cookie_token, route
+from pubsub.http_gateway.routing import allowed_origin, cookie_token, is_rebound, route
 from pubsub.http_gateway.session import GatewaySession
 from pubsub.transport.unsent import unsent_bytes
 from pubsub.values.http_limits import LONGEST_HEADER_NAME, LONGEST_TOKEN
@@ -59,6 +60,10 @@ _FOR_PAGES = (
     b"Access-Control-Allow-Origin: %b\r\n"
     b"Access-Control-Allow-Credentials: true\r\n"
     b"Access-Control-Expose-Headers: %b\r\n"
+)
+_REBOUND = (
+    "without credentials, Host must be localhost, a loopback address or a host in allowed_origins;"
+    " a proxy has to add X-Forwarded-For"
 )
 _date = lru_cache(maxsize=1)(datetimeToString)
 
@@ -168,7 +173,7 @@ class GatewayRequest(Request):
         """Write head and body with one system call. No value of a header has a line break: those
         of requests cannot, and those of replies are checked."""
         status, connection = answer.status, self._connection
-        date = _date(int(self.clock.seconds()))
+        date = _date(int(time.time()))
         lines = [
             b"HTTP/1.1 %d %b\r\nDate: %b\r\n" % (status, RESPONSES.get(status, b""), date),
             _GUARDS,
@@ -206,7 +211,22 @@ class GatewayRequest(Request):
         :raises HttpError: the server refuses it.
         """
         prefix = self.parameters.get(b"inbox_prefix", b"_INBOX")
-        return await self._connection.session(self.authorization, prefix, self.timeout)
+        session = await self._connection.session(self.authorization, prefix, self.timeout)
+        if self.gateway.is_local and self._needs_no_secret(session):
+            port = self._connection.transport.getHost().port
+            if is_rebound(self.requestHeaders, port, self.gateway.origins):
+                raise HttpError(403, _REBOUND)
+        return session
+
+    def _needs_no_secret(self, session: GatewaySession) -> bool:
+        """To have sent a secret proves nothing, since the server ignores one that it needs not."""
+        options = self.gateway.options
+        return (
+            self.authorization is None
+            or not options.has_credentials
+            or session.user == (options.no_auth_user or None)
+            or session.jwt == (options.default_sentinel or None)
+        )
 
     async def send_events(self, events: bytes) -> None:
         """Write a part of an answer without an end, and wait until the peer can take more."""

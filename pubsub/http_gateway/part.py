@@ -20,7 +20,7 @@ from pubsub.part_interfaces import IServerPartPlugin, PortSettings
 from pubsub.parts.part import ServerPart
 from pubsub.values.http_limits import LONGEST_TOKEN
 from pubsub.values.identity import GLOBAL_ACCOUNT
-from pubsub.values.origins import Origin
+from pubsub.values.origins import Origin, is_loopback
 
 if TYPE_CHECKING:
     from pubsub.config.options import Options
@@ -60,6 +60,7 @@ class HttpGateway(ServerPart):
     :ivar bodies: the bytes of the large bodies that are in memory.
     :ivar anonymous_bodies: when each began that is incomplete and has no credentials, in order.
     :ivar silent_buckets: those that did not answer a direct get; only a hint, for all accounts.
+    :ivar is_local: it listens on loopback, and without TLS, which would verify its name.
     :ivar is_leaving: connections end after their next call.
     """
 
@@ -78,7 +79,8 @@ class HttpGateway(ServerPart):
         self._use(options)
 
     def _use(self, options: Options) -> None:
-        self.options = options
+        self.options, block = options, options.http_gateway
+        self.is_local = block.tls is None and (block.host == "localhost" or is_loopback(block.host))
         self.takes_long_tokens = options.longest_connect > LONGEST_TOKEN
         self.origins = frozenset(map(Origin.parse, options.http_gateway.allowed_origins))
         names = map(str.encode, options.http_gateway.pass_headers)

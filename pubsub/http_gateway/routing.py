@@ -12,14 +12,14 @@ from urllib.parse import unquote_to_bytes
 from pubsub.http_gateway import buckets, events, messages
 from pubsub.http_gateway.answers import HttpAnswer, HttpError
 from pubsub.http_gateway.arguments import split_query
-from pubsub.values.origins import Origin
+from pubsub.values.origins import PROXY_HEADERS, Origin, names_this_machine
 
 if TYPE_CHECKING:
     from twisted.web.http_headers import Headers
 
     from pubsub.http_gateway.channel import GatewayRequest
 
-__all__ = ["allowed_origin", "cookie_token", "route"]
+__all__ = ["allowed_origin", "cookie_token", "is_rebound", "route"]
 
 _Call = Callable[["GatewayRequest", bytes], Awaitable[HttpAnswer | None]]
 _DESCRIPTION = files(__package__).joinpath("openapi.json").read_bytes()
@@ -66,6 +66,27 @@ def allowed_origin(headers: Headers, allowed: Collection[Origin]) -> bytes | Non
         except ValueError:
             pass
     raise HttpError(403, "the origin of the page is not in allowed_origins")
+
+
+def is_rebound(headers: Headers, port: int, allowed: Collection[Origin]) -> bool:
+    """Whether a call to loopback may be from a page of another site, whose name resolves to this
+    machine (DNS rebinding). Its GET requests have no ``Origin``.
+
+    :param port: that of the gateway.
+    """
+    host = headers.getRawHeaders("Host", ["localhost"])[0]
+    if names_this_machine(host) or headers.hasHeader("Via"):
+        return False
+    try:
+        named = Origin.parse(f"http://{host}")
+    except ValueError:
+        return True
+    if any(named.host == each.host for each in allowed):
+        return False
+    # A page can add the headers of a proxy, except Via. But then Host has the port of the gateway
+    # rather than that of a proxy, and the browser adds its languages.
+    is_direct = named.port == port and headers.hasHeader("Accept-Language")
+    return is_direct or not any(map(headers.hasHeader, PROXY_HEADERS))
 
 
 def cookie_token(headers: Headers, name: str, allowed: Collection[Origin]) -> bytes | None:

@@ -98,7 +98,7 @@ class GatewaySession(Protocol):
         self._is_subscribed = self._is_accepted = False
         #: the number of the last reply subject; the PINGs without a PONG
         self._requests = self._pings = 0
-        self.account = ""
+        self.account = self.user = self.jwt = ""
         self._input: list[bytes] = []
         #: if positive, the bytes that the next message lacks, so that a long one is joined once
         self._missing = 0
@@ -139,7 +139,8 @@ class GatewaySession(Protocol):
             if error.status == 414:
                 raise HttpError(431, "the credentials are too long") from None
             raise
-        self.account = self._served_as.identity.account
+        identity = self._served_as.identity
+        self.account, self.user, self.jwt = identity.account, identity.user, identity.jwt
 
     async def publish(self, subject: bytes, headers: bytes, payload: bytes, timeout: float) -> None:
         """Publish a message, and wait until the server has accepted it."""

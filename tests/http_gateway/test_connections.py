@@ -26,7 +26,7 @@ from tests.mqtt.device import Nats
 from tests.patience import PATIENCE, wait_for
 from tests.ports import free_port
 
-POST = b"POST /v1/publish/a HTTP/1.1\r\nHost: x\r\n"
+POST = b"POST /v1/publish/a HTTP/1.1\r\nHost: localhost\r\n"
 
 
 def connect(lab, data=b""):
