@@ -17,6 +17,7 @@ from pubsub.auth.slowwork import SlowWork
 from pubsub.connection.rate_limited_log import RateLimitedLog
 from pubsub.errors import AuthenticationFailed
 from pubsub.monitor.pages import Caller
+from pubsub.values.origins import is_page_of_host
 
 if TYPE_CHECKING:
     from twisted.web.http import Request
@@ -63,7 +64,11 @@ class HttpUsers:
         authorization = request.getHeader("Authorization") or ""
         scheme, _, value = authorization.partition(" ")
         check = {"basic": self._basic, "bearer": self._bearer}.get(scheme.lower())
-        user = self._certified(request)
+        user, origin = self._certified(request), request.getHeader("Origin")
+        # A browser may present its certificate for a page of any site.
+        is_stranger = bool(
+            user and origin and not is_page_of_host(origin, request.getHeader("Host") or "")
+        )
         try:
             if user is None and check is not None:
                 user = await check(value.strip(), host)
@@ -73,7 +78,7 @@ class HttpUsers:
         if user is not None:
             accept = request.getHeader("Accept") or ""
             login = request.getHeader("Nats-Login") or ""
-            return Caller(accept, user.name, not user.options.read_only, login)
+            return Caller(accept, user.name, not user.options.read_only, login, is_stranger)
         if authorization and self._refusals.admits(host):
             self._log.warn("monitoring: wrong credentials from {host}", host=host)
         return None

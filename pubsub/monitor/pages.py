@@ -8,7 +8,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from twisted.logger import Logger
@@ -29,6 +29,8 @@ from pubsub.monitor.jsz import JszOptions, jsz
 from pubsub.monitor.leafz import LeafzOptions, leafz
 from pubsub.monitor.metrics.late import import_late
 from pubsub.monitor.mqtt import mqttz
+from pubsub.monitor.public import WITHHELD, reduced
+from pubsub.monitor.public_pages import SHAPES
 from pubsub.monitor.query import Query
 from pubsub.monitor.routez import RoutezOptions, routez
 from pubsub.monitor.subsz import SubszOptions, subsz
@@ -80,9 +82,15 @@ class Caller:
     operator: bool = False
     #: the header ``Nats-Login``, see :func:`pubsub.monitor.dashboard.inspector.read_login`
     login: str = field(default="", repr=False)
+    #: it is a page of another site, or is on another machine and has no credentials
+    is_stranger: bool = False
+
+    def sees_only_figures(self, state: IServerState) -> bool:
+        """Whether :mod:`pubsub.monitor.public` applies."""
+        return self.is_stranger and state.options.has_logins
 
 
-#: Without ``http_users``, all callers may look at everything, and change nothing.
+#: A caller on this machine without ``http_users``. It may look at everything, and change nothing.
 ANYONE = Caller()
 
 #: A page that will be sent as JSON, or a whole response; or the steps that create a page.
@@ -173,20 +181,37 @@ class Pages:
             page = self._debug_page(caller)
         if page is None:
             return not_found()
+        is_limited = caller.sees_only_figures(self._state)
+        # the first of two equal parameters counts
+        parameters = Query(b"public=true&" * is_limited + query)
         try:
-            found = yield from result_of(page(Query(query)))
+            found = yield from result_of(page(parameters))
         except BadMonitorQuery as error:
             return Answer(400, [str(error).encode("utf-8", "replace")], _TEXT)
-        if isinstance(found, Answer):
-            return found
-        body = yield from go_json_pieces(found, indent=2)
-        yield from discard(found)
-        return _json(200, body)
+        if caller.sees_only_figures(self._state) and not is_limited:
+            # A reload has added logins, and could not end this stream of events yet.
+            return (yield from self.answer(path, query, caller))
+        if not isinstance(found, Answer):
+            shape = SHAPES.get(posixpath.basename(path), {})
+            shown = reduced(found, shape) if parameters.is_public else found
+            body = yield from go_json_pieces(shown, indent=2)
+            yield from discard(found)
+            found = _json(200, body)
+        if parameters.is_public:
+            return replace(found, headers={**found.headers, "Pubsub-Withheld": WITHHELD})
+        if self._state.options.has_logins:
+            # or a browser could give its cached copy to a page of another site
+            return replace(found, headers={**found.headers, "Vary": "Origin"})
+        return found
+
+    def end_events(self) -> None:
+        """End the streams of events. The dashboards connect again, and get what they may see."""
+        if self._dashboard is not None:
+            self._dashboard.disconnect()
 
     def disconnect_viewers(self) -> None:
         """Disconnect the open dashboards, since the users have changed."""
-        if self._dashboard is not None:
-            self._dashboard.disconnect()
+        self.end_events()
         if self._logins is not None:
             self._logins.disconnect()
 
@@ -262,6 +287,8 @@ class Pages:
         return combined(self._state, varz)
 
     def _stacksz(self, query: Query) -> Steps[Answer]:
+        if query.is_public:
+            return Answer(200, [f"{WITHHELD}\n".encode()], _TEXT)
         # imported here, because this page is for debugging only
         from pubsub.monitor.stacksz import stacksz
 
@@ -286,11 +313,15 @@ class Pages:
         return mqttz(self._state, *chosen, query.integer("offset"), query.integer("limit"))
 
     def _expvarz(self, query: Query) -> Answer:
-        return expvars(self._state)
+        return expvars(self._state, is_public=query.is_public)
 
     def _connz(self, query: Query) -> Page:
         options = ConnzOptions.from_query(query)
         self._count("/connz")
+        filters = options.user, options.mqtt_client, options.filter_subject.removeprefix(">")
+        if query.is_public and any(filters):
+            # A match would confirm a guess.
+            options = replace(options, state="none")
         return combined(self._state, connz, options)
 
     def _routez(self, query: Query) -> Page:
@@ -308,7 +339,11 @@ class Pages:
 
     def _subsz(self, query: Query) -> Page:
         self._count("/subsz")
-        return combined(self._state, subsz, SubszOptions.from_query(query))
+        options = SubszOptions.from_query(query)
+        if query.is_public:
+            # With ``test``, even their number would confirm a guess.
+            options = replace(options, subscriptions=False)
+        return combined(self._state, subsz, options)
 
     def _accountz(self, query: Query) -> Page:
         self._count("/accountz")
@@ -327,7 +362,7 @@ class Pages:
         if self._metrics_page is None:
             module = yield from import_late("pubsub.monitor.metrics.page")
             self._metrics_page = self._metrics_page or module.MetricsPage(self._state, self._clock)
-        return Answer(*(yield from self._metrics_page.answer()))
+        return Answer(*(yield from self._metrics_page.answer(is_public=query.is_public)))
 
     def _healthz(self, query: Query) -> Steps[Answer]:
         self._count("/healthz")
@@ -339,7 +374,8 @@ class Pages:
             reason = f"{len(health.page['errors'])} errors"
         if reason and self._failures.admits("/healthz"):
             self._log.warn("Healthcheck failed: {reason}", reason=reason)
-        return _json(health.code, [go_json(health.page)])
+        shown = reduced(health.page, SHAPES["healthz"]) if query.is_public else health.page
+        return _json(health.code, [go_json(shown)])
 
 
 _FORBIDDEN = Answer(403, [b"Only operators in http_users may do this\n"], _TEXT)
@@ -351,9 +387,11 @@ def not_found() -> Answer:
     return Answer(404, [b"404 page not found\n"], _TEXT, {"X-Content-Type-Options": "nosniff"})
 
 
-def expvars(state: IServerState) -> Answer:
+def expvars(state: IServerState, *, is_public: bool = False) -> Answer:
     """``/debug/vars``, with one line for each variable, as in Go."""
-    variables = (go_json({name: value})[1:-1] for name, value in expvarz(state).items())
+    page = expvarz(state)
+    names = ["memstats"] if is_public else page
+    variables = (go_json({name: page[name]})[1:-1] for name in names)
     body = [b"{\n", b",\n".join(variables), b"\n}\n"]
     return Answer(200, body, "application/json; charset=utf-8")
 

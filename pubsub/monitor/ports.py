@@ -139,6 +139,11 @@ class MonitoringPorts:
         if self._profiles_site is not None:
             self._profiles_site.users = users
 
+    def end_events(self) -> None:
+        """End the dashboard's streams of events, since strangers may see more or less now."""
+        if isinstance(self._monitoring.pages, Pages):
+            self._monitoring.pages.end_events()
+
     def check_logins(self) -> None:
         """End the logins of the dashboard that the options would refuse after a reload."""
         if isinstance(self._monitoring.pages, Pages):

@@ -21,6 +21,7 @@ from pubsub.monitor.pages import (
     not_found,
 )
 from pubsub.monitor.profilez import PROFILES, cpu_profile, snapshot
+from pubsub.monitor.public import WITHHELD
 from pubsub.monitor.query import Query
 from pubsub.server_interfaces import IServerState
 from pubsub.steps import Steps
@@ -63,13 +64,17 @@ class ProfilePages:
 
     def answer(self, path: str, query: bytes, caller: Caller = ANYONE) -> Steps[Answer]:
         """The answer to a GET request; see :meth:`pubsub.monitor.pages.Pages.answer`."""
+        is_public = caller.sees_only_figures(self._state)
         if path == "/debug/vars":
-            return expvars(self._state)
+            return expvars(self._state, is_public=is_public)
         if path in (_BASE, _BASE.rstrip("/")):
             return self._index()
         name = path.removeprefix(_BASE)
         if name == path:
             return not_found()
+        if is_public:
+            # An empty profile would pass for that of an idle server.
+            return _error(403, WITHHELD)
         if name == "cmdline":
             return Answer(
                 200, ["\0".join(safe_arguments(sys.argv)).encode("utf-8", "replace")], _TEXT, _SAFE

@@ -38,6 +38,11 @@ class Query:
             name, _, value = piece.partition(b"=")
             self._values.setdefault(_unescape(name), _unescape(value))
 
+    @property
+    def is_public(self) -> bool:
+        """Whether the answer may have only what strangers see: :mod:`pubsub.monitor.public`."""
+        return self.text("public") in _TRUE
+
     def text(self, name: str) -> str:
         """The parameter, ``""`` if it is missing."""
         return self._values.get(name, "")

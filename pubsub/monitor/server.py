@@ -23,6 +23,7 @@ from pubsub.server_interfaces import IServerState
 from pubsub.steps import Slices
 from pubsub.values.addresses import host_port
 from pubsub.values.http_limits import LONGEST_HEADER_NAME
+from pubsub.values.origins import PROXY_HEADERS, is_loopback, names_this_machine
 
 if TYPE_CHECKING:
     from pubsub.monitor.access import HttpUsers
@@ -114,7 +115,22 @@ class MonitorRequest(Request):
             caller = await users.identify(self)
             if site.users is users:
                 return caller
-        return Caller(self.getHeader("Accept") or "")
+        return Caller(self.getHeader("Accept") or "", is_stranger=not self._is_local())
+
+    def _is_local(self) -> bool:
+        """Whether the sender is a program on this machine, or a page of this port in its browser.
+
+        A browser lets a page read the answer of another origin only if it has sent ``Origin``.
+        """
+        host, origin = self.getHeader("Host") or "localhost", self.getHeader("Origin")
+        # the sidecar of a service mesh connects from loopback to the address of its pod
+        ends = self.getClientAddress(), self.getHost()  # type: ignore[no-untyped-call]
+        return (
+            all(is_loopback(getattr(end, "host", "")) for end in ends)
+            and names_this_machine(host)
+            and (origin is None or origin.partition("://")[2] == host)
+            and not any(map(self.requestHeaders.hasHeader, PROXY_HEADERS))
+        )
 
     def _failed(self, reason: Failure, path: str) -> Answer:
         """The answer if creating the page has failed, without internal details."""

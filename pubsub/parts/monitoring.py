@@ -115,6 +115,8 @@ class Monitoring(ServerPart):
             reload.afterwards.append(self._ports.check_logins)
             if reload.new.http_users != reload.old.http_users:
                 self._ports.use(prepared)
+            elif reload.new.has_logins != reload.old.has_logins:
+                self._ports.end_events()
         if _threshold(reload.new) != _threshold(reload.old):
             self._check_stalls(_threshold(reload.new))
 

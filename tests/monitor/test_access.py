@@ -37,9 +37,9 @@ def checks(monkeypatch: pytest.MonkeyPatch) -> list[tuple[Any, ...]]:
     return done
 
 
-def identify(authorization: str, *users: HttpUser) -> Caller | None:
+def identify(authorization: str, *users: HttpUser, **more: str) -> Caller | None:
     """Send a request with this header to a server with these users."""
-    headers = {"Authorization": authorization, "Accept": "text/html"}
+    headers = {"Authorization": authorization, "Accept": "text/html", **more}
     request: Any = SimpleNamespace(
         getHeader=headers.get,
         getClientAddress=lambda: SimpleNamespace(host="192.0.2.1"),
@@ -112,6 +112,11 @@ def test_certificate_names_a_user(monkeypatch: pytest.MonkeyPatch, tmp_path: Pat
     users = HttpUser(certificate="CN=ops"), ADMIN
     present(issue("ops"))
     assert identify("", *users) == Caller("text/html", "CN=ops", operator=True)
+    # A browser presents it for a page of another site, too.
+    for origin, is_stranger in (("https://a.test:8222", False), ("https://b.test", True)):
+        caller = identify("", *users, Host="a.test:8222", Origin=origin)
+        assert caller is not None
+        assert caller.is_stranger == is_stranger
     present(issue("other"))
     assert identify("", *users) is None
     present(b"broken")

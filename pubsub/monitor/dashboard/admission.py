@@ -11,13 +11,12 @@ value in them: only addresses, TLS and credentials protect against programs.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from pubsub.connection.handshake_settings import TlsDetails
 from pubsub.connection.tls_refusal import no_chain_refusal, tls_refusal
 from pubsub.transport.bound import WILDCARDS
-from pubsub.values.origins import Origin
+from pubsub.values.origins import Origin, is_loopback, names_this_machine
 
 if TYPE_CHECKING:
     from pubsub.client.context import ClientContext
@@ -44,12 +43,10 @@ class Visitor:
 
     @property
     def local(self) -> bool:
-        """Whether browser and page are on this machine. Any name but ``localhost`` may belong to
-        another site, which lets it resolve to this machine (DNS rebinding)."""
-        page = _origin(self.origin)
-        named = page is not None and (page.host == "localhost" or _is_loopback(page.host))
+        """Whether browser and page are on this machine."""
+        named = names_this_machine(self.host)
         # the sidecar of a service mesh connects from loopback to the address of its pod
-        is_here = _is_loopback(self.peer) and _is_loopback(self.reached)
+        is_here = is_loopback(self.peer) and is_loopback(self.reached)
         return named and self.same_origin and is_here and not self.forwarded
 
     @property
@@ -73,7 +70,7 @@ def login_refusal(visitor: Visitor, context: ClientContext) -> str:
         return "A user with read_only in http_users cannot log in"
     listed = _origin(visitor.origin) in [*map(Origin.parse, options.http_login_origins)]
     if not (listed or (visitor.same_origin and visitor.trusted)):
-        if visitor.same_origin and not _is_loopback(visitor.reached):
+        if visitor.same_origin and not is_loopback(visitor.reached):
             # Behind the published port of a container, the page may be at localhost already.
             other = ", or the address of this page in http_login_origins" * context.required
             return f"A browser outside the server's machine or container needs http_users{other}"
@@ -96,7 +93,7 @@ def _address_refusal(visitor: Visitor, context: ClientContext) -> str:
     if context.options.proxy_protocol:
         return "Clients have to connect through the proxy of the client port (proxy_protocol)"
     # A proxy reaches the loopback address, but its users do not.
-    same = visitor.reached in hosts and not _is_loopback(visitor.reached)
+    same = visitor.reached in hosts and not is_loopback(visitor.reached)
     if same or any(host in WILDCARDS for host in hosts):
         return ""
     return "The client port does not accept connections from the network of this browser"
@@ -119,10 +116,3 @@ def _origin(text: str) -> Origin | None:
         return Origin.parse(text)
     except ValueError:
         return None
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ip_address(host).is_loopback
-    except ValueError:
-        return False

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from pubsub.connection.info import NO_COUNTERS
@@ -53,19 +53,19 @@ class OpenConnections(Table[int]):
 
     def __init__(self, state: IServerState, rates: ConnectionRates, query: Query) -> None:
         super().__init__(rates, query)
-        self._state = state
+        self._state, self._describe = state, _describer(query)
 
     def matches(self, key: int, search: str) -> bool:
         """Whether a name, the address, the account, the user or the id contains the text."""
         client = self._state.registry.open.get(key)
-        return client is not None and _found(search, client.describe())
+        return client is not None and _found(search, self._describe(client))
 
     def row(self, key: int, rates: Sequence[float], counts: LinkCounters) -> Row:
         """Describe a connection."""
         client = self._state.registry.open.get(key)
         if client is None:
             return None
-        info = client.describe()
+        info = self._describe(client)
         return {
             **_described(info),
             "in": rates[0],
@@ -79,7 +79,7 @@ class ClosedConnections:
     """One page of the connections that were closed, the latest first."""
 
     def __init__(self, state: IServerState, query: Query) -> None:
-        self._state = state
+        self._state, self._describe = state, _describer(query)
         self._search = query.text("search").lower()
         self._offset = max(query.integer("offset"), 0)
         self._rows = max(query.integer("rows"), 0) or ROWS
@@ -89,7 +89,7 @@ class ClosedConnections:
         closed: list[ClosedConnection] = []
 
         def add(each: ClosedConnection) -> None:
-            if not self._search or _found(self._search, each.describe()):
+            if not self._search or _found(self._search, self._describe(each)):
                 closed.append(each)
 
         yield from for_each(list(reversed(self._state.registry.closed)), add)
@@ -97,7 +97,7 @@ class ClosedConnections:
         now = self._state.now()
         rows = []
         for each in page:
-            info = each.describe()
+            info = self._describe(each)
             rows.append(
                 {
                     **_described(info),
@@ -130,6 +130,13 @@ class ConnectionTables:
     def stop(self) -> None:
         """Forget the counters, since there are no viewers."""
         self._rates.clear()
+
+
+def _describer(query: Query) -> Callable[[Any], ConnectionInfo]:
+    """A stranger must not find a connection by its user or its MQTT client id, either."""
+    if query.is_public:
+        return lambda connection: connection.describe()._replace(user="", mqtt_client="")
+    return lambda connection: connection.describe()
 
 
 def _found(search: str, info: ConnectionInfo) -> bool:

@@ -37,7 +37,9 @@ def lacks_quorum(meta: MetaGroup) -> bool:
     return 0 < len(voting) <= 2 * len(_missing(meta, voting))
 
 
-def offline_streams(cluster: ClusteredJetStream) -> Steps[dict[tuple[str, str], str]]:
+def offline_streams(
+    cluster: ClusteredJetStream, *, is_public: bool = False
+) -> Steps[dict[tuple[str, str], str]]:
     """Why streams are not served, by account and name. Each server has the whole catalog."""
     meta, found = cluster.meta, {}
     for account in [*meta.catalog.accounts]:
@@ -46,7 +48,7 @@ def offline_streams(cluster: ClusteredJetStream) -> Steps[dict[tuple[str, str], 
             servers = {*(record.present or record.wanted)}
             missing = _missing(meta, servers)
             if record.offline:
-                found[account, record.name] = record.offline
+                found[account, record.name] = "cannot be served" if is_public else record.offline
             elif 0 < len(servers) <= 2 * len(missing):
                 names = sorted(meta.name_of(key) or "a removed server" for key in missing)
                 found[account, record.name] = f"waits for {', '.join(names)}"

@@ -22,6 +22,7 @@ from pubsub.monitor.dashboard.replays import PageReplay
 from pubsub.monitor.pages import Answer
 from pubsub.monitor.query import Query
 from pubsub.transport.websocket import WebSocketTransport
+from pubsub.values.origins import PROXY_HEADERS
 from pubsub.wire.frames import FrameCodec
 from pubsub.wire.upgrade import Request, UpgradeRefused, UpgradeRules, check_request
 
@@ -39,9 +40,6 @@ __all__ = ["Logins"]
 _MAX_FRAME = 128 * 1024
 #: The replays and counts of a page, a named user, and all. Each can hold tens of megabytes.
 _MAX_PAGE_REPLAYS, _MAX_USER_REPLAYS, _MAX_REPLAYS = 4, 8, 16
-_PROXY_HEADERS = (
-    "forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip",
-)  # fmt: skip
 
 
 class Logins:
@@ -105,7 +103,7 @@ class Logins:
             reached=transport.getHost().host,
             origin=head.first("origin"),
             host=head.first("host"),
-            forwarded=any(name in head.headers for name in _PROXY_HEADERS),
+            forwarded=any(name in head.headers for name in PROXY_HEADERS),
             operator=caller.operator,
             tls=context.tls_details(transport) if context.options.https_port else TlsDetails(),
         )

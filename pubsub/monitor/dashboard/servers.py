@@ -11,7 +11,9 @@ from pubsub.monitor.combined import combined
 from pubsub.monitor.dashboard.samples import figures, figures_of
 from pubsub.monitor.dashboard.streams import storage
 from pubsub.monitor.healthz import HealthFinding, HealthzOptions, findings
+from pubsub.monitor.public import health_text
 from pubsub.monitor.varz import varz
+from pubsub.steps import collect
 
 if TYPE_CHECKING:
     from pubsub.jetstream.service import JetStream
@@ -24,9 +26,14 @@ __all__ = ["own_server"]
 _NAMED = 10
 
 
-def own_server(state: IServerState) -> Steps[dict[str, Any]]:
-    """The row of this server in the table of servers."""
+def own_server(state: IServerState, *, is_public: bool = False) -> Steps[dict[str, Any]]:
+    """The row of this server in the table of servers.
+
+    :param is_public: it is for a stranger, see :mod:`pubsub.monitor.public`.
+    """
     found = yield from findings(state, HealthzOptions())
+    if is_public:
+        found = yield from collect(map(_for_strangers, found))
     errors = [each for each in found if each.condition.fails]
     service = state.jetstream
     cluster = service.cluster if service is not None else None
@@ -45,7 +52,7 @@ def own_server(state: IServerState) -> Steps[dict[str, Any]]:
         stuck = yield from incidents.stuck_consumers(service, state.now() - state.start)
         failing = yield from incidents.failing_consumers(service)
         if cluster is not None:
-            offline |= yield from incidents.offline_streams(cluster)
+            offline |= yield from incidents.offline_streams(cluster, is_public=is_public)
             no_quorum = incidents.lacks_quorum(cluster.meta)
     # These only repeat that a stream is offline. One error stays, as /healthz fails.
     symptoms = {(each, *key) for key in offline for each in (STREAM_UNAVAILABLE, CATCHING_UP)}
@@ -78,6 +85,13 @@ def own_server(state: IServerState) -> Steps[dict[str, Any]]:
         "has_links": state.options.has_links,
         "others": _others(state),
     }
+
+
+def _for_strangers(finding: HealthFinding) -> HealthFinding:
+    text = health_text(finding.condition.name, finding.text)
+    if finding.stream and text != finding.text:
+        text = f"JetStream stream '{finding.account} > {finding.stream}': {text}"
+    return finding._replace(text=text)
 
 
 def _with_remedies(found: list[HealthFinding]) -> list[str]:

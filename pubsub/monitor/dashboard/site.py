@@ -20,6 +20,7 @@ from twisted.logger import Logger
 from pubsub._release import VERSION
 from pubsub.client.control import kick
 from pubsub.monitor.dashboard.inspector import Inspector, read_login, read_subject
+from pubsub.monitor.dashboard.public import HEALTH, reduced_view
 from pubsub.monitor.dashboard.samples import Sampler
 from pubsub.monitor.dashboard.servers import own_server
 from pubsub.monitor.dashboard.session import Session, View
@@ -199,10 +200,13 @@ class Dashboard:
         since = query.integer("since")
         if len(self._sessions) >= MAX_VIEWERS:
             return _TOO_MANY
-        begin = partial(self._begin, view, since)
+        health: View = partial(own_server, self._state, is_public=query.is_public)
+        if query.is_public:
+            health = reduced_view(health, HEALTH)
+        begin = partial(self._begin, view, health, since)
         return Answer(200, (), "text/event-stream", _HEADERS, begin)
 
-    def _begin(self, view: View, since: int, request: Any) -> None:
+    def _begin(self, view: View, health: View, since: int, request: Any) -> None:
         """Start to send events to a viewer that has the samples until ``since``."""
         if self._end is not None:
             self._end.cancel()
@@ -210,7 +214,6 @@ class Dashboard:
         self._sampler.start()
         self._tables.start()
         session = Session(Viewer(request, self._clock), view, self._slices, self._clock)
-        health = partial(own_server, self._state)
         self._sessions[session] = Session(
             session.viewer, health, self._slices, self._clock, event="health"
         )

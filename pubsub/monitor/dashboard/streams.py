@@ -158,11 +158,11 @@ class StreamTable(Table[StreamKey]):
 
     def __init__(self, state: IServerState, rates: StreamRates, query: Query) -> None:
         super().__init__(rates, query)
-        self._state = state
+        self._state, self._is_public = state, query.is_public
 
     def matches(self, key: StreamKey, search: str) -> bool:
         """Whether the name, the account or a subject contains the text."""
-        copy = _copy(self._state, key)
+        copy = None if self._is_public else _copy(self._state, key)
         subjects = copy.config.subjects if copy is not None and copy.config is not None else ()
         return any(search in text.lower() for text in (*key, *subjects))
 

@@ -10,6 +10,7 @@ from pubsub.monitor.dashboard.links import LinkRates, Links
 from pubsub.monitor.dashboard.log import LogTail, NewLines
 from pubsub.monitor.dashboard.mqtt import SessionRates, SessionTable
 from pubsub.monitor.dashboard.overview import Overview
+from pubsub.monitor.dashboard.public import TABLES, reduced_view, withheld_table
 from pubsub.monitor.dashboard.sources import source_table
 from pubsub.monitor.dashboard.streams import ConsumerTable, StreamRates, StreamTable
 from pubsub.monitor.dashboard.subjects import SubjectTree
@@ -51,7 +52,10 @@ class Tables:
         busiest = connections("connections")
         self._views: dict[str, Callable[[Query], View]] = {
             "overview": lambda query: (
-                Overview(busiest(Query()), StreamTable(state, streams, Query())).update
+                Overview(
+                    busiest(Query(b"public=true" * query.is_public)),
+                    StreamTable(state, streams, Query()),
+                ).update
             ),
             "connections": busiest,
             "closed": connections("closed"),
@@ -72,7 +76,11 @@ class Tables:
 
         :raises pubsub.errors.BadMonitorQuery: a parameter is invalid.
         """
-        return self._views.get(query.text("table"), self._views["overview"])(query)
+        name = query.text("table") if query.text("table") in self._views else "overview"
+        view = self._views[name](query)
+        if not query.is_public:
+            return view
+        return reduced_view(view, TABLES[name]) if name in TABLES else withheld_table
 
     def start(self) -> None:
         """Keep log lines from now on."""

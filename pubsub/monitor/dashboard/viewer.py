@@ -40,7 +40,7 @@ class Viewer:
             if self._clock.seconds() - self._blocked_since > PATIENCE:
                 self.abort()
             return False
-        text = json.dumps(data, separators=(",", ":"))
+        text = json.dumps(data, separators=(",", ":"), default=list)
         self._request.write(f"event: {event}\ndata: {text}\n\n".encode("ascii"))
         return True
 

@@ -25,7 +25,8 @@ class WorkerConnections:
         self._name = name
         self._offset = max(query.integer("offset"), 0)
         self._rows = max(query.integer("rows"), 0) or ROWS
-        self._options = {each: query.text(each) for each in ("sort", "ascending", "search")}
+        names = ("sort", "ascending", "search", "public")
+        self._options = {each: query.text(each) for each in names}
         query.boolean("ascending")
 
     def update(self) -> Steps[dict[str, Any]]:

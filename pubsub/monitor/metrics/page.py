@@ -89,19 +89,19 @@ class MetricsPage:
         """End the measurements, since the monitoring port is closed."""
         self._pauses.stop()
 
-    def answer(self) -> Steps[tuple[int, list[bytes], str]]:
+    def answer(self, *, is_public: bool = False) -> Steps[tuple[int, list[bytes], str]]:
         """The status code, the text in pieces, and its type, in steps."""
         if self._text is None:
             yield from import_late("prometheus_client.core")
             self._text = MetricsText()
-        return 200, (yield from self._body(self._text)), CONTENT_TYPE
+        return 200, (yield from self._body(self._text, is_public)), CONTENT_TYPE
 
-    def _body(self, text: MetricsText) -> Steps[list[bytes]]:
+    def _body(self, text: MetricsText, is_public: bool) -> Steps[list[bytes]]:
         self._pauses.extend()
         most, left_out = yield from _limits(self._state)
         general = yield from combined(self._state, varz)
         found = yield from findings(self._state, HealthzOptions())
-        scrape = Scrape(self._state, self._pauses, left_out, general, found)
+        scrape = Scrape(self._state, self._pauses, left_out, general, found, is_public)
         body = _Body()
         for group in GROUPS:
             rows = yield from _read(group, scrape, most.get(group.key))

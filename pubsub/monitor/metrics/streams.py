@@ -5,6 +5,7 @@ Its labels that are the same for all streams of a server are left out, such as i
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from functools import partial
 from operator import itemgetter
@@ -273,12 +274,19 @@ STREAMS = MetricGroup(
 )
 
 
-def _origin_labels(source: StreamSource) -> tuple[str, ...]:
-    """The last label tells apart the sources that have the same origin."""
+def _origin_labels(source: StreamSource, numbers: Counter[object] | None) -> tuple[str, ...]:
+    """The last label tells apart the sources that have the same origin.
+
+    :param numbers: counts the filters of each origin, if their numbers have to replace them.
+    """
     parts = [source.filter_subject, source.consumer.name if source.consumer else ""]
     parts += [f"{each.src} {each.dest}" for each in source.subject_transforms]
     api, deliver = (source.external.api, source.external.deliver) if source.external else ("", "")
-    return source.name, api, deliver, " ".join(parts).strip()
+    origin, selection = (source.name, api, deliver), " ".join(parts).strip()
+    if selection and numbers is not None:
+        numbers[origin] += 1
+        selection = f"#{numbers[origin]}"
+    return *origin, selection
 
 
 def _origins(kind: str) -> MetricGroup:
@@ -291,10 +299,11 @@ def _origins(kind: str) -> MetricGroup:
     def rows(scrape: Scrape) -> Rows:
         found = []
         for labels, hosted in _streams(scrape.state):
+            numbers: Counter[object] | None = Counter() if scrape.is_public else None
             for source, reader in hosted.origins.readers if has_kind(hosted) else ():
                 state = {**reader.describe(), "missed": reader.missed}
                 rank = "error" in state, state["active"] < 0, state["lag"], state["active"]
-                own = hosted.stream.name, _LEADER, *_origin_labels(source)
+                own = hosted.stream.name, _LEADER, *_origin_labels(source, numbers)
                 found.append((rank, Labelled((*labels, *own), state)))
                 yield None
             yield None

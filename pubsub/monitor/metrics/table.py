@@ -45,6 +45,8 @@ class Scrape:
     varz: Mapping[str, Any]
     #: the errors and warnings of /healthz
     findings: Sequence[HealthFinding] = ()
+    #: no label may have a subject or the name of a user, see :mod:`pubsub.monitor.public`
+    is_public: bool = False
 
 
 class Labelled(NamedTuple):

@@ -35,7 +35,7 @@ def test_each_worker_sends_the_rows_up_to_the_end_of_the_page(server: FakeServer
     server.workers = Workers()
     query = Query(b"sort=in&ascending=1&search=a&offset=50")
     page = finished(WorkerConnections(server, "connections", query).update())
-    options = {"sort": "in", "ascending": "1", "search": "a", "rows": "100"}
+    options = {"sort": "in", "ascending": "1", "search": "a", "public": "", "rows": "100"}
     assert asked == [("connection_table", "connections", options)]
     assert [row["cid"] for row in page["rows"]] == [*range(50, 100)]
 

@@ -1,21 +1,24 @@
 // The latest lines of the log.
 
-import { h } from "./dom.js";
+import { h, setText } from "./dom.js";
 import { clock } from "./format.js";
+import { WITHHELD } from "./paged.js";
 
 const KEPT = 500;
+const SILENT = "The server has written nothing since the dashboard was opened.";
 
 export class Log {
   static table = "log";
 
   constructor() {
     this.lines = h("ol", { class: "log" });
-    this.empty = h("p", { class: "empty" }, "The server has written nothing since the dashboard was opened.");
+    this.empty = h("p", { class: "empty" }, SILENT);
     this.element = h("section", { class: "panel" },
       h("header", {}, h("h2", {}, "Log")), this.lines, this.empty);
   }
 
-  table({ lines }) {
+  table({ lines, is_withheld: isWithheld }) {
+    setText(this.empty, isWithheld ? WITHHELD : SILENT);
     const end = this.lines.scrollHeight - this.lines.scrollTop - this.lines.clientHeight < 40;
     this.lines.append(...lines.map((line) =>
       h("li", { class: line.level.toLowerCase() },

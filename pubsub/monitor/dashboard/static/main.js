@@ -54,6 +54,7 @@ const stream = new Stream({
   table: (data) => shares || shown?.table?.(data),
   health: (own) => {
     Object.assign(health, { own, isLost: false });
+    document.getElementById("withheld").hidden = !own.is_public;
     showHealth();
   },
   state: (text) => {

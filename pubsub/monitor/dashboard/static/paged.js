@@ -5,6 +5,7 @@ import { exact } from "./format.js";
 import { Table } from "./table.js";
 
 export const ROWS = 50;
+export const WITHHELD = "Shown only on the server's machine: open this page through a tunnel.";
 // so that not every letter is a request
 const TYPING = 300;
 
@@ -15,6 +16,7 @@ export class PagedTable {
     this.parameters = {};
     this.change = (changes) => change({ ...this.parameters, offset: "", ...changes });
     this.standard = order;
+    this.emptyText = empty;
     const choose = (sort, ascending) => this.change({ sort, ascending: ascending ? "1" : "" });
     this.table = new Table(columns, { choose, empty });
     this.total = h("span", { class: "total" });
@@ -53,7 +55,9 @@ export class PagedTable {
     return h("button", { type: "button", class: "step", "aria-label": label, onclick: click }, text);
   }
 
-  update({ total, offset, rows }) {
+  update({ total, offset, rows, is_withheld: isWithheld }) {
+    if (isWithheld || this.wasWithheld) setText(this.table.empty, isWithheld ? WITHHELD : this.emptyText);
+    this.wasWithheld = isWithheld;
     this.table.update(rows);
     const last = offset + rows.length;
     setText(this.total, total ? `${exact(offset + 1)}–${exact(last)} of ${exact(total)}` : "none");

@@ -56,7 +56,7 @@ function showSources(cell, row) {
 // Nobody knows the figures of a stream whose servers are missing.
 const figure = (format, name, unit = "") => (row) => (row[name] === undefined ? "–" : format(row[name]) + unit);
 
-const about = (row) => [row.full && `Full (${row.full}), rejects publishes`, contentsOf(row.name).about, accountName(row.account), row.subjects.join(", ")]
+const about = (row) => [row.full && `Full (${row.full}), rejects publishes`, contentsOf(row.name).about, accountName(row.account), row.subjects?.join(", ")]
   .filter(Boolean).join(" · ");
 
 // A user of the stream's account gets its contents, and anybody else the figures of its consumers.
@@ -83,7 +83,7 @@ export const columns = [
     tip: (row) => (row.lag === null ? "Only the leader knows this" : LAG) },
 ];
 
-const longestWaiting = ({ num_pending, longest }) => [
+const longestWaiting = ({ num_pending, longest = [] }) => [
   `Messages that wait for their keys: ${exact(num_pending)}`,
   ...longest.map((each) => `${each.key}: ${exact(each.num_pending)} from sequence ${each.next_seq}`),
 ].join("\n");
