@@ -24,7 +24,7 @@ from pubsub.jetstream.store.postgresql.schemas import (
     lock_definitions,
     shard_schema,
 )
-from pubsub.jetstream.store.postgresql.tables import check_format, read_writer
+from pubsub.jetstream.store.postgresql.tables import LATEST, check_format, read_writer
 from pubsub.store_interfaces import CatalogPage, CatalogRecord, StoreFailed
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ __all__ = ["check_shards", "open_catalog", "read_catalog", "write_catalog"]
 
 _TABLES = """
 CREATE TABLE pubsub_catalog (
-    shards integer NOT NULL, database text NOT NULL, version bigint NOT NULL,
+    shards integer NOT NULL, database text NOT NULL, version bigint PRIMARY KEY,
     forgotten bigint NOT NULL, format integer NOT NULL, keys bytea
 );
 CREATE TABLE pubsub_streams (
@@ -55,9 +55,14 @@ ALTER TABLE pubsub_streams ADD names text;
 # whichever columns the table has
 _FORMAT_OF = "coalesce((to_jsonb(pubsub_catalog) ->> 'format')::int, 1)"
 _ROWS = "SELECT account, stream, shard, config, names FROM pubsub_streams WHERE version > %s"
+# by its key, like the row of pubsub_writer
+_STATE = """
+SELECT format, database, version, forgotten, keys IS NOT NULL FROM pubsub_catalog
+WHERE version = (SELECT max(version) FROM pubsub_catalog)
+"""
 # the fence: another server may have the shard meanwhile
-_WRITE = """
-WITH fence AS (SELECT epoch FROM pubsub_writer WHERE epoch = %(epoch)s FOR SHARE),
+_WRITE = f"""
+WITH fence AS (SELECT epoch FROM pubsub_writer WHERE epoch = %(epoch)s AND {LATEST} FOR SHARE),
 latest AS (
     UPDATE pubsub_catalog SET version = version + 1
     WHERE version = %(version)s AND EXISTS (SELECT FROM fence) RETURNING version
@@ -185,9 +190,7 @@ def read_catalog(
             "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ;"
             "LOCK pubsub_catalog, pubsub_streams IN ACCESS SHARE MODE"
         )
-        found = connection.execute(
-            "SELECT format, database, version, forgotten, keys IS NOT NULL FROM pubsub_catalog"
-        ).fetchall()
+        found = connection.execute(_STATE).fetchall()
         check_format(found, _FORMAT)
         _, database, latest, forgotten, is_encrypted = found[0]
         if is_encrypted and not codec.is_encrypted:

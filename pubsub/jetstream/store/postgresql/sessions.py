@@ -92,6 +92,10 @@ def _settings(patience: float) -> dict[str, object]:
         # a commit that has not waited for the standbys says so in a warning only
         "client_min_messages": "warning",
         "default_transaction_isolation": "read committed",
+        # the planner takes pubsub_writer for one row, but it may have a million dead versions
+        "enable_seqscan": "off",
+        # a scan that is needed all the same would seem expensive enough to be compiled
+        "jit": "off",
         # a frozen server must not keep VACUUM from working
         "idle_in_transaction_session_timeout": f"{max(seconds, 60)}s",
         "idle_session_timeout": 0,

@@ -46,6 +46,7 @@ from pubsub.jetstream.store.postgresql.balance import Balance
 from pubsub.jetstream.store.postgresql.disk import DatabaseDisk
 from pubsub.jetstream.store.postgresql.key_files import KeyFiles
 from pubsub.jetstream.store.postgresql.local_copy import LocalCopy
+from pubsub.jetstream.store.postgresql.primary_keys import PrimaryKeys
 from pubsub.jetstream.store.postgresql.schemas import Unusable
 from pubsub.jetstream.store.postgresql.sessions import (
     NO_ANSWER,
@@ -179,6 +180,7 @@ class PostgresqlStreams:
         self._noticed = 0.0
         self._reported = ""
         self._has_tables = False
+        self._primary_keys = PrimaryKeys(seconds)
         #: the connection from which ``identity`` is
         self._identified: object = None
         self._stopping = self._is_settled = False
@@ -361,6 +363,8 @@ class PostgresqlStreams:
             # that the database can be read does not show that it commits
             self._trouble = self._refusal = ""
         if self._is_free(row) and not self._stopping:
+            # first: a published table without a key cannot be updated
+            await keeper.run(self._primary_keys.add)
             epoch = await keeper.run(tables.claim, row, self._server)
             if not epoch:
                 return None
@@ -466,7 +470,9 @@ class PostgresqlStreams:
         patience = self._patience - _MARGIN
         self._writer = FencedWriter(writers, epoch, last, patience, self._seconds)
         turn = tables.turn_of(epoch)
-        self._disk = disk = DatabaseDisk(root, names, (turn << 32) + 1, self._writer.write)
+        # a long turn may have used the numbers of later ones
+        first = max([turn << 32, *names]) + 1
+        self._disk = disk = DatabaseDisk(root, names, first, self._writer.write)
         try:
             store = DatabaseStore(
                 root, self._clock, writers.in_thread, self._sync_interval, disk, self._extras
@@ -531,6 +537,7 @@ class PostgresqlStreams:
         if self._session != (connection, writer.epoch):
             tables.hold_session(connection, writer.epoch)
         self._session = connection, writer.epoch
+        self._primary_keys.add(connection)
         return tables.show_life(connection, writer.epoch, writer.last)
 
     def lost(self) -> Deferred[str]:

@@ -34,23 +34,30 @@ class SmallBlocks:
     """The latest small blocks of each file."""
 
     def __init__(self) -> None:
+        #: the runs that may grow, and those that are to be merged; a file has at most one
         self._runs: dict[int, BlockRun] = {}
+        self._full: dict[int, BlockRun] = {}
 
     def add(self, number: int, block: FileBlock) -> None:
         """A block was written."""
         file, position, data = block
-        run = self._runs.pop(file, None)
+        run = self._runs.get(file)
+        self.forget(file)
         if data is None or len(data) >= _LARGE:
             return
         end = position + len(data)
-        if run is None or run.end != position or run.blocks >= MERGED:
+        if run is None or run.end != position:
             self._runs[file] = BlockRun(file, number, number, 1, end)
         else:
-            self._runs[file] = BlockRun(file, run.first, number, run.blocks + 1, end)
+            runs = self._runs if run.blocks + 1 < MERGED else self._full
+            runs[file] = BlockRun(file, run.first, number, run.blocks + 1, end)
+
+    def forget(self, file: int) -> None:
+        """Drop the run of a file, for example because the file was removed."""
+        self._runs.pop(file, None)
+        self._full.pop(file, None)
 
     def take(self) -> list[BlockRun]:
         """Remove and return the runs that are to be merged before the next block is written."""
-        found = [run for run in self._runs.values() if run.blocks >= MERGED]
-        for run in found:
-            del self._runs[run.file]
-        return found
+        found, self._full = self._full, {}
+        return [*found.values()]

@@ -2,7 +2,9 @@
 
 ``pubsub_writer`` has one row, which fences the others: it names the server that may write, with an
 *epoch* that increases whenever another server takes over. Each transaction of the active server
-updates this row, and fails if the epoch is not its own any more.
+updates this row, and fails if the epoch is not its own any more. While any session keeps an old
+snapshot, the table keeps all versions of the row. So its primary key is the column that each commit
+increases, by which statements find the latest version without reading the others.
 
 ``pubsub_blocks`` contains what was written to the files, each block with many messages. Its rows
 are numbered in the order of the writes, so that a waiting server can copy the latest ones.
@@ -42,6 +44,7 @@ if TYPE_CHECKING:
 __all__ = [
     "CHANNEL",
     "FORMAT",
+    "LATEST",
     "Rewound",
     "Superseded",
     "WriterRow",
@@ -82,12 +85,14 @@ CREATE TABLE pubsub_blocks (
 ALTER TABLE pubsub_blocks ALTER data SET STORAGE EXTERNAL;
 CREATE INDEX pubsub_blocks_file ON pubsub_blocks (file);
 CREATE TABLE pubsub_writer (
-    format integer NOT NULL, epoch bigint NOT NULL, server text NOT NULL, change bigint NOT NULL,
+    format integer NOT NULL, epoch bigint NOT NULL, server text NOT NULL, change bigint PRIMARY KEY,
     renamed bigint NOT NULL, life bigint NOT NULL, wish text NOT NULL
 );
 """
 _EPOCHS = "CREATE TABLE pubsub_epochs (epoch bigint PRIMARY KEY, change bigint NOT NULL)"
 _FIRST_WRITER = "INSERT INTO pubsub_writer VALUES (%s, 0, '', 0, 0, 0, '')"
+#: Selects the row of ``pubsub_writer`` by its key, even if a concurrent commit increases that.
+LATEST = "change >= (SELECT max(change) FROM pubsub_writer)"
 
 # The session of the active server holds this lock (see claim). It is a shared one, so that a former
 # session of the server, which the database may not have ended yet, is not in the way.
@@ -98,15 +103,18 @@ _UNLOCK = f"SELECT pg_advisory_unlock_shared({_KEY}) FROM (SELECT %s::bigint AS 
 _WRITER = f"""
 SELECT format, epoch, server, change, renamed, life, wish,
     CASE WHEN pg_try_advisory_lock({_KEY}) THEN pg_advisory_unlock({_KEY}) ELSE false END
-FROM pubsub_writer
+FROM pubsub_writer WHERE {LATEST}
 """
 
-# A column that may not be null gets null if another server has taken over. So the transaction
-# fails, although all its statements are sent at once.
+# Columns that may not be null get null if another server has taken over. So the transaction fails,
+# although all its statements are sent at once.
 _FENCE = """
-UPDATE pubsub_writer SET
-    change = CASE WHEN epoch = %(epoch)s AND change = %(before)s THEN %(last)s::bigint END,
-    renamed = CASE WHEN %(renames)s THEN %(last)s::bigint ELSE renamed END
+WITH fenced AS (
+    UPDATE pubsub_writer SET change = %(last)s::bigint,
+        renamed = CASE WHEN %(renames)s THEN %(last)s::bigint ELSE renamed END
+    WHERE epoch = %(epoch)s AND change = %(before)s RETURNING change
+)
+INSERT INTO pubsub_epochs SELECT NULL, NULL WHERE NOT EXISTS (SELECT FROM fenced)
 """
 _WRITE = "INSERT INTO pubsub_blocks VALUES (%s, %s, %s, %b)"
 _NAME = """
@@ -142,8 +150,9 @@ _LIFE = """
 UPDATE pubsub_writer SET life = greatest(life, 0) + 1 WHERE epoch = %s AND change >= %s
 RETURNING wish, life
 """
-_OPENING = """
-UPDATE pubsub_writer SET life = life + CASE WHEN life > 0 THEN 1 ELSE -1 END WHERE epoch = %s
+_OPENING = f"""
+UPDATE pubsub_writer SET life = life + CASE WHEN life > 0 THEN 1 ELSE -1 END
+WHERE epoch = %s AND {LATEST}
 """
 
 
@@ -316,13 +325,15 @@ def _notify(connection: Connection[Any]) -> None:
 
 def make_wish(connection: Connection[Any], epoch: int, server: str) -> None:
     """Let the active server release the streams for this one, unless another one was faster."""
-    sql = "UPDATE pubsub_writer SET wish = %s WHERE epoch = %s AND wish = ''"
+    sql = f"UPDATE pubsub_writer SET wish = %s WHERE epoch = %s AND wish = '' AND {LATEST}"
     connection.execute(sql, (server, epoch))
 
 
 def release(connection: Connection[Any], epoch: int) -> None:
     """Let another server take over at once."""
-    connection.execute("UPDATE pubsub_writer SET server = '' WHERE epoch = %s", (epoch,))
+    connection.execute(
+        f"UPDATE pubsub_writer SET server = '' WHERE epoch = %s AND {LATEST}", (epoch,)
+    )
     connection.execute(_UNLOCK, (epoch,))
     _notify(connection)
 

@@ -88,6 +88,9 @@ class FencedWriter:
             else:
                 for number, block in enumerate(changes.blocks(), self.last + len(merge) + 1):
                     self._small.add(number, block)
+                for file, name in changes.names.items():
+                    if name is None:
+                        self._small.forget(file)
                 self.last, self.trouble = last, ""
                 self.contact = max(began, self.contact)
                 return
