@@ -398,7 +398,7 @@ class BatchClient(InternalClient, ABC):
                 work = self._process(batch, self._clock.seconds() + self._piece)
         finally:
             if batch or work is not None:
-                self._rest, self._resumed = batch, self._resumed or []
+                self._rest, self._resumed = batch or deque(), self._resumed or []
                 self._progressed = self._clock.seconds()
                 self.link.pause_output()
                 self._slices.run(self._process_rest(work))
@@ -462,6 +462,9 @@ class BatchClient(InternalClient, ABC):
                 self._rest, size = self._later.popleft()
                 self._later_bytes -= size
                 self._begun += 1
+            elif not self._rest:
+                # an empty batch of the native router still has its buffer
+                self._rest = deque()
 
     def collect(self, most: int) -> Batch:
         """Bound the messages that arrive while earlier ones wait for long: the router slows their

@@ -367,6 +367,15 @@ def test_messages_that_take_too_long_wait_for_later_turns(slow: Slow) -> None:
     assert slow.stored[-1] == b"5"
 
 
+def test_sink_that_has_caught_up_keeps_no_batch(slow: Slow) -> None:
+    slow.publish(b"1", b"2")
+    batch = slow.sink._rest
+    assert batch
+    slow.clock.advance(0)
+    assert slow.stored == [b"1", b"2"]
+    assert slow.sink._rest is not batch
+
+
 def test_messages_wait_for_the_work_that_the_first_one_needs(slow: Slow) -> None:
     def work() -> Steps[None]:
         slow.stored.append(b"ready")

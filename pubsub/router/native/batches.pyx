@@ -16,6 +16,8 @@ cdef enum:
     SMALLEST = 4096
     # Entries begin at a multiple of this.
     ALIGNED = 8
+    # A larger batch is the backlog of a burst, and its memory is not kept.
+    LARGEST_SPARE = 16777216
 
 #: The memory of the batch that was read last. Most turns have only one large batch, and the kernel
 #: takes as long to provide fresh pages as the messages take to be copied.
@@ -32,7 +34,7 @@ cdef class MessageBatch:
     cdef int reset(self) noexcept:
         """Have no messages."""
         global spare, spare_room
-        if self.room > spare_room:
+        if spare_room < self.room <= LARGEST_SPARE:
             free(spare)
             spare = self.data
             spare_room = self.room
