@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
     from pubsub.consensus.log_interfaces import LogCipher, LogDisk
 
-_FILE = re.compile(r"[0-9a-f]{8}\.raft")
+_FILE = re.compile(r"[0-9a-f]{8,16}\.raft")
 
 #: the group, the type and the fields of a state; or the group, the type and an entry
 _Record = tuple[int, int, "tuple[int, ...] | StoredEntry"]
@@ -127,7 +127,7 @@ class LogReplay:
             head = form.parse_head(disk.read(self.head_file, form.HEAD_SIZE, 0), self.head_path)
         if disk.is_directory(self.directory):
             for name in filter(_FILE.fullmatch, disk.list(self.directory)):
-                self.free.append(LogFile(disk, self.directory, int(name[:8], 16)))
+                self.free.append(LogFile(disk, self.directory, int(name.removesuffix(".raft"), 16)))
         starts = {file: disk.read(file.descriptor, HEADER_SIZE, 0) for file in self.free}
         if head is None:
             if self.head_file >= 0 or any(map(any, starts.values())):

@@ -33,7 +33,7 @@ cdef class LogTail:
         self.buffer = log._buffer
         self.used = self.room = len(self.buffer)
         self.data = PyByteArray_AS_STRING(self.buffer)
-        self.place = <uint64_t>active.number << 32 | <uint64_t>active.size
+        self.place = <uint64_t>active.key << 32 | <uint64_t>active.size
         self.entry = log.entry
         self.salt = log.salt
         self.first_flags = ALL_SYNCED if self.used == 0 and log.ends_synced else 0

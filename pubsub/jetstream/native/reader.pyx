@@ -181,11 +181,13 @@ cdef class RecordReader:
         wanted = max(wanted, size)
         self.length = self.used = 0
         held = self.log.held
-        end = held.end
-        data = None if place < end else held.read(place, wanted)
+        segment = self.log.segments[place >> 32]
+        # places with the number of a segment can have more than 64 bits
+        start = segment.number << 32
+        written = held.end - start
+        data = None if offset < written else held.read(start + offset, wanted)
         if data is None:
-            segment = self.log.segments[place >> 32]
-            end = <uint32_t>end if place >> 32 == end >> 32 else segment.size
+            end = max(min(written, segment.size), 0)
             if offset + size > end:
                 return 0
             # After a miss or an error, the Python code fetches the message.

@@ -56,8 +56,8 @@ _OVERHEAD = 3
 #: errors of file systems, kernels and sandboxes that cannot read without waiting
 _CANNOT_TELL = (errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL, errno.EPERM)
 _STREAM_ID = re.compile(r"[0-9a-f]{16}$")
-_NUMBER = re.compile(r"[0-9a-f]{8}")
-_REDO = re.compile(r"[0-9a-f]{8}\.(log|new)\.redo")
+_NUMBER = re.compile(r"[0-9a-f]{8,}")
+_REDO = re.compile(r"[0-9a-f]{8,}\.(log|new)\.redo")
 
 
 def file_id(path: str) -> str:

@@ -6,7 +6,7 @@ synced. Their own files are synced later; then the journal is removed. After a c
 in the files of the streams is restored from the journal.
 
 The file begins with ``MAGIC``. Each write has a header of 24 bytes: length of the data, CRC-32 of
-the rest of the header and of the data, ID of the stream, number of the segment, and offset. Zeros
+the rest of the header and of the data, ID of the stream, key of the segment, and offset. Zeros
 may follow the last write.
 
 Each sync but the first begins with a write without data, a *mark*. It shows that all before it was
@@ -30,7 +30,7 @@ from pubsub.jetstream.store.files import io, records
 from pubsub.jetstream.store.files.damage import Fault, FileFindings
 from pubsub.jetstream.store.files.disk import sync_paths
 from pubsub.jetstream.store.files.frames import is_complete
-from pubsub.jetstream.store.files.log import segment_name
+from pubsub.jetstream.store.files.log import NUMBER, key_of, number_in, segment_name
 from pubsub.jetstream.store.files.pending import Write
 from pubsub.jetstream.store.files.references import is_reference
 from pubsub.jetstream.store.files.torn import may_be_torn, one_bit_away, sector_parts
@@ -51,9 +51,10 @@ VERSION = 1
 MAGIC = b"pubsub journal %d\n" % VERSION
 _FORMAT = re.compile(rb"pubsub journal ([0-9]+)\n")
 #: the names of journals; of those that are being overwritten; of those kept for their damage
-_JOURNAL = re.compile(r"[0-9a-f]{8}\.journal")
-_ERASED = re.compile(r"[0-9a-f]{8}\.journal\.erased")
-_DAMAGED = re.compile(r"[0-9a-f]{8}\.journal\.damaged-[0-9]+")
+_JOURNAL = re.compile(rf"{NUMBER}\.journal")
+_ERASED = re.compile(rf"{NUMBER}\.journal\.erased")
+_DAMAGED = re.compile(rf"{NUMBER}\.journal\.damaged-[0-9]+")
+_SEGMENT = re.compile(rf"{NUMBER}\.log")
 #: The size at which a new journal is started.
 FULL = 16 * 1024 * 1024
 #: The number of zeros that are written ahead, as a sync takes much longer if the file has grown.
@@ -69,7 +70,7 @@ _candidate = re.compile(rb"(?s)(?=.{3}\x00.{4}(?!\x00{8})(.{8}))")
 def _witness(path: str) -> str:
     """The path of the witness of a journal: ``journal-00000001`` for the first one."""
     directory, _, name = path.rpartition("/")
-    return f"{directory}-{name[:8]}"
+    return f"{directory}-{name.partition('.')[0]}"
 
 
 def _remove_witness(disk: Disk, path: str) -> None:
@@ -127,7 +128,7 @@ class Journal:
         parts: list[bytes | bytearray] = [] if self.size else [MAGIC]
         marks = [(*writes[0][:2], self._zeroed, b"")] if writes and self.size else []
         for stream_id, segment, offset, data in (*marks, *writes):
-            head = _head.pack(stream_id, segment, offset)
+            head = _head.pack(stream_id, segment & records.NUMBER_BITS, offset)
             parts += (_lengths.pack(len(data), crc32(data, crc32(head))), head, data)
         size = self.size + sum(map(len, parts))
         if size > self._zeroed:
@@ -230,14 +231,14 @@ def replay_journals(
     whole: dict[str, bool] = {}
     parent, _, own = directory.rpartition("/")
     witnessed = {
-        f"{name[-8:]}.journal"
+        f"{name.rpartition('-')[2]}.journal"
         for name in disk.list(parent)
-        if re.fullmatch(f"{own}-[0-9a-f]{{8}}", name)
+        if re.fullmatch(f"{own}-{NUMBER}", name)
     }
     for name in witnessed.difference(disk.list(directory)):
         # an empty journal takes its place, and is kept as a damaged one
         disk.close(disk.open(f"{directory}/{name}", create=True))
-    for name in disk.list(directory):
+    for name in sorted(disk.list(directory), key=len):
         path = f"{directory}/{name}"
         if _JOURNAL.fullmatch(name):
             whole[path] = replay.replay(path, _read(disk, path), was_synced=name in witnessed)
@@ -267,6 +268,8 @@ class _Replay:
         self.findings = findings
         self.written: dict[str, None] = {}
         self.damaged: set[bytes] = set()
+        #: the numbers of the segments in each directory, by their keys
+        self._numbers: dict[str, dict[int, int]] = {}
 
     def replay(self, path: str, data: bytes, *, was_synced: bool) -> bool:
         """Replay a journal; return whether that leaves no confirmed write unaccounted for.
@@ -332,11 +335,21 @@ class _Replay:
         write = Write(stream_id, segment, offset, part[_HEAD:])
         return stream_id in self._streams and self._write(write, damaged=True, head=part[:_HEAD])
 
+    def _path_of(self, write: Write) -> str:
+        """:raises OSError: the directory of the stream cannot be read."""
+        directory = self._streams[write.stream_id]
+        if directory not in self._numbers:
+            names = sorted(filter(_SEGMENT.fullmatch, self._disk.list(directory)), key=len)
+            self._numbers[directory] = {key_of(n): n for n in map(number_in, reversed(names))}
+        number = self._numbers[directory].get(write.segment, write.segment)
+        return f"{directory}/{segment_name(number)}"
+
     def _write(self, write: Write, *, damaged: bool, head: bytes = b"") -> bool:
         if write.stream_id not in self._streams:
             return True
-        disk, path = self._disk, f"{self._streams[write.stream_id]}/{segment_name(write.segment)}"
+        disk = self._disk
         try:
+            path = self._path_of(write)
             descriptor = disk.open(path)
         except OSError as error:
             if error.errno in (errno.ENOENT, errno.ENOTDIR):

@@ -5,6 +5,10 @@ way of ``held``. The last segment is the active one: all new entries are appende
 
 Each segment repeats the state of the stream and of its consumers (see ``checkpoint``). Then older
 segments are needed only for their messages, and can be removed when they have none.
+
+Segments have ever higher numbers. The place of a write or a sync contains that number, and has no
+limit. The place of a message in the index has 64 bits, so it contains the *key* of its segment:
+the lower 32 bits of the number. A new segment skips the numbers whose keys are in use.
 """
 
 from __future__ import annotations
@@ -27,11 +31,24 @@ if COMPILED:
 if TYPE_CHECKING:
     from pubsub.jetstream.store.files.disk import Disk, OpenFiles
 
-__all__ = ["Segment", "SegmentDamaged", "StreamLog", "remove_segments", "segment_name"]
+__all__ = [
+    "NUMBER",
+    "Segment",
+    "SegmentDamaged",
+    "StreamLog",
+    "key_of",
+    "number_in",
+    "remove_segments",
+    "segment_name",
+]
 
+#: Matches the number in the name of a segment or a journal.
+NUMBER = "(?:[1-9a-f][0-9a-f]{0,3})?[0-9a-f]{8}"
 #: The number of synced bytes after which the log records that they are on disk: recovery treats
 #: damage in that part differently (see ``recovery``).
 _MARK_AFTER = 4096
+#: The key of a dropped segment stays unused for so many numbers, as other jobs may still have it.
+_REMEMBERED = 1 << 16
 #: The size of the entry that records how much is on disk.
 SMALL_MARK = records.FIXED + 8
 
@@ -41,10 +58,20 @@ def segment_name(number: int) -> str:
     return f"{number:08x}.log"
 
 
+def number_in(name: str) -> int:
+    """The number of a segment or a journal with this file name."""
+    return int(name.partition(".")[0], 16)
+
+
+def key_of(number: int) -> int:
+    """The key of a segment, unless it was joined since the start."""
+    return number & records.NUMBER_BITS
+
+
 class Segment:
     """One file of a log.
 
-    :ivar key: the segment number that the places of its messages contain.
+    :ivar key: what the places of its messages contain instead of its number.
     :ivar last_number: the number of the last segment that this one replaces, or its own.
     :ivar first_entry: the number of its first entry.
     :ivar size: the number of written bytes, with those that are held.
@@ -80,7 +107,8 @@ class Segment:
     )
 
     def __init__(self, number: int, path: str, size: int = 0, first_entry: int = 0) -> None:
-        self.number = self.last_number = self.key = number
+        self.number = self.last_number = number
+        self.key = key_of(number)
         self.path = path
         self.size = size
         self.first_entry = first_entry
@@ -105,6 +133,7 @@ class StreamLog:
 
     :param directory: the directory of the segments.
     :param stream_id: 8 bytes that identify the stream.
+    :ivar segments: by their keys.
     :ivar salt: the initial value for the checksums of the entries.
     :ivar entry: the number of the next entry. Numbers follow each other without a gap, also from
         one segment to the next: recovery takes a gap for damage.
@@ -137,8 +166,7 @@ class StreamLog:
         #: The segments of the job that is under way (see ``upkeep``). Only that job replaces,
         #: deletes or overwrites them. Entries may still be appended to the active one.
         self._owned: set[Segment] | None = None
-        #: the last key that was given to a joined segment; other segments use their numbers as keys
-        self._joined = 1 << 31
+        self._joins = 0
 
     # writing
 
@@ -147,12 +175,19 @@ class StreamLog:
         assert not self._buffer
         assert self.entry == self._written_entry
         number = max((each.last_number for each in self.segments.values()), default=0) + 1
-        number = max(number, self.least_number)
+        number = self._with_free_key(max(number, self.least_number))
         path = f"{self.directory}/{segment_name(number)}"
         self.held.shorten()
-        self.active = self.segments[number] = Segment(number, path, 0, self.entry)
+        self.active = self.segments[key_of(number)] = Segment(number, path, 0, self.entry)
         self.active.lacks_headers = COMPILED
         self._buffer += records.make_header(self.stream_id, number, self.entry)
+
+    def _with_free_key(self, number: int) -> int:
+        """The first number from this one on whose key no segment has, now or after a restart."""
+        taken = {0, *self.segments, *(key_of(each.number) for each in self.segments.values())}
+        while key_of(number) in taken:
+            number += 1
+        return number
 
     def in_order(self) -> list[Segment]:
         """The segments, the oldest first."""
@@ -167,7 +202,7 @@ class StreamLog:
         last, end = segment_of(self.synced), offset_of(self.synced)
         found: list[Segment] = []
         for each in self.in_order():
-            size = end if each.key == last else each.size
+            size = end if each.number == last else each.size
             # a joined segment counts once those that it replaces are dropped
             if each.number <= last and size and not (found and found[-1].number == each.number):
                 found.append(Segment(each.number, each.path, size))
@@ -193,15 +228,17 @@ class StreamLog:
         segment.last_number = run[-1].last_number
         segment.base = run[0].base
         segment.last_seq = run[-1].last_seq
-        self._joined += 1
-        segment.key = self._joined
+        # far from the keys of recent segments, which others may still remember
+        self._joins += 1
+        far = self.active.number + (1 << 31) + self._joins % (1 << 30)
+        segment.key = key_of(self._with_free_key(far))
         self.segments[segment.key] = segment
         return segment
 
     def resume(self, segments: dict[int, Segment], entry: int) -> None:
         """Continue the log after the entries that were read from disk."""
         self.segments = segments
-        self.active = segments[max(segments)]
+        self.active = max(segments.values(), key=lambda each: each.number)
         self.entry = self._written_entry = entry
         self._buffer = bytearray()
         self.held.end = self.held.target = place_at(self.active.number, self.active.size)
@@ -240,10 +277,10 @@ class StreamLog:
         payload: bytes = b"",
         flags: int = 0,
     ) -> int:
-        """Add an entry to the buffer; return its place."""
+        """Add an entry to the buffer; return its place for the index."""
         buffer = self._buffer
         active = self.active
-        place = active.number << 32 | active.size + len(buffer)
+        place = active.key << 32 | active.size + len(buffer)
         if not buffer and self.ends_synced:
             flags |= records.ALL_SYNCED
         records.add_record(
@@ -361,6 +398,8 @@ class StreamLog:
         assert segment.number < segment_of(self.synced)
         self.files.forget(self.owned_path(segment))
         del self.segments[segment.key]
+        if (ahead := key_of(segment.key - self.active.number)) < _REMEMBERED:
+            self.least_number = max(self.least_number, self.active.number + ahead + 1)
 
     # syncing
 
@@ -382,6 +421,10 @@ class StreamLog:
         """The file that has an entry at present."""
         return self.segments[segment_of(place)].path
 
+    def is_on_disk(self, place: int) -> bool:
+        """Whether the entry at a place of the index is synced."""
+        return place_at(self.segments[segment_of(place)].number, offset_of(place)) < self.synced
+
     def read(self, place: int, size: int, wait: bool = True) -> bytes:
         """Read the bytes of an entry.
 
@@ -393,6 +436,7 @@ class StreamLog:
         if offset >= segment.size:
             start = offset - segment.size
             return bytes(self._buffer[start : start + size])
+        place = segment.number << 32 | offset
         if place >= self.held.end and (data := self.held.read(place, size)):
             return data
         end = self.held.first_offset(segment)

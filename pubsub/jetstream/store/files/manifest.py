@@ -31,10 +31,15 @@ __all__ = ["Description", "KnownStream", "Manifest"]
 
 VERSION = 1
 MAGIC = b"pubsub manifest %d\n" % VERSION
+#: The version of a file in which the number of a segment needs more than 32 bits. A release that
+#: would overlook such segments refuses the store.
+NEWEST = 2
+_WIDE_MAGIC = b"pubsub manifest %d\n" % NEWEST
 NAME = "manifest"
 _FORMAT = re.compile(rb"pubsub manifest ([0-9]+)\n")
 
-#: The numbers of a :class:`KnownStream`, with 8 bytes each.
+#: The numbers of a :class:`KnownStream`, with 8 bytes each. In version 2, the upper 8 bytes of
+#: ``end`` may follow.
 _END = 1
 #: The :class:`Description` of a stream as a JSON array, with the configuration in Latin-1.
 _DESCRIPTION = 2
@@ -111,7 +116,7 @@ class Manifest:
             finally:
                 disk.close(descriptor)
         named = _FORMAT.match(self._data)
-        if named and int(named[1]) > VERSION:
+        if named and int(named[1]) > NEWEST:
             findings.add(Fault.MANIFEST_NEWER, self.path, int(named[1]))
         #: held while ``streams`` and ``_changed`` are used, and while the file is written
         self._changing, self._writing = Lock(), Lock()
@@ -121,6 +126,7 @@ class Manifest:
         self._listed: frozenset[str] | None = None
         self._size = self._first_size = 0
         self._closed = False
+        self._is_wide = self._data.startswith(_WIDE_MAGIC)
 
     def cipher(self, salt: int) -> int:
         """The cipher of the first frame, before :meth:`load`."""
@@ -132,7 +138,7 @@ class Manifest:
         self._framing = writing
         cipher = self.cipher(reading.salt)
         data, self._data = self._data, b""
-        self.is_whole = data.startswith(MAGIC)
+        self.is_whole = data.startswith((MAGIC, _WIDE_MAGIC))
         self.is_damaged = self.exists and not self.is_whole
         ends: dict[bytes, bytes] = {}
         at = len(MAGIC)
@@ -151,7 +157,9 @@ class Manifest:
                 at += head.length
         for stream_id, numbers in ends.items():
             if description := self._described.get(stream_id):
-                self.streams[stream_id] = KnownStream._make((*_end.unpack(numbers), description))
+                end, *others = _end.unpack_from(numbers)
+                end |= int.from_bytes(numbers[_end.size :], "little") << 64
+                self.streams[stream_id] = KnownStream._make((end, *others, description))
         self._listed = self.unencrypted
         if self.is_whole and cipher == writing.cipher:
             self._size = len(data)
@@ -205,6 +213,7 @@ class Manifest:
             size, self._size = self._size, 0
             whole = not size or size > 2 * self._first_size + _SURPLUS
             with self._changing:
+                whole |= not self._is_wide and _has_wide_end(map(self.streams.get, self._changed))
                 names, self._changed = self.streams if whole else self._changed, set()
                 changes = {each: self.streams.get(each) for each in names}
             if whole:
@@ -226,7 +235,9 @@ class Manifest:
 
     def _replace(self, streams: dict[bytes, KnownStream | None]) -> int:
         self._described, self._listed = {}, None
-        data = MAGIC + self._encode(self._items(streams), len(MAGIC))
+        self._is_wide = _has_wide_end(streams.values())
+        data = _WIDE_MAGIC if self._is_wide else MAGIC
+        data += self._encode(self._items(streams), len(data))
         disk, new = self._disk, f"{self.path}.new"
         try:
             disk.replace(new, data)
@@ -254,7 +265,9 @@ class Manifest:
                 if self._described.pop(stream_id, None):
                     yield _encode_item(_GONE, stream_id, b"")
                 continue
-            item, description = _encode_item(_END, stream_id, _end.pack(*known[:4])), known[4]
+            upper, end = divmod(known.end, 1 << 64)
+            numbers = _end.pack(end, *known[1:4]) + (upper.to_bytes(8, "little") if upper else b"")
+            item, description = _encode_item(_END, stream_id, numbers), known.description
             if self._described.get(stream_id) != description:
                 self._described[stream_id] = description
                 fields = *description[:3], description.config.decode("latin-1"), *description[4:]
@@ -271,6 +284,10 @@ class Manifest:
         if contents:
             out += self._framing.encode(contents, offset + len(out))
         return bytes(out)
+
+
+def _has_wide_end(streams: Iterable[KnownStream | None]) -> bool:
+    return any(known.end >> 64 for known in streams if known)
 
 
 def _encode_item(kind: int, stream_id: bytes, rest: bytes) -> bytes:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from twisted.logger import Logger
 
 from pubsub.jetstream.store.files.disk import is_shortage
+from pubsub.jetstream.store.files.log import key_of
 from pubsub.jetstream.store.files.manifest import Description, KnownStream
 from pubsub.jetstream.store.files.placed import offset_of, place_at, segment_of
 from pubsub.store_interfaces import StoreProblem
@@ -50,8 +51,8 @@ def _synced_end(log: StreamLog) -> int:
         return log.synced
     # the file of that segment may not exist yet
     number = segment_of(log.synced) - 1
-    before = log.segments.get(number)
-    return 0 if before is None else place_at(number, before.size)
+    before = log.segments.get(key_of(number))
+    return 0 if before is None or before.number != number else place_at(number, before.size)
 
 
 class OpenStreams:

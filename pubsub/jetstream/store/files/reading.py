@@ -256,7 +256,11 @@ class ReadableStream(ReplicatedStream):
         if is_first:
             self.known_first_time = time
         # a sequence that is on disk is never used again
-        if seq not in self._times and place < self.log.synced and (is_first or seq % _ROUND == 0):
+        if (
+            seq not in self._times
+            and (is_first or seq % _ROUND == 0)
+            and self.log.is_on_disk(place)
+        ):
             if is_first:
                 self._times = {each: known for each, known in self._times.items() if each > seq}
             self._remember(seq, time)

@@ -3,11 +3,12 @@
 A log consists of segments. A segment is a file that begins with a header of 48 bytes::
 
     0   8  b"pubsub\\r\\n"
-    8   2  version of the format: 1; 2 for a joined segment that has an entry for its end
-    10  2  checksum: 1 is the CRC-32 of zlib
+    8   2  version of the format: 1; 2 for a joined segment that has an entry for its end;
+           3 if the number at 28 needs more than 32 bits
+    10  2  checksum: 1 is the CRC-32 of zlib; in version 3, the upper 16 bits of the number at 28
     12  4  the CRC-32 of the other 44 bytes
     16  8  the id of the stream, which is never used for another stream
-    24  4  the number of the segment
+    24  4  the number of the segment, its lower 32 bits; the name of the file has all
     28  4  the number of the last segment that this one replaces; the same as the number above
            unless several segments were joined
     32  8  the number of its first entry
@@ -57,7 +58,8 @@ __all__ = [
 
 MAGIC = b"pubsub\r\n"
 VERSION = 1
-JOINED = NEWEST = 2
+JOINED = 2
+WIDE = NEWEST = 3
 CRC32 = 1
 
 #: A message.
@@ -109,6 +111,8 @@ UNCOUNTED = 2
 HEADER_SIZE = 48
 #: the bits of its number that an entry contains
 ENTRY_BITS = 0xFFFFFFFF
+#: the same for the number of a segment, in its header and in a journal
+NUMBER_BITS = 0xFFFFFFFF
 
 _header = struct.Struct("<8sHHI8sIIQQ")
 _record = struct.Struct("<IIBBHIQQ")
@@ -116,9 +120,9 @@ _sums = struct.Struct("<II")
 _fields = struct.Struct("<BBHIQQ")
 _length = struct.Struct("<I")
 _stream = struct.Struct("<QQ")
-#: Matches the kind of a possible record: a known kind and flag, a sequence below 2**48. The
+#: Matches the kind of a possible record: a known kind and flag, a sequence below 2**56. The
 #: lookahead also finds overlapping candidates; the first byte outside it lets a search skip zeros.
-_candidate = re.compile(rb"(?s)[\x01-\x0d](?=[\x00-\x0b].{12}\x00\x00.{8})")
+_candidate = re.compile(rb"(?s)[\x01-\x0d](?=[\x00-\x0b].{13}\x00.{8})")
 _KIND_AT = 8
 
 
@@ -136,6 +140,11 @@ class Header(NamedTuple):
     last_number: int
     first_entry: int
     end_entry: int
+
+    def is_of(self, stream_id: bytes, number: int) -> bool:
+        """Whether it belongs to the segment of a stream with this number."""
+        fits = number <= self.last_number if self.end_entry else number == self.last_number
+        return fits and (self.stream_id, self.number) == (stream_id, number & NUMBER_BITS)
 
 
 class Record(NamedTuple):
@@ -155,10 +164,10 @@ def make_header(
     stream_id: bytes, number: int, first_entry: int, last_number: int = 0, end_entry: int = 0
 ) -> bytes:
     """Encode the header of a segment."""
-    fields = (stream_id, number, last_number or number, first_entry, end_entry)
-    version = JOINED if end_entry else VERSION
-    blank = _header.pack(MAGIC, version, CRC32, 0, *fields)
-    return _header.pack(MAGIC, version, CRC32, crc32(blank), *fields)
+    upper, last = divmod(last_number or number, NUMBER_BITS + 1)
+    start = (MAGIC, WIDE, upper) if upper else (MAGIC, JOINED if end_entry else VERSION, CRC32)
+    fields = (stream_id, number & NUMBER_BITS, last, first_entry, end_entry)
+    return _header.pack(*start, crc32(_header.pack(*start, 0, *fields)), *fields)
 
 
 def parse_header(data: bytes) -> Header | None:
@@ -170,7 +179,10 @@ def parse_header(data: bytes) -> Header | None:
         return None
     if crc32(_header.pack(magic, version, checksum, 0, *fields)) != found:
         return None
-    return Header(version, checksum, *fields)
+    header = Header(version, checksum, *fields)
+    if version == WIDE:
+        return header._replace(checksum=CRC32, last_number=checksum << 32 | header.last_number)
+    return header
 
 
 def add_record(

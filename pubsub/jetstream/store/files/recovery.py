@@ -26,7 +26,13 @@ from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.damage import Fault, FileFindings, Finding
 from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.hints import hint_path, read_hint
-from pubsub.jetstream.store.files.log import Segment, remove_segments, segment_name
+from pubsub.jetstream.store.files.log import (
+    NUMBER,
+    Segment,
+    number_in,
+    remove_segments,
+    segment_name,
+)
 from pubsub.jetstream.store.files.placed import offset_of, place_at, segment_of
 from pubsub.jetstream.store.files.ranges import SequenceRanges
 from pubsub.jetstream.store.files.replay import Contents
@@ -42,7 +48,7 @@ __all__ = ["Evidence", "read_log", "unsynced", "write_again"]
 
 #: The files in the directory of a stream: a segment, its hint, its new versions, the list of
 #: entries that are being erased, and what was cut.
-_OWN = re.compile(r"[0-9a-f]{8}\.(log|hint|new|pack|erase)|cut-[0-9a-f]{8}.*")
+_OWN = re.compile(rf"{NUMBER}\.(log|hint|new|pack|erase)|cut-{NUMBER}.*")
 #: The number of damaged places that are named for one segment.
 _MOST_FINDINGS = 20
 
@@ -104,27 +110,28 @@ class _Reader:
         :raises StoreFailed: a segment has a newer format. Then nothing was changed.
         """
         names: list[str] = []
-        found: list[Segment] = []
-        for name in self.files.disk.list(self.directory):
+        found: dict[int, Segment] = {}
+        for name in sorted(self.files.disk.list(self.directory), key=len):
             path = f"{self.directory}/{name}"
             if not _OWN.fullmatch(name) or self.files.disk.is_directory(path):
                 self.findings.add(Fault.STRAY, path)
                 continue
             names.append(name)
             if name.endswith(".log"):
-                segment = Segment(int(name[:8], 16), path)
+                segment = Segment(number_in(name), path)
                 start = self.files.disk.read(self.files.descriptor(path), records.HEADER_SIZE, 0)
                 header = records.parse_header(start)
                 if header and (header.version > records.NEWEST or header.checksum != records.CRC32):
                     self.findings.add(Fault.SEGMENT_NEWER, path)
-                is_own = header is None or header[2:4] == (self.stream_id, segment.number)
-                (found if is_own else self.foreign).append(segment)
-        logs = {segment_name(each.number) for each in found}
+                is_own = header is None or header.is_of(self.stream_id, segment.number)
+                if not is_own or found.setdefault(segment.key, segment) is not segment:
+                    self.foreign.append(segment)
+        logs = {segment_name(each.number) for each in found.values()}
         for name in names if found else ():
             useless = name.endswith(".hint") and f"{name.removesuffix('.hint')}.log" not in logs
             if useless or name.endswith((".new", ".pack")):
                 self.files.disk.remove(f"{self.directory}/{name}")
-        return found
+        return [*found.values()]
 
     def read(self, segment: Segment) -> bytes:
         """All bytes of a segment."""
@@ -147,12 +154,12 @@ class _Reader:
             return False
         subjects.append(hint.subjects)
         segment.pages, segment.has_old_hint = hint.pages, hint.is_old
-        contents.segments[segment.number] = segment
+        contents.begin_segment(segment)
         segment.size = self.files.disk.size(self.files.descriptor(segment.path))
         segment.last_number, segment.first_entry = hint.last_number, hint.first_entry
         segment.base, segment.last_seq = contents.index.last_seq, hint.last_seq
         contents.drop_all(hint.removals, self.salt)
-        contents.index.put_in(hint, segment.number)
+        contents.index.put_in(hint, segment.key)
         for seq in hint.lost:
             contents.losses.lost.add(seq, seq)
             self._hinted_loss = segment.path
@@ -184,7 +191,7 @@ class _Reader:
         self._findings_in_segment = 0
         header = records.parse_header(data) or self._mend_header(segment, data)
         if header is None and self._is_foreign(segment, data, later):
-            self.foreign.append(contents.segments.pop(segment.number))
+            self.foreign.append(contents.segments.pop(segment.key))
             # nothing counts in a log whose very first write is incomplete
             return bool(contents.segments or self.synced or segment.number != 1)
         first_entry = contents.entry
@@ -209,7 +216,7 @@ class _Reader:
         at, in_state = self._apply_entries(segment, data, at, later, header)
         if header is not None and header.end_entry:
             contents.entry = header.end_entry
-        contents.index.seal(segment.number)
+        contents.index.seal(segment.key)
         segment.last_seq = contents.index.last_seq
         segment.subjects = range(subjects + 1, contents.index.subject_numbers + 1)
         if (at < 0 and contents.entry == first_entry) or (
@@ -231,7 +238,7 @@ class _Reader:
         contents = self.contents
         complete = header is None or not header.end_entry
         in_state, states = complete and not contents.missing, 0
-        record, place = None, place_at(segment.number, 0)
+        record, place = None, place_at(segment.key, 0)
         while 0 <= at < len(data):
             start = at
             at = contents.apply_messages(data, at, place, self.salt, not complete)
@@ -253,9 +260,9 @@ class _Reader:
                 segment.removals.append(at)
             states += record.kind == records.STREAM
             in_state &= states < 2 and record.kind in records.STATE
-            contents.apply(record, place_at(segment.number, at), size - records.UNCOUNTED)
+            contents.apply(record, place + at, size - records.UNCOUNTED)
             at += size
-        needs_end = header is not None and header.version == records.JOINED and at >= 0
+        needs_end = not complete and header and header.version >= records.JOINED and at >= 0
         if needs_end and not self._damaged_end and not (record and records.ends_joined(record)):
             self._report(Fault.SEGMENT_CUT, segment.path, place_at(segment.number, at))
             contents.missing += 1
@@ -265,7 +272,7 @@ class _Reader:
         """Decode a header with one changed bit: without it, a joined segment is hard to read."""
         headers = map(records.parse_header, one_bit_away(data[: records.HEADER_SIZE]))
         header = next(filter(None, headers), None)
-        if header is None or header[2:4] != (self.stream_id, segment.number):
+        if header is None or not header.is_of(self.stream_id, segment.number):
             return None
         self._report(Fault.SEGMENT_DAMAGED, segment.path, place_at(segment.number, 0), 0)
         return header
@@ -280,10 +287,15 @@ class _Reader:
         """Note a fault that may cost entries."""
         self._damage[Finding(fault, path, detail, place)] = self.contents.index.last_seq
 
+    def _before(self, number: int) -> Segment:
+        """The last segment with a lower number."""
+        return next(
+            each for each in reversed(self.contents.segments.values()) if each.number < number
+        )
+
     def _report_gap(self, number: int, place: int) -> None:
         """Note that the entries up to the segment with a number are missing."""
-        segments = self.contents.segments
-        previous = segments[max(each for each in segments if each < number)]
+        previous = self._before(number)
         self.contents.consumers.damaged()
         if previous.last_number + 1 < number:
             path = f"{self.directory}/{segment_name(previous.last_number + 1)}"
@@ -301,14 +313,13 @@ class _Reader:
 
     def _ended_before(self, segment: Segment, data: bytes, later: list[Segment]) -> bool:
         """Whether the log ends before this segment, as entries between both are missing."""
-        segments = self.contents.segments
-        previous = segments[max(each for each in segments if each < segment.number)]
+        previous = self._before(segment.number)
         end = place_at(previous.number, previous.size)
         if end >= self.synced:
             self._search(segment, data, 0, later)
         if end < self.synced:
             return False
-        del segments[segment.number]
+        del self.contents.segments[segment.key]
         self._cut(previous, b"", previous.size, False, [segment, *later])
         return True
 
@@ -475,7 +486,7 @@ class _Reader:
         self.files.forget(segment.path)
         self.files.disk.remove(segment.path)
         self.files.disk.sync_directory(self.directory)
-        del self.contents.segments[segment.number]
+        del self.contents.segments[segment.key]
 
     def _cut(
         self, segment: Segment, data: bytes, at: int, keep: bool, later: list[Segment]
@@ -541,7 +552,7 @@ class _Reader:
         contents = self.contents
         if not contents.position.standing.group or contents.missing or not contents.segments:
             return False
-        last = contents.segments[max(contents.segments)]
+        last = contents.last_segment
         end = max(contents.position.end, place_at(last.number, records.HEADER_SIZE))
         if end >= place_at(last.number, last.size) or not contents.position.end:
             return False
@@ -557,11 +568,11 @@ class _Reader:
         contents, known = self.contents, self.evidence.known
         if not contents.segments:
             return
-        last = contents.segments[max(contents.segments)]
-        contents.index.live.pop(last.number, None)
+        last = contents.last_segment
+        contents.index.live.pop(last.key, None)
         if self._may_lack_start and contents.floor <= contents.base:
             # segments are deleted only when the floor has passed their messages
-            number = min(contents.segments)
+            number = min(each.number for each in contents.segments.values())
             path = f"{self.directory}/{segment_name(number - 1)}"
             self._damage[Finding(Fault.SEGMENT_MISSING, path, "", place_at(number, 0))] = 0
             contents.losses.lost.add(contents.floor, contents.base)
@@ -717,7 +728,7 @@ def read_log(
             if later:
                 reader.forget_hint(segment)
             data = reader.read(segment)
-            contents.segments[segment.number] = segment
+            contents.begin_segment(segment)
             if not reader.apply(segment, data, later):
                 break
         replaced = segment.last_number

@@ -40,6 +40,7 @@ class Contents(Interpreter):
     """The state of a stream, built from the entries of its log in order.
 
     :ivar name: the name of the stream; empty until an entry with the name was read.
+    :ivar segments: by their keys, the oldest first.
     :ivar entry: the number of the next entry.
     :ivar losses: the damage that is not acknowledged.
     :ivar new_segment: if the log must continue in a new segment, its lowest number; otherwise 0.
@@ -72,12 +73,25 @@ class Contents(Interpreter):
         self.base = 0
         #: the place of the last entry for the stream
         self.state_place = 0
+        #: what a place with the key of the present segment lacks to one with its number
+        self._upper = 0
+
+    def begin_segment(self, segment: Segment) -> None:
+        """Add a segment, whose entries or hint follow."""
+        self.segments[segment.key] = segment
+        self._upper = place_at(segment.number - segment.key, 0)
+
+    @property
+    def last_segment(self) -> Segment:
+        """The newest segment, of which there is at least one."""
+        return next(reversed(self.segments.values()))
 
     def apply(self, record: Record, place: int, size: int) -> None:
         """Apply the next entry.
 
         The caller has checked its number, and that a group is complete: otherwise there is damage.
 
+        :param place: has the key of the segment, like all arguments of this name.
         :param size: the bytes that a message adds to the stream.
         """
         self.entry += 1
@@ -90,12 +104,13 @@ class Contents(Interpreter):
                 self._pass(records.unpack_number(record.payload))
             self.apply_mark(seq, record.time, place, size + records.UNCOUNTED)
         elif kind == records.APPLIED:
-            self.position.apply(record, place + size + records.UNCOUNTED)
+            self.position.apply(record, self._upper + place + size + records.UNCOUNTED)
         self.interpret(record, place, size)
 
     def apply_mark(self, segment: int, offset: int, place: int, size: int) -> None:
         """Apply an entry, with a place and a size, that says up to where the log was on disk."""
         self.synced = place_at(segment, offset)
+        place += self._upper
         if place == self.synced:
             self.marked = place + size
         if place == self.position.end:
@@ -184,7 +199,7 @@ class Contents(Interpreter):
         """Apply the last position that the compiled ``apply_messages`` has passed."""
         record = records.read_record(data, at, salt)
         assert record is not None
-        self.position.apply(record, place + at + records.record_size(data, at))
+        self.position.apply(record, self._upper + place + at + records.record_size(data, at))
 
     def _pass(self, seq: int, *, is_implied: bool = False) -> None:
         last = self.index.last_seq
@@ -198,7 +213,7 @@ class Contents(Interpreter):
     def lacks_state(self) -> bool:
         """Whether a hint was read instead of the last segment with the complete state. That happens
         if later entries were lost."""
-        hinted = [segment.hinted for _, segment in sorted(self.segments.items())]
+        hinted = [segment.hinted for segment in self.segments.values()]
         is_partial = self.consumers.in_checkpoint and not self.consumers.had_checkpoint
         return any(hinted if is_partial else hinted[-1:])
 
@@ -208,7 +223,7 @@ class Contents(Interpreter):
         self._pass(seq)
 
     def _identify(self, record: Record, place: int) -> None:
-        self.state_place = place
+        self.state_place = self._upper + place
         if not self.index.last_seq:
             # older segments were deleted, as all their messages had been removed
             self.index.skip(record.seq)

@@ -280,7 +280,7 @@ class FileStore:
 
     def _grows(self, contents: Contents) -> bool:
         """Whether the last segment can take further entries. This may wait for the disk."""
-        last = contents.segments[max(contents.segments)]
+        last = contents.last_segment
         is_fit = not contents.new_segment
         return is_fit and (not self._framed.active or self._framed.grows(last.path))
 

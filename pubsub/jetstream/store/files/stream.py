@@ -70,7 +70,7 @@ _SHORT_SEGMENT = 16 * 1024
 #: Seconds between the syncs of an async stream without a ``sync_interval``, as in nats-server.
 _ASYNC_INTERVAL = 120.0
 #: A place after every possible entry.
-_END = 2**63
+_END = 2**96
 
 
 class _Revertible(NamedTuple):
@@ -401,8 +401,11 @@ class FileStream(ReadableStream):
         sealed.last_seq = self._index.last_seq
         if sealed.subjects is not None:
             sealed.subjects = self._new_subjects(sealed.subjects.start - 1)
-        self._index.seal(sealed.number)
+        self._index.seal(sealed.key)
         self.begin()
+        if sealed.number >> 31 != self.log.active.number >> 31:
+            # a journal knows a segment by its key, so it must not last until keys repeat
+            self._group.forget_journal().addErrback(lambda _: None)
 
     def _new_subjects(self, before: int) -> range:
         """The numbers of all subjects after the first ``before`` ones."""
@@ -603,16 +606,15 @@ class FileStream(ReadableStream):
 
     def _revert_log(self, before: tuple[int, int, int] | None) -> None:
         log = self.log
-        last = log.active.number
         log.revert(before)
         self._upkeep.reverts += before is not None
-        for number in range(log.active.number, last):
-            self._index.live.pop(number, None)
+        for key in {log.active.key, *self._index.live.keys() - log.segments.keys()}:
+            self._index.live.pop(key, None)
         if not self.is_broken:
             log.held.stall(False)
             self._checkpoints.discarded()
             if not log.active.size:
-                del log.segments[log.active.number]
+                del log.segments[log.active.key]
                 self.begin()
 
     def break_down(self, failure: StoreFailed) -> None:

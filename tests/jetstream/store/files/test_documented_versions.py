@@ -17,7 +17,7 @@ def test_each_file_has_its_newest_version() -> None:
     rows = re.findall(r"- ``(\w+)\.py``\n +- (\d+)\n", PAGE.read_text(encoding="utf-8"))
     assert {module: int(version) for module, version in rows} == {
         "marker": marker.VERSION,
-        "manifest": manifest.VERSION,
+        "manifest": manifest.NEWEST,
         "keys": keys._VERSION,
         "journal": journal.VERSION,
         "records": records.NEWEST,
