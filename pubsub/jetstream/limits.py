@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-__all__ = ["API_LEVEL", "MAX_SEQ", "QUEUE_LIMIT", "ServerLimits"]
+__all__ = ["API_LEVEL", "MAX_DELIVERIES", "MAX_SEQ", "QUEUE_LIMIT", "ServerLimits"]
 
 #: The API level of nats-server 2.15.
 API_LEVEL = 5
@@ -12,6 +12,8 @@ API_LEVEL = 5
 #: The highest sequence that a client may choose (``first_seq``, a purge, an archive). The sequences
 #: of the messages after it still fit into 64 bits.
 MAX_SEQ = 2**62
+#: The count of the deliveries of a message stops here: files and replicas have 32 bits for it.
+MAX_DELIVERIES = 2**32 - 1
 #: nats-server's default for ``request_queue_limit``
 QUEUE_LIMIT = 10_000
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.gojson import InvalidJson
 from pubsub.jetstream.consumers.key_rule import is_mark
-from pubsub.jetstream.limits import MAX_SEQ
+from pubsub.jetstream.limits import MAX_DELIVERIES, MAX_SEQ
 from pubsub.router.large_dicts import SequenceDict
 from pubsub.steps import current_items, for_each
 from pubsub.store_interfaces import ConsumerProgress, PendingAck
@@ -229,7 +229,7 @@ def store_progress(
         pending.extend((int(seq), int(ack["Sequence"]), int(ack["Timestamp"])))
 
     def add_again(item: tuple[str | int, int]) -> None:
-        again[_seq(item[0])] = _seq(item[1]) + 1
+        again[_seq(item[0])] = min(_seq(item[1]) + 1, MAX_DELIVERIES)
 
     try:
         delivered, floor = (

@@ -32,6 +32,7 @@ from pubsub.jetstream.consumers.pull import PullRequests
 from pubsub.jetstream.consumers.push import PushSubject
 from pubsub.jetstream.consumers.read_ahead import ReadAhead
 from pubsub.jetstream.consumers.weak import weakly
+from pubsub.jetstream.limits import MAX_DELIVERIES
 from pubsub.jetstream.status import status
 from pubsub.jetstream.streams.commits import CONFIRMED
 from pubsub.jetstream.streams.fetching import (
@@ -506,7 +507,7 @@ class Sender:
         if self._config.headers_only:
             size_field = (b"Nats-Msg-Size", b"%d" % len(payload))
             headers, payload = add_headers(headers, [size_field]), b""
-        count = self._progress.count(message.seq) + 1
+        count = min(self._progress.count(message.seq) + 1, MAX_DELIVERIES)
         is_read_ahead = left is not None
         if left is None:
             left = self.left - (0 if again else 1)

@@ -16,13 +16,14 @@ from __future__ import annotations
 import heapq
 from collections import defaultdict
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
-from itertools import count, islice, takewhile
+from itertools import count, islice, repeat, takewhile
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.consumers.key_rule import is_mark
 from pubsub.jetstream.consumers.retries import MAX_UNCOUNTED, is_retry_time, retry_time
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.lazy_heap import LazyHeap
+from pubsub.jetstream.limits import MAX_DELIVERIES
 from pubsub.router.large_dicts import SequenceDict
 from pubsub.steps import current_items, for_each, sort_sequences
 from pubsub.store_interfaces import ConsumerProgress, PendingAck
@@ -324,9 +325,10 @@ class Progress:
         counts = self.counts
         # a client in this process may have acknowledged a message already
         for deliveries, part in self._by_count(filter(self.pending.__contains__, seqs)).items():
+            following = min(deliveries + 1, MAX_DELIVERIES)
             for seq in part:
-                counts[seq] = deliveries + 1
-            self._renew(part, deliveries + 1, now, deadline_after(deliveries + 1))
+                counts[seq] = following
+            self._renew(part, following, now, deadline_after(following))
             self._await(part)
         self._store_position()
 
@@ -588,7 +590,8 @@ class Progress:
     def first_again(self, most: int) -> tuple[list[int], list[int]]:
         """The next messages to deliver again, and the number that each one's delivery will have."""
         seqs, count_of = self._again.firsts(most), self.counts.get
-        return seqs, [count_of(seq, 1) + 1 for seq in seqs]
+        counts = map(count_of, seqs, repeat(1))
+        return seqs, [each + 1 if each < MAX_DELIVERIES else MAX_DELIVERIES for each in counts]
 
     @property
     def waiting_again(self) -> int:

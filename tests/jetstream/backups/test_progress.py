@@ -71,6 +71,12 @@ def test_it_is_read_back() -> None:
     assert _restored(_text(copy_progress(_kept(nothing), 9))) == nothing
 
 
+@pytest.mark.parametrize("count", [2**32 - 1, 2**32, 2**40])
+def test_counts_of_deliveries_stop_at_their_maximum(count: int) -> None:
+    text = _text(copy_progress(_kept(_PROGRESS._replace(redelivered={3: count, 4: count})), 9))
+    assert _restored(text).redelivered == {3: 2**32 - 1, 4: 2**32 - 1}
+
+
 def test_large_states_are_committed_in_parts() -> None:
     pending = {seq: PendingAck(seq, seq * 10) for seq in range(1, 10_001)}
     progress = ConsumerProgress((10_000, 10_000), (0, 0), pending, {})

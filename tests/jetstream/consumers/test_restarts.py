@@ -42,6 +42,26 @@ def start(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Start]:
         server.world.close()
 
 
+def test_count_of_deliveries_stops_at_its_maximum(start: Start) -> None:
+    server = start()
+    world = server.world
+    world.consumer(ack_wait=HOUR)
+    for _ in range(2):
+        world.publish("S.a")
+    poison, other = fetch(world)
+    world.send(other.reply, b"+ACK")
+    world.jetstream.accounts["A"].streams["S"].consumers["c"]._progress.counts[1] = 2**32 - 3
+    counts = []
+    for number in range(5):
+        world.send(poison.reply, b"-NAK")
+        if number == 3:
+            world = server.interrupt(HOUR / SECOND)
+        (poison,) = fetch(world)
+        counts.append(int(poison.reply.split(".")[4]))
+    assert counts == [2**32 - 2, *[2**32 - 1] * 4]
+    assert standing(world)["num_ack_pending"] == 1
+
+
 def _is_due_after(world: World, seconds: float) -> bool:
     world.advance(seconds - 0.5)
     early = fetch(world)
