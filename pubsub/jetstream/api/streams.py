@@ -50,7 +50,7 @@ from pubsub.jetstream.streams.search import (
     next_message,
 )
 from pubsub.router.subjects import is_subset
-from pubsub.steps import Collected, Hurried, awaited, discard
+from pubsub.steps import Hurried, awaited
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
@@ -311,14 +311,13 @@ def _detailed_info(
     """The answer with the subjects, deleted messages or many sources of a stream, in steps."""
     store = hosted.stream.store
     answer: dict[str, Any] = {}
-    missing: Collected[int] = Collected()
-    if body.deleted_details:
-        missing = yield from deleted(store)
+    missing = (yield from _deleted(request, hosted)) if body.deleted_details else []
     yield from first_time_fetched(store)
     subjects = b""
 
     def describe() -> None:
-        answer.update(_full_info(request, hosted, NO_PAGE, deleted=missing, subjects={"": 0}))
+        places = {"deleted": [0] if missing else (), "subjects": {"": 0}}
+        answer.update(_full_info(request, hosted, NO_PAGE, **places))
 
     if body.subjects_filter:
         # unlike lists, this answer of nats-server repeats an offset after the end
@@ -336,12 +335,27 @@ def _detailed_info(
         describe()
     if not subjects:
         del answer["state"]["subjects"]
-    encoded = yield from request.encode(answer)
-    yield from discard(missing)
-    if not subjects:
-        return encoded
-    # no text contains this, since its quotation marks would be escaped
-    return EncodedAnswer(encoded.text.replace(b'{"":0}', b"{%b}" % subjects, 1))
+    text = (yield from request.encode(answer)).text
+    # no text contains these, since their quotation marks would be escaped
+    if subjects:
+        text = text.replace(b'{"":0}', b"{%b}" % subjects, 1)
+    if "deleted" in answer["state"]:
+        before, _, after = text.rpartition(b'"deleted":[0]')
+        text = b"".join((before, b'"deleted":[', missing[0][1:], *missing[1:], b"]", after))
+    return EncodedAnswer(text)
+
+
+def _deleted(request: ApiRequest, hosted: HostedStream) -> Steps[list[bytes]]:
+    """The deleted sequences, see :func:`deleted`.
+
+    :raises ApiError: the answer would disconnect its receiver as a slow consumer.
+    """
+    most = request.account.max_pending
+    parts = yield from deleted(hosted.stream.store, most)
+    if parts is None:
+        text = f"the list of deleted messages would exceed max_pending ({most} bytes)"
+        raise ApiError(errors.STREAM_GENERAL_ERROR, text)
+    return parts
 
 
 def _purge(request: ApiRequest) -> Steps[dict[str, Any]]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
-from itertools import chain, islice
+from itertools import chain, filterfalse, islice
 from typing import TYPE_CHECKING, Any, cast
 
 from pubsub.jetstream.filters import SubjectFilter
@@ -296,23 +296,31 @@ def release(subjects: list[tuple[bytes, int]]) -> Steps[None]:
     subjects.clear()
 
 
-def deleted(store: IStreamStore) -> Steps[Collected[int]]:
-    """Return the sequences without a message, from the first message on."""
-    missing: Collected[int] = Collected()
-    seq = expected = store.first_seq
+def deleted(store: IStreamStore, most: int) -> Steps[list[bytes] | None]:
+    """Return the sequences without a message, from the first message on, as the parts of a text
+    with a comma before each; ``None`` if that has more than ``most`` bytes."""
+    seq = start = store.first_seq
     last = store.last_seq
+    # the least size: a comma each, and a digit for each power of ten that a sequence has reached
+    end = last + 1 - store.messages
+    if sum(max(end - max(start, 10**power), 0) for power in (0, *range(20))) > most:
+        return None
+    parts: list[bytes] = []
     while seq:
         found, seq = store.search(None, seq)
-        if found and found[-1] - expected >= len(found):
-            for each in found:
-                yield from for_each(range(expected, each), missing.append)
-                expected = each + 1
-        elif found:
-            expected = found[-1] + 1
-        if seq:
+        end = max(found[-1] + 1 if found else start, 0 if seq else last + 1)
+        if end - start > len(found):
+            exists = {*found}.__contains__
+            for at in range(start, end, _RUN):
+                if gone := (*filterfalse(exists, range(at, min(at + _RUN, end))),):
+                    parts.append(b",%d" * len(gone) % gone)
+                    if (most := most - len(parts[-1])) < 0:
+                        return None
+                yield
+        elif seq:
             yield
-    yield from for_each(range(expected, last + 1), missing.append)
-    return missing
+        start = end
+    return parts
 
 
 def next_message(

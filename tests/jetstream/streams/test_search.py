@@ -79,9 +79,30 @@ def test_sequences_without_messages_are_found() -> None:
     stream.remove(3)
     stream.remove(6)
     stream.skip(2)
-    assert finished(deleted(stream)) == [3, 6, 7, 8]
+    assert finished(deleted(stream, 8)) == [b",3,6,7,8"]
     stream.append(1, b"a", b"", b"")
-    assert finished(deleted(stream)) == [3, 6, 7, 8]
+    assert finished(deleted(stream, 8)) == [b",3,6,7,8"]
+    assert finished(deleted(stream, 7)) is None
+
+
+def test_long_gaps_are_listed_in_parts_up_to_a_size() -> None:
+    stream = _stream(b"a")
+    for gap in (9000, 0, 1, 5000):
+        stream.skip(gap)
+        stream.append(1, b"a", b"", b"")
+    text = b"".join(b",%d" % seq for seq in range(1, stream.last_seq) if not stream.subject_of(seq))
+    parts = finished(deleted(stream, len(text)))
+    assert parts is not None
+    assert b"".join(parts) == text
+    assert max(map(len, parts)) < len(text) / 2
+    assert finished(deleted(stream, len(text) - 1)) is None
+
+
+def test_too_many_deleted_sequences_take_no_step() -> None:
+    stream = _stream(b"a")
+    stream.skip(20_000_000)
+    stream.append(1, b"a", b"", b"")
+    assert [*deleted(stream, 64 << 20)] == []
 
 
 def test_subject_that_is_removed_meanwhile_is_omitted() -> None:

@@ -40,6 +40,15 @@ def test_a_stream_may_begin_with_another_sequence(world: World) -> None:
     assert world.publish("S.a")["seq"] == 100
 
 
+def test_a_list_of_deleted_messages_that_no_client_could_get_is_refused(world: World) -> None:
+    world.stream()
+    world.publish("S.a")
+    world.jetstream.accounts["A"].streams["S"].stream.store.skip(20_000_000)
+    error = world.request("STREAM.INFO.S", {"deleted_details": True})["error"]
+    assert (error["err_code"], "max_pending" in error["description"]) == (10051, True)
+    assert world.request("STREAM.INFO.S")["state"]["num_deleted"] == 20_000_000
+
+
 def test_the_state_counts_messages_subjects_and_gaps(filled: World) -> None:
     assert filled.request("STREAM.MSG.DELETE.S", {"seq": 2})["success"]
     body = {"deleted_details": True, "subjects_filter": "S.*"}
