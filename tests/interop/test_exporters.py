@@ -12,6 +12,8 @@ import re
 import subprocess
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
 from urllib.error import URLError
 from urllib.request import urlopen
 
@@ -20,6 +22,7 @@ import pytest
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.interop.conftest import program
 from tests.interop.monitored_system import PlainClient, running
+from tests.monitor import strangers
 from tests.patience import PATIENCE, wait_for
 from tests.ports import free_port
 
@@ -119,7 +122,26 @@ def fill(server: ChildServer) -> None:
     client.close()
 
 
-def exported(servers: Sequence[ChildServer]) -> Series:
+@contextmanager
+def proxy(url: str) -> Iterator[str]:
+    """Return the URL of a proxy, whose callers count as other machines."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            code, _, text = strangers.read(url + self.path, **strangers.PROXIED)
+            self.send_response_only(code)
+            self.end_headers()
+            self.wfile.write(text.encode())
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        Thread(target=server.serve_forever).start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()
+
+
+def exported(servers: Sequence[ChildServer], url: str = "") -> Series:
     """Return what prometheus-nats-exporter finds on the pages of the first server, which has all
     kinds of links."""
     port = free_port()
@@ -127,11 +149,17 @@ def exported(servers: Sequence[ChildServer]) -> Series:
         program("NATS_EXPORTER", "prometheus-nats-exporter"), "-a", "127.0.0.1", "-p", str(port),
         "-varz", "-connz_detailed", "-routez", "-gatewayz", "-leafz", "-subz", "-healthz",
         "-accstatz", "-accountz", "-jsz", "all",
-        "-use_internal_server_name", servers[0].http_url,
+        "-use_internal_server_name", url or servers[0].http_url,
     ]  # fmt: skip
     with exporter(command, port) as read:
         wait_for(lambda: any("gnatsd_varz_connections{" in each for each in read()), "the figures")
         return read()
+
+
+def exported_from_afar(servers: Sequence[ChildServer]) -> Series:
+    """The same on another machine, for which this server leaves out users and subjects."""
+    with proxy(servers[0].http_url) as url:
+        return exported(servers, url)
 
 
 def surveyed(servers: Sequence[ChildServer]) -> Series:
@@ -150,7 +178,7 @@ def surveyed(servers: Sequence[ChildServer]) -> Series:
         return read()
 
 
-@pytest.mark.parametrize("read", [exported, surveyed])
+@pytest.mark.parametrize("read", [exported, exported_from_afar, surveyed])
 @pytest.mark.parametrize("system", ["clusters", "streams"])
 def test_metrics_and_labels_are_those_of_nats_server(
     read: Callable[[Sequence[ChildServer]], Series],

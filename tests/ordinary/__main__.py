@@ -22,6 +22,7 @@ from tests.machines import why_no_machines
 from tests.ordinary.deployments import LAYOUTS, NATS_SERVER
 from tests.ordinary.rows import ROWS
 from tests.ordinary.runner import run
+from tests.ordinary.tools import PROGRAMS
 from tests.ordinary.verdict import faults
 
 #: HAProxy needs two for each of its 4,000 connections.
@@ -40,7 +41,7 @@ def _arguments():
         parser.error(f"no row {', '.join(unknown)}; --help lists them")
     arguments.server = shlex.split(arguments.server or "") or OWN_COMMAND
     arguments.peer = NATS_SERVER
-    programs = arguments.server[0], arguments.peer, "go", "haproxy", "strace"
+    programs = arguments.server[0], arguments.peer, "go", "haproxy", "strace", *PROGRAMS
     if missing := [each for each in programs if not shutil.which(each)]:
         parser.error(f"missing: {', '.join(missing)}; `.ci/run install ordinary` installs them")
     if problem := why_no_machines():
@@ -67,7 +68,7 @@ def _compare(rows, directory, arguments, program):
 
 
 def main():
-    os.environ["PATH"] += f"{os.pathsep}/usr/sbin"
+    os.environ["PATH"] += f"{os.pathsep}/usr/sbin{os.pathsep}{sys.prefix}/go"
     arguments, began = _arguments(), time.monotonic()
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(_DESCRIPTORS, hard)), hard))

@@ -18,7 +18,7 @@ USERS = {
     },
     "system_account": "SYS",
 }
-LOGIN = "app:secret@"
+LOGIN, SYSTEM_LOGIN = "app:secret@", "sys:secret@"
 _MEMBERS = ("n1", "n2", "n3")
 
 

@@ -17,6 +17,7 @@ WORK = {
     "steady feed": ("feed", "stored-feed"),
     "shared service": ("service",),
     "devices that reconnect": ("devices",),
+    "monitoring": ("probes", "exporter", "surveyor", "top", "cli"),
 }
 BESIDE = ("nothing", "slow client", "slow link", "slow disk")
 ORIGINS = ("same server", "another member", "another worker", "gateway", "leaf node", "HAProxy")
@@ -127,10 +128,17 @@ ROWS = (
     _row("lookups", "overseas", "continents", "remote", count=2000),
     _row("watches", "overseas", "continents", "remote", count=1000),
     _row("burst", "users-workers", "users-workers", "n1 n1", count=2000),
+    _row("exporter", "users-workers", "users-workers"),
+    _row("top", "users-workers", "users-workers"),
     _row("gets", "users-member", "users-cluster", _MEMBERS, count=2000),
     _row("jobs", "users-leaf", "users-cluster", "leaf", count=1000),
     _row("gets", "beside-nats", "users-mixed", "peer n2", count=2000),
     _row("jobs", "jwt-leaf", "operator", "leaf", count=1000),
     _row("gets", "helm", "helm", _MEMBERS, count=2000),
+    _row("probes", "helm", "helm", _MEMBERS),
+    _row("exporter", "helm", "helm", _MEMBERS),
+    _row("surveyor", "helm", "helm", _MEMBERS),
+    _row("top", "helm", "helm"),
+    _row("cli", "helm", "helm", "n2"),
     _row("gets", "helm-scaled", "helm-scaled", "n4", count=2000),
 )

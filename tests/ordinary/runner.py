@@ -25,7 +25,7 @@ class Breakdown(Exception):
 
 
 def _job(row, deployment):
-    places = deployment.places
+    places, servers = deployment.places, deployment.servers
     entries = [places[name] for name in row.entries]
     return {
         "count": 0,
@@ -41,6 +41,7 @@ def _job(row, deployment):
         "mqtt": [each.mqtt for each in entries],
         "domain": entries[0].domain,
         "http": entries[0].http,
+        "monitoring": [servers[name].http_url for name in row.entries if name in servers],
         "slow": places[row.slow].url if row.slow else "",
         "authority": deployment.authority,
     }

@@ -1,4 +1,4 @@
-"""The work that uses nats-py and Paho. Arguments and output are those of ``load/main.go``."""
+"""The work of Python programs. Arguments and output are those of ``load/main.go``."""
 
 import asyncio
 import json
@@ -8,6 +8,7 @@ from collections import Counter
 import nats
 
 from tests.ordinary.devices import devices
+from tests.ordinary.tools import TOOLS
 
 
 async def _at_once(calls):
@@ -45,6 +46,7 @@ SCRIPTS = {
     "tenants": lambda job: asyncio.run(tenants(job)),
     "lookups": lambda job: asyncio.run(lookups(job)),
     "devices": devices,
+    **TOOLS,
 }
 
 if __name__ == "__main__":
