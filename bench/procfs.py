@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 import time
@@ -9,7 +10,16 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-__all__ = ["ProcessStat", "Sample", "cpu_time", "parse_stat", "parse_status", "sample", "total"]
+__all__ = [
+    "ProcessStat",
+    "Sample",
+    "cpu_time",
+    "is_waiting",
+    "parse_stat",
+    "parse_status",
+    "sample",
+    "total",
+]
 
 _TICKS = os.sysconf("SC_CLK_TCK")
 
@@ -41,6 +51,15 @@ def cpu_time(pid: int) -> float:
     """
     # the result of clock_getcpuclockid(3) on Linux, which Python does not offer
     return time.clock_gettime(~pid << 3 | 2)
+
+
+def is_waiting(pid: int, proc: Path = Path("/proc")) -> bool:
+    """Whether no thread of a process is running, or waits for a processor or a disk."""
+    for thread in (proc / str(pid) / "task").iterdir():
+        with contextlib.suppress(OSError):  # the thread has ended in the meantime
+            if (thread / "stat").read_text().rpartition(")")[2].split()[0] in ("R", "D"):
+                return False
+    return True
 
 
 def total(samples: Sequence[Sample]) -> Sample:

@@ -1,0 +1,1 @@
+"""Servers with a long history, beside young ones with the same live data."""

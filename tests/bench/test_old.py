@@ -1,0 +1,109 @@
+"""``python -m bench.old``: its limits, its saved rows, and small runs."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+
+import pytest
+
+from bench import databases
+from bench.generator import Failure
+from bench.old import __main__ as command
+from bench.old.report import OURS, PEER, Results, checks, tables
+from bench.old.rows import ROWS
+from pubsub.testing.child import OWN_COMMAND
+from tests.router.recording import native_backend
+
+NAMES = [row.name for row in ROWS]
+FINE = {"young": {"memory": 2.0}, "old": {"memory": 2.0}}
+
+
+def missed(row: str, figure: str, young: float, old: float, peer: float, scale: int = 1):
+    ours = {"young": {figure: young}, "old": {figure: old}}
+    theirs = {"young": {figure: peer}, "old": {figure: peer}}
+    results = Results("", scale, {OURS: "we", PEER: "they"}, {row: {OURS: ours, PEER: theirs}})
+    found = [each.against for each in checks(results, NAMES) if each.is_missed]
+    assert ("**" in "".join(tables(results, NAMES).values())) == bool(found)
+    return found
+
+
+@pytest.mark.parametrize(
+    ("row", "figure", "young", "peer", "limit", "against"),
+    [
+        ("ring", "memory", 10, 1, 31, "young"),
+        ("ring", "memory", -1, 1, 16, "young"),
+        ("ring", "restarted", 10, 1, 31, "young"),
+        ("ring", "disk", 10, 1, 79, "young"),
+        ("ring", "start", 2, 1, 3, "young"),
+        ("ring", "write", 2, 1, 3, "young"),
+        ("ring", "read", 2, 1, 3, "young"),
+        ("mirror", "peak", 10, 1, 31, "young"),
+        ("hot-cold", "memory", 100, 10, 15, "peer"),
+        ("hot-cold", "restarted", 100, 10, 15, "peer"),
+        ("restore", "peak", 100, 10, 10, "peer"),
+        ("log", "message", 0, 1, 5.4, "0.6.0"),
+    ],
+)
+def test_each_must_has_its_limit(row, figure, young, peer, limit, against) -> None:
+    assert missed(row, figure, young, limit, peer) == []
+    assert missed(row, figure, young, limit + 0.01, peer) == [against]
+    scaled = missed(row, figure, young, limit + 0.01, peer, scale=10)
+    assert scaled == ([against] if against == "young" else [])
+
+
+@pytest.mark.parametrize("scale", [1, 7, 10**9])
+def test_an_old_server_has_a_hundred_times_the_history(scale: int) -> None:
+    for sizes in (row.sizes(scale) for row in ROWS if row.name != "log"):
+        assert sizes["old"].live == sizes["young"].live == sizes["young"].written
+        assert sizes["old"].written >= 100 * sizes["young"].written
+
+
+@pytest.fixture
+def run(tmp_path: Path, fake: str, monkeypatch: pytest.MonkeyPatch):
+    """Runs the program with an outcome for each row; returns its status and the measured rows."""
+    monkeypatch.setattr(command.compileall, "compile_dir", lambda *_, **__: None)
+
+    def run(*arguments: str, **outcomes: object) -> tuple[int, list[str]]:
+        measured = []
+
+        def measure(row, *_):
+            measured.append(row.name)
+            if isinstance(outcome := outcomes.get(row.name, FINE), BaseException):
+                raise outcome
+            return outcome
+
+        monkeypatch.setattr(command, "measure", measure)
+        usual = ["--server", fake, "--peer", "", "--results", str(tmp_path / "old.json")]
+        return command.main([*usual, "--rows", "even", "queue", "ring", *arguments]), measured
+
+    return run
+
+
+def test_rows_survive_a_failure_and_an_interruption(run) -> None:
+    assert run(queue=Failure("lost"), ring=KeyboardInterrupt()) == (1, ["even", "queue", "ring"])
+    assert run("--resume") == (0, ["queue", "ring"])
+    assert run("--resume", "--scale", "2") == (2, [])
+
+
+def test_a_missed_must_fails_until_its_row_is_replaced(run) -> None:
+    assert run(ring={**FINE, "old": {"memory": 20.0}})[0] == 3
+    assert run("--replay") == (3, [])
+    assert run("--again", "--rows", "ring") == (0, ["ring"])
+    assert run("--resume") == (0, [])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("row", ROWS, ids=NAMES)
+def test_row_is_measured(row, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    native_backend()
+    if row.storage == "postgresql" and (reason := databases.missing()):
+        pytest.skip(reason)
+    for name, value in {"_LONG_REST": 0.1, "_ROUNDS": 1, "_STARTS": 1}.items():
+        monkeypatch.setattr(f"bench.old.rows.{name}", value)
+    file = tmp_path / "old.json"
+    arguments = ["--server", shlex.join(OWN_COMMAND), "--peer", "", "--scale", "1000"]
+    # a single round may miss a must
+    assert command.main([*arguments, "--rows", row.name, "--results", str(file)]) in (0, 3)
+    old = Results.load(file).runs[row.name][OURS]["old"]
+    assert "message" in old or old["write"] > 0
