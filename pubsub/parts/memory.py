@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from twisted.logger import Logger
 
 from pubsub.container import usable_cores
+from pubsub.jetstream.store.compressed import limit_cache
 from pubsub.jetstream.streams.memory_budget import budget_for
 from pubsub.process.limits import hard_limit, release_free_memory
 
@@ -33,3 +34,4 @@ def limit_memory(service: JetStream, options: Options) -> None:
             most=most >> 20,
         )
     budget.configure(limit, most)
+    limit_cache(limit)

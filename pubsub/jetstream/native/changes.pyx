@@ -5,13 +5,14 @@ These are compiled versions of the functions with the same names in ``store/chan
 ``store/files/consumers.py``.
 """
 
-from cpython.array cimport array
 from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_Resize
 from libc.stdint cimport uint32_t, uint64_t
 
 from pubsub.store_interfaces import PendingAck
 
-from pubsub.jetstream.native.index_parts cimport BlockFields
+from pubsub.jetstream.native.index_parts cimport (
+    BlockFields, place_of, position_of, row_of, rows_before, size_of, subject_of,
+)
 from pubsub.jetstream.native.index_tail cimport IndexTail
 from pubsub.jetstream.native.log_tail cimport LogTail, MemoryTail
 from pubsub.jetstream.native.named_pairs cimport named_pair
@@ -71,8 +72,8 @@ def append_messages(
 def add_existing(index, uint64_t first, uint64_t last, list found not None, uint64_t length):
     """Add the sequences of the messages in a range, which ends at or before the last sequence."""
     cdef BlockFields block
-    cdef array subjects
-    cdef uint64_t start, at, end
+    cdef uint64_t start
+    cdef Py_ssize_t row, end
     while first <= last:
         block = index._blocks.get(first // length)
         if block is None:
@@ -82,13 +83,12 @@ def add_existing(index, uint64_t first, uint64_t last, list found not None, uint
             first = number * length
             continue
         if block.frozen:
-            block = index.readable(first // length)
-        subjects = block.subject
+            block = <BlockFields?>index.readable(first // length)
         start = first - first % length
-        end = min(<uint64_t>block.room, min(last - start, length) + 1)
-        for at in range(first - start, end):
-            if subjects.data.as_uints[at]:
-                found.append(start + at)
+        end = rows_before(block, min(last - start, length) + 1)
+        for row in range(rows_before(block, first - start), end):
+            if subject_of(block, row):
+                found.append(start + position_of(block, row))
         if last - start < length:
             return
         first = start + length
@@ -107,7 +107,7 @@ def encode_messages(
     cdef uint64_t seq, place, number = 0
     cdef uint64_t filled = 0
     cdef BlockFields block = None
-    cdef array sizes, places
+    cdef Py_ssize_t row
     cdef Record record
     cdef RecordReader reader = take_reader(store.log if in_files else None)
     try:
@@ -118,12 +118,12 @@ def encode_messages(
             if block is None or seq // length != number:
                 number = seq // length
                 block = <BlockFields?>store._index.readable(number)
-                sizes, places = block.size, block.place
-            if seq % length >= block.room:
+            row = row_of(block, seq % length)
+            if row < 0:
                 break
-            place = places.data.as_ulonglongs[seq % length]
+            place = place_of(block, row)
             if in_files:
-                stored = sizes.data.as_uints[seq % length] + UNCOUNTED
+                stored = size_of(block, row) + UNCOUNTED
                 if not reader.read(place, stored, size - used, &record) or record.seq != seq:
                     break
                 if filled != reader.segment << 32 | reader.start:

@@ -1,6 +1,11 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
+from cpython.array cimport array
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy
+
+cdef enum:
+    # the value of ``preceding`` for a distance that does not fit
+    FARTHEST = 0xFFFFFFFF
 
 # A column of a block while it is read, frozen or not.
 cdef struct Column:
@@ -8,7 +13,7 @@ cdef struct Column:
     Py_ssize_t length
     # the bytes of a number; 0 for evenly spaced numbers
     Py_ssize_t width
-    int64_t start
+    uint64_t start
     int64_t step
 
 
@@ -33,8 +38,35 @@ cdef inline uint64_t number_at(const char* data, Py_ssize_t at, Py_ssize_t width
     return eight
 
 
-cdef inline uint32_t number_in(const Column* column, Py_ssize_t at) noexcept nogil:
-    """The number at a position below ``length``."""
+cdef inline uint64_t number_in(const Column* column, Py_ssize_t row) noexcept nogil:
+    """The number in a row below ``length``."""
     if column.width == 0:
-        return <uint32_t>(column.start + at * column.step)
-    return <uint32_t>number_at(<const char*>column.view.buf, at, column.width)
+        return column.start + <uint64_t>(row * column.step)
+    return number_at(<const char*>column.view.buf, row, column.width)
+
+
+cdef inline Py_ssize_t count_below(const Column* column, uint64_t number) noexcept nogil:
+    """How many numbers of an ascending column are lower than one."""
+    cdef Py_ssize_t low = 0, high = column.length, middle
+    while low < high:
+        middle = (low + high) >> 1
+        if number_in(column, middle) < number:
+            low = middle + 1
+        else:
+            high = middle
+    return low
+
+
+cdef inline uint64_t subject_in(array subjects, Py_ssize_t row) noexcept:
+    """A number of an array whose items have 32 or 64 bits."""
+    if subjects.ob_descr.itemsize == 4:
+        return subjects.data.as_uints[row]
+    return subjects.data.as_ulonglongs[row]
+
+
+cdef inline void set_subject(array subjects, Py_ssize_t row, uint64_t number) noexcept:
+    """Change such a number to one that fits."""
+    if subjects.ob_descr.itemsize == 4:
+        subjects.data.as_uints[row] = <uint32_t>number
+    else:
+        subjects.data.as_ulonglongs[row] = number

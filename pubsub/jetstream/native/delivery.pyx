@@ -336,14 +336,7 @@ cdef class CompiledDelivery:
             self.at += 1
             return seq if seq <= visible else 0
         self.apart = False
-        while seq < end:
-            seq += 1
-            if self.stored.subject_at(seq):
-                return seq
-            if self.stored.block is None:
-                # continue with the next block
-                seq |= BLOCK - 1
-        return 0
+        return self.stored.first_between(seq + 1, end)
 
     cdef int64_t deliver(
         self, uint64_t seq, bytes target, size_t messages

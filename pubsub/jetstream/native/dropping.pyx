@@ -1,10 +1,12 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """Applies the removals in a hint: the compiled version of ``Contents.drop_all``."""
 
-from cpython.array cimport array
 from libc.stdint cimport uint32_t, uint64_t
 
-from pubsub.jetstream.native.index_parts cimport BlockFields
+from pubsub.jetstream.native.columns cimport Column, close_column, number_in, open_column
+from pubsub.jetstream.native.index_parts cimport (
+    BlockFields, any_rows_before, is_thin, place_of, size_of, subject_of, vacate,
+)
 from pubsub.jetstream.native.records cimport FIXED, checksum
 
 cdef enum:
@@ -32,26 +34,40 @@ cdef size_t removal_size(const char* data, size_t size, uint32_t salt) noexcept:
     return length if checksum(salt, data + 8, length - 8) == number_at(data + 4, 4) else 0
 
 
-cdef int drop(object index, dict blocks, dict live, uint64_t seq, uint64_t length) except -1:
-    """The same as ``index.drop``."""
-    cdef BlockFields block = blocks.get(seq // length)
-    cdef uint32_t at = seq % length
-    cdef array subjects, sizes, places
-    if block is None or at >= block.room:
-        return 0
+cdef bint has_message(BlockFields block, Py_ssize_t row, Py_ssize_t end) except -1:
+    """Whether one of some rows of a block, which may be frozen, has a message."""
+    cdef Column subjects
+    open_column(&subjects, block.subject)
+    end = min(end, subjects.length)
+    while row < end and not number_in(&subjects, row):
+        row += 1
+    close_column(&subjects)
+    return row < end
+
+
+cdef int drop(object index, dict live, BlockFields block, uint64_t at, uint64_t last) except -1:
+    """Remove the messages in a range of positions; return whether there were any."""
+    cdef Py_ssize_t first = any_rows_before(block, at), end = any_rows_before(block, last + 1), row
+    cdef uint64_t count = 0, total = 0, size = 0, segment = 0
     if block.frozen:
-        if not block.subject[at]:
-            return 0
+        if not has_message(block, first, end):
+            return False
         block.thaw()
-    subjects, sizes, places = block.subject, block.size, block.place
-    if subjects.data.as_uints[at]:
-        subjects.data.as_uints[at] = 0
-        block.version += 1
-        block.live -= 1
-        index.messages -= 1
-        index.size -= sizes.data.as_uints[at]
-        live[places.data.as_ulonglongs[at] >> 32] -= sizes.data.as_uints[at]
-    return 0
+    for row in range(first, min(end, <Py_ssize_t>block.room)):
+        if subject_of(block, row):
+            if size and place_of(block, row) >> 32 != segment:
+                live[segment] -= size
+                size = 0
+            segment = place_of(block, row) >> 32
+            size += size_of(block, row)
+            total += size_of(block, row)
+            count += 1
+            vacate(block, row)
+    if count:
+        live[segment] -= size
+        index.messages -= count
+        index.size -= total
+    return count != 0
 
 
 def drop_removed(index, bytes data not None, Py_ssize_t at, uint32_t salt, uint64_t length):
@@ -61,7 +77,8 @@ def drop_removed(index, bytes data not None, Py_ssize_t at, uint32_t salt, uint6
     """
     cdef const char* start = data
     cdef dict blocks = index._blocks, live = index.live
-    cdef uint64_t seq, last, last_seq = index.last_seq
+    cdef uint64_t seq, last, number, last_seq = index.last_seq
+    cdef BlockFields block
     cdef Py_ssize_t end
     while 0 <= at < len(data):
         end = at + removal_size(start + at, len(data) - at, salt)
@@ -72,7 +89,14 @@ def drop_removed(index, bytes data not None, Py_ssize_t at, uint32_t salt, uint6
             # later messages were removed before the hint got their columns
             seq, last = number_at(start + at, 8), min(number_at(start + at + 8, 8), last_seq)
             while seq <= last:
-                drop(index, blocks, live, seq, length)
-                seq += 1
+                number = seq // length
+                block = blocks.get(number)
+                if (
+                    block is not None
+                    and drop(index, live, block, seq % length, last - number * length)
+                    and is_thin(block) and number != last_seq // length
+                ):
+                    index._shrink(number)
+                seq = (number + 1) * length
             at += RANGE
     return at

@@ -16,7 +16,9 @@ cdef class IndexTail:
     # the first sequence and the columns of the block
     cdef uint64_t start
     cdef uint32_t room
+    # one of these two is NULL
     cdef uint32_t* numbers
+    cdef uint64_t* wide_numbers
     cdef uint32_t* preceding
     cdef uint32_t* sizes
     cdef uint64_t* places

@@ -6,16 +6,13 @@ the index.
 """
 
 from cpython.array cimport array
-from libc.stdint cimport uint32_t, uint64_t
+from libc.stdint cimport UINT32_MAX, uint32_t, uint64_t
 from libc.string cimport memcmp
 
+from pubsub.jetstream.native.columns cimport FARTHEST
 from pubsub.jetstream.native.index_parts cimport BLOCK, BlockFields
 from pubsub.jetstream.native.subject_tree cimport Leaf, leaf_at, text_at
 from pubsub.jetstream.native.subjects cimport Subject
-
-cdef enum:
-    # the value of ``preceding`` for a distance that does not fit
-    FARTHEST = 0xFFFFFFFF
 
 
 cdef class IndexTail:
@@ -69,18 +66,20 @@ cdef class IndexTail:
         """Load the columns of the block for a sequence."""
         cdef uint64_t number = seq // self.length
         cdef uint32_t at = <uint32_t>(seq % self.length)
-        cdef BlockFields block = self.index._writable(number)
+        cdef BlockFields block = <BlockFields?>self.index._appendable(number, at)
         cdef array subject, preceding, size, place
-        if block is None:
-            block = self.index._begin_block(number)
-        if at >= block.room:
-            block.grow(at)
+        if self.subjects.numbers >= UINT32_MAX:
+            block.widen()
         self.block = block
         self.start = number * self.length
         self.room = block.room
         subject, preceding = block.subject, block.preceding
         size, place = block.size, block.place
-        self.numbers = subject.data.as_uints
+        self.numbers, self.wide_numbers = NULL, NULL
+        if subject.ob_descr.itemsize == 4:
+            self.numbers = subject.data.as_uints
+        else:
+            self.wide_numbers = <uint64_t*>subject.data.as_ulonglongs
         self.preceding = preceding.data.as_uints
         self.sizes = size.data.as_uints
         self.places = <uint64_t*>place.data.as_ulonglongs
@@ -100,6 +99,9 @@ cdef class IndexTail:
             self.enter_block(seq)
             at = seq - self.start
         if known == NULL:
+            if self.subjects.numbers == UINT32_MAX:
+                # the next number needs a wider column
+                self.enter_block(seq)
             # the entries may move
             self.recent = NULL
             known = self.subjects.insert(subject, length, seq)
@@ -108,7 +110,10 @@ cdef class IndexTail:
             known.last = seq
             known.messages += 1
         self.recent = known
-        self.numbers[at] = known.number
+        if self.numbers != NULL:
+            self.numbers[at] = <uint32_t>known.number
+        else:
+            self.wide_numbers[at] = known.number
         self.sizes[at] = size
         self.places[at] = place
         self.block.live += 1

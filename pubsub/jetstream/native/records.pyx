@@ -4,6 +4,10 @@
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libc.string cimport memcpy
 
+from pubsub.jetstream.native.columns cimport (
+    Column, close_column, count_below, number_in, open_column,
+)
+
 cdef extern from "crc32.h" nogil:
     void crc32_prepare()
     uint32_t crc32_of(uint32_t, const unsigned char*, size_t)
@@ -91,7 +95,24 @@ cdef size_t skip_between(
     return at
 
 
-def skip_removed(data, size_t at, uint32_t salt, subjects, uint64_t length):
+cdef uint64_t next_message(subjects, positions, uint64_t at, uint64_t length) except? 0:
+    """The first position from ``at`` on with a message; ``length`` if there is none."""
+    cdef Column column
+    cdef Py_ssize_t row = <Py_ssize_t>at
+    if positions is not None:
+        open_column(&column, positions)
+        row = count_below(&column, at)
+        close_column(&column)
+    open_column(&column, subjects)
+    while row < column.length and not number_in(&column, row):
+        row += 1
+    close_column(&column)
+    if row >= column.length:
+        return length
+    return <uint64_t>row if positions is None else <uint64_t>positions[row]
+
+
+def skip_removed(data, size_t at, uint32_t salt, dict rows not None, uint64_t length):
     """See ``Liveness`` in ``store/files/placed.py``.
 
     :param length: the number of sequences in a block.
@@ -103,15 +124,17 @@ def skip_removed(data, size_t at, uint32_t salt, subjects, uint64_t length):
         return at
     cdef uint64_t first = get(text + at + 16, 8)
     cdef uint64_t end = first
-    cdef uint64_t seq
-    column = subjects.get(first // length, ())
-    cdef uint64_t room = len(column)
+    cdef uint64_t live = length
+    if text[at + 8] != MESSAGE:
+        return at
+    found = rows.get(first // length)
+    if found is not None:
+        subjects, positions = found
+        live = next_message(subjects, positions, first % length, length)
+    live += first - first % length
     # This trusts the entries only to find the range: none is skipped before it is checked.
     while stop + FIXED <= size and text[stop + 8] == MESSAGE:
-        seq = get(text + stop + 16, 8)
-        if seq != end or seq // length != first // length:
-            break
-        if seq % length < room and column[seq % length]:
+        if end >= live or get(text + stop + 16, 8) != end:
             break
         end += 1
         stop += get(text + stop, 4)

@@ -4,22 +4,24 @@
 If a search reaches a frozen block, or the end of a block, Python code continues it.
 """
 
-from cpython.array cimport array
 from cpython.ref cimport Py_INCREF
 from cpython.tuple cimport PyTuple_SET_ITEM
 from libc.stdint cimport uint32_t, uint64_t
 
 from pubsub.jetstream.store.blocks import Removed
 
-from pubsub.jetstream.native.index_parts cimport BlockFields
+from pubsub.jetstream.native.columns cimport FARTHEST
+from pubsub.jetstream.native.index_parts cimport (
+    BlockFields, distance_of, is_thin, place_of, position_of, row_of, rows_before, size_of,
+    subject_of, vacate,
+)
 from pubsub.jetstream.native.named_pairs cimport new_tuple
 from pubsub.jetstream.native.subject_tree cimport text_at
 from pubsub.jetstream.native.subjects cimport Subject, SubjectTable
 
 cdef enum:
-    # ``_STEPS`` and ``_FARTHEST`` in ``store/index.py``
+    # ``_STEPS`` in ``store/index.py``
     STEPS = 8
-    FARTHEST = 0xFFFFFFFF
 
 
 cdef inline int set_field(made, Py_ssize_t at, object field) except -1:
@@ -29,7 +31,7 @@ cdef inline int set_field(made, Py_ssize_t at, object field) except -1:
 
 
 cdef class BlockView:
-    """The columns of the block that was used last.
+    """The block that was used last.
 
     :ivar length: the number of sequences in a block.
     :ivar start: the first sequence of the block.
@@ -39,17 +41,13 @@ cdef class BlockView:
     cdef uint64_t length
     cdef uint64_t start
     cdef BlockFields block
-    cdef array subjects
-    cdef array preceding
-    cdef array sizes
-    cdef array places
 
     def __cinit__(self, dict blocks not None, uint64_t length):
         self.blocks = blocks
         self.length = length
 
     cdef bint enter(self, uint64_t seq, bint thaw) except -1:
-        """Load the block of a sequence; return whether that was possible, and it has room for it.
+        """Load the block of a sequence; return whether that was possible.
 
         :param thaw: load the block even if it is frozen.
         """
@@ -62,28 +60,27 @@ cdef class BlockView:
             if block.frozen:
                 block.thaw()
             self.start = seq - seq % self.length
-            self.subjects, self.preceding = block.subject, block.preceding
-            self.sizes, self.places = block.size, block.place
             self.block = block
-        return seq - self.start < block.room
+        return True
 
-    cdef uint32_t subject_at(self, uint64_t seq) noexcept:
-        """The number of the subject of a message in the block; 0 if there is none."""
-        return self.subjects.data.as_uints[seq - self.start]
+    cdef Py_ssize_t find(self, uint64_t seq, bint thaw) except -2:
+        """Do the same; return the row of the sequence, or -1 if it has none."""
+        return row_of(self.block, seq - self.start) if self.enter(seq, thaw) else -1
 
-    cdef uint64_t find_from(self, uint64_t seq, uint32_t number) except? 0:
+    cdef uint64_t find_from(self, uint64_t seq, uint64_t number) except? 0:
         """The first message of a subject at or after ``seq`` in its block; 0 if there is none.
 
         The subject number 0 stands for any subject.
         """
-        cdef uint32_t found
+        cdef uint64_t found
+        cdef Py_ssize_t row
         if not self.enter(seq, False):
             return 0
-        while seq - self.start < self.block.room:
-            found = self.subject_at(seq)
+        cdef BlockFields block = self.block
+        for row in range(rows_before(block, seq - self.start), block.room):
+            found = subject_of(block, row)
             if found and (found == number or number == 0):
-                return seq
-            seq += 1
+                return self.start + position_of(block, row)
         return 0
 
 
@@ -165,19 +162,17 @@ cdef class Removal:
         """Remove a message; return its subject, ``b""`` if it does not exist."""
         cdef BlockView view = self.view
         cdef Subject* known
-        cdef uint64_t at
         cdef uint32_t size
         cdef bytes text
-        if not view.enter(seq, True) or view.subject_at(seq) == 0:
+        cdef Py_ssize_t row = view.find(seq, True)
+        cdef BlockFields block = view.block
+        if row < 0 or subject_of(block, row) == 0:
             return b""
-        at = seq - view.start
-        known = self.subjects.existing(view.subject_at(seq))
+        known = self.subjects.existing(subject_of(block, row))
         text = text_at(self.subjects.tree, known.slot)
-        size = view.sizes.data.as_uints[at]
-        self.record(seq, text, size, view.places.data.as_ulonglongs[at])
-        view.subjects.data.as_uints[at] = 0
-        view.block.version += 1
-        view.block.live -= 1
+        size = size_of(block, row)
+        self.record(seq, text, size, place_of(block, row))
+        vacate(block, row)
         self.messages -= 1
         self.size -= size
         known.messages -= 1
@@ -188,8 +183,12 @@ cdef class Removal:
             known.first = self.second(seq, known) if self.firsts else 0
         elif known.last == seq:
             known.last = self.before(seq, known, 1)
-        if view.block.live == 0 and self.last_seq >= view.start + view.length:
-            del view.blocks[seq // view.length]
+        # a block that loses its messages in their order will soon be empty
+        if (
+            (block.live == 0 or (seq != self.first_seq and is_thin(block)))
+            and self.last_seq >= view.start + view.length
+        ):
+            self.index._shrink(seq // view.length)
             view.block = self.searched.block = None
         if seq == self.first_seq:
             self.first_seq = self.next_live(seq + 1)
@@ -211,16 +210,19 @@ cdef class Removal:
         cdef BlockView view = self.searched
         cdef uint64_t start
         cdef uint32_t way
+        cdef Py_ssize_t row
         cdef bint found
         while steps:
             start = seq
             found = False
-            while not found and view.enter(seq, False):
-                way = view.preceding.data.as_uints[seq - view.start]
+            row = view.find(seq, False)
+            while not found and row >= 0:
+                way = distance_of(view.block, row)
                 if way == 0 or way == FARTHEST:
                     break
                 seq -= way
-                found = view.enter(seq, False) and view.subject_at(seq) == known.number
+                row = view.find(seq, False)
+                found = row >= 0 and subject_of(view.block, row) == known.number
             if not found:
                 seq = self.index._preceding(start, self.subjects.numbered(known.number))
             steps -= 1

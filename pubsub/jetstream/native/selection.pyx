@@ -8,7 +8,11 @@ from cpython.array cimport array, clone
 from cpython.mem cimport PyMem_Calloc, PyMem_Free
 from libc.stdint cimport uint8_t, uint16_t, uint32_t, uint64_t
 
-from pubsub.jetstream.native.columns cimport Column, close_column, number_in, open_column
+from pubsub.jetstream.native.columns import expand
+
+from pubsub.jetstream.native.columns cimport (
+    Column, close_column, number_in, open_column, subject_in,
+)
 from pubsub.jetstream.native.subjects cimport SubjectTable, TextFilter
 
 cdef enum:
@@ -21,8 +25,10 @@ cdef enum:
     REMEMBERED = 512
     # The bits for each selected subject if there cannot be one for each number.
     SPARSE = 256
+    # The most bits of all, so that ``mask`` can number them.
+    MOST_BITS = 1 << 30
 
-cdef array NUMBERS = make_array("I")
+cdef array NUMBERS = make_array("Q")
 # Which numbers are in use depends on clients.
 cdef uint64_t SECRET = int.from_bytes(urandom(8), "little") | 1
 
@@ -37,11 +43,11 @@ cdef class SelectedNumbers:
     cdef readonly SubjectTable subjects
     cdef TextFilter wanted
     cdef bint is_all
-    cdef uint32_t decided
+    cdef uint64_t decided
     cdef uint32_t room
     cdef uint8_t* bits
     cdef uint32_t mask
-    cdef uint32_t compared[REMEMBERED]
+    cdef uint64_t compared[REMEMBERED]
     cdef uint8_t results[REMEMBERED]
 
     def __cinit__(self, SubjectTable subjects not None, selected, room=None):
@@ -52,7 +58,7 @@ cdef class SelectedNumbers:
         self.is_all = selected is None
         if room is not None:
             self.room = room
-            needed = min(<uint64_t>subjects.numbers + 1, SPARSE * <uint64_t>self.room)
+            needed = min(subjects.numbers + 1, SPARSE * <uint64_t>self.room, MOST_BITS)
             while count < needed:
                 count *= 2
             self.bits = <uint8_t*>PyMem_Calloc(count // 8, 1)
@@ -77,10 +83,10 @@ cdef class SelectedNumbers:
     def add(self, array numbers not None):
         cdef Py_ssize_t at
         cdef uint32_t bit
-        if self.bits == NULL or numbers.typecode != "I":
+        if self.bits == NULL or numbers.typecode != "Q":
             raise TypeError("the selection has no room for these numbers")
         for at in range(len(numbers)):
-            bit = numbers.data.as_uints[at] & self.mask
+            bit = numbers.data.as_ulonglongs[at] & self.mask
             self.bits[bit >> 3] |= 1 << (bit & 7)
 
     def positions(self, subjects, Py_ssize_t at, Py_ssize_t end, uint64_t start, Py_ssize_t most):
@@ -122,20 +128,20 @@ cdef class SelectedNumbers:
     def total(self, array counts not None):
         cdef uint64_t total = 0
         cdef Py_ssize_t at
-        if counts.typecode != "I":
-            raise TypeError("the counts have 32 bits")
+        if counts.typecode not in ("I", "Q"):
+            raise TypeError("the counts have 32 or 64 bits")
         for at in range(1, len(counts), 2):
-            if has(self, counts.data.as_uints[at - 1]):
-                total += counts.data.as_uints[at]
+            if has(self, subject_in(counts, at - 1)):
+                total += subject_in(counts, at)
         return total
 
 
-cdef inline bint has(SelectedNumbers own, uint32_t number) except -1:
+cdef inline bint has(SelectedNumbers own, uint64_t number) except -1:
     """1 if a number is that of a selected subject, otherwise 0."""
     cdef uint32_t bit = number & own.mask
     cdef bint is_set
     # not for 0, which stands for no message
-    if <uint32_t>(number - 1) < own.decided:
+    if number - 1 < own.decided:
         is_set = own.bits[bit >> 3] >> (bit & 7) & 1
         if own.decided <= own.mask or not is_set:
             return is_set
@@ -146,7 +152,7 @@ cdef inline bint has(SelectedNumbers own, uint32_t number) except -1:
     return own.results[number & (REMEMBERED - 1)]
 
 
-cdef int compare(SelectedNumbers own, uint32_t number) except -1:
+cdef int compare(SelectedNumbers own, uint64_t number) except -1:
     cdef uint32_t slot = own.subjects.existing(number).slot
     own.results[number & (REMEMBERED - 1)] = own.wanted.matches(own.subjects.tree, slot)
     own.compared[number & (REMEMBERED - 1)] = number
@@ -157,24 +163,25 @@ def count_numbers(columns, uint16_t most):
     """Each number of some columns but 0, followed by how often it occurs; ``None`` if there are
     more than ``most``."""
     cdef uint32_t mask = 3
-    cdef uint32_t number, place
+    cdef uint32_t place
+    cdef uint64_t number, bits = 0
     cdef Py_ssize_t at
     cdef Py_ssize_t different = 0
     cdef Column column
     cdef array table, found
-    cdef uint32_t* pairs
+    cdef uint64_t* pairs
     # most places stay empty
     while mask + 1 < 4 * <uint32_t>most:
         mask = 2 * mask + 1
     table = clone(NUMBERS, 2 * (mask + 1), True)
-    pairs = table.data.as_uints
+    pairs = <uint64_t*>table.data.as_ulonglongs
     for subjects in columns:
         open_column(&column, subjects)
         for at in range(column.length):
             number = number_in(&column, at)
             if number == 0:
                 continue
-            place = <uint32_t>(<uint64_t>number * SECRET >> 47) & mask
+            place = <uint32_t>(number * SECRET >> 47) & mask
             while pairs[2 * place] != number and pairs[2 * place]:
                 place = (place + 1) & mask
             if pairs[2 * place] == 0:
@@ -190,7 +197,8 @@ def count_numbers(columns, uint16_t most):
     at = 0
     for place in range(mask + 1):
         if pairs[2 * place]:
-            found.data.as_uints[at] = pairs[2 * place]
-            found.data.as_uints[at + 1] = pairs[2 * place + 1]
+            found.data.as_ulonglongs[at] = pairs[2 * place]
+            found.data.as_ulonglongs[at + 1] = pairs[2 * place + 1]
+            bits |= pairs[2 * place]
             at += 2
-    return found
+    return found if bits >> 32 else expand(found, 0, False)

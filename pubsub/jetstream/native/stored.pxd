@@ -1,6 +1,5 @@
 # cython: language_level=3
-from cpython.array cimport array
-from libc.stdint cimport uint32_t, uint64_t
+from libc.stdint cimport uint64_t
 
 from pubsub.jetstream.native.index_parts cimport BlockFields
 from pubsub.jetstream.native.reader cimport RecordReader
@@ -13,19 +12,17 @@ cdef class StoredRecords:
     cdef object messages
     cdef bint in_memory
     cdef RecordReader reader
-    # the index, and the block that was used last, with its columns
+    # the index, and the block that was used last, which is not frozen
     cdef object index
     cdef BlockFields block
-    cdef array subjects
-    cdef array sizes
-    cdef array places
     cdef uint64_t number
     # the block that ``locate`` has used last, which may be frozen
     cdef BlockFields located
     cdef uint64_t located_number
     cdef int begin(self) except -1
     cdef int end(self) except -1
-    cdef uint32_t subject_at(self, uint64_t seq) except? 0
+    cdef bint enter(self, uint64_t seq) except -1
+    cdef uint64_t first_between(self, uint64_t seq, uint64_t last) except? 0
     cdef bint read(self, uint64_t seq, size_t messages, Record* record) except -1
     cdef size_t locate(self, uint64_t seq, uint64_t* place) except? 0
     cdef bint read_among(self, list seqs, Py_ssize_t at, Record* record) except -1

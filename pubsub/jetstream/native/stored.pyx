@@ -4,9 +4,12 @@
 Between ``begin`` and ``end``, no other code may change the stream.
 """
 
-from libc.stdint cimport uint32_t, uint64_t
+from libc.stdint cimport uint64_t
 
-from pubsub.jetstream.native.index_parts cimport BLOCK
+from pubsub.jetstream.native.index_parts cimport (
+    BLOCK, BlockFields, any_rows_before, place_of, position_of, row_of, rows_before, size_of,
+    subject_of,
+)
 from pubsub.jetstream.native.reader cimport give_back, take_reader
 from pubsub.jetstream.native.records cimport UNCOUNTED, Record
 
@@ -46,19 +49,24 @@ cdef class StoredRecords:
         self.block = self.located = self.messages = self.reader = None
         return give_back(reader)
 
-    cdef uint32_t subject_at(self, uint64_t seq) except? 0:
-        """The number of the subject of a message; 0 if there is none."""
+    cdef bint enter(self, uint64_t seq) except -1:
+        """Load the block of a sequence; return whether it exists."""
         if self.block is None or seq // BLOCK != self.number:
             self.number = seq // BLOCK
             self.block = self.index.readable(self.number)
-            if self.block is None:
-                return 0
-            self.subjects, self.sizes, self.places = (
-                self.block.subject, self.block.size, self.block.place
-            )
-        if seq % BLOCK >= self.block.room:
-            return 0
-        return self.subjects.data.as_uints[seq % BLOCK]
+        return self.block is not None
+
+    cdef uint64_t first_between(self, uint64_t seq, uint64_t last) except? 0:
+        """The first message from one sequence up to another one; 0 if there is none."""
+        cdef Py_ssize_t row
+        while seq <= last:
+            if self.enter(seq):
+                for row in range(rows_before(self.block, seq % BLOCK), self.block.room):
+                    if subject_of(self.block, row):
+                        seq += position_of(self.block, row) - seq % BLOCK
+                        return seq if seq <= last else 0
+            seq = (seq | BLOCK - 1) + 1
+        return 0
 
     cdef bint read(self, uint64_t seq, size_t messages, Record* record) except -1:
         """Read a message, if it exists and is undamaged; return whether that is so.
@@ -68,15 +76,16 @@ cdef class StoredRecords:
         :param messages: the number of consecutive messages that will probably be read.
         """
         cdef size_t size
-        if self.subject_at(seq) == 0:
+        cdef Py_ssize_t row = row_of(self.block, seq % BLOCK) if self.enter(seq) else -1
+        if row < 0 or subject_of(self.block, row) == 0:
             return False
         if self.in_memory:
-            self.reader.copy(self.messages[self.places.data.as_ulonglongs[seq % BLOCK]], record)
+            self.reader.copy(self.messages[place_of(self.block, row)], record)
             record.seq = seq
         else:
-            size = self.sizes.data.as_uints[seq % BLOCK] + UNCOUNTED
+            size = size_of(self.block, row) + UNCOUNTED
             if not self.reader.read(
-                self.places.data.as_ulonglongs[seq % BLOCK], size, messages * (size + 16), record
+                place_of(self.block, row), size, messages * (size + 16), record
             ):
                 return False
         return record.seq == seq
@@ -84,16 +93,21 @@ cdef class StoredRecords:
     cdef size_t locate(self, uint64_t seq, uint64_t* place) except? 0:
         """The size of the record of a message, 0 if there is none; also set its place.
 
-        Unlike ``subject_at``, this makes no copy of a frozen block.
+        Unlike ``enter``, this makes no copy of a frozen block.
         """
-        cdef Py_ssize_t at = seq % BLOCK
         if self.located is None or seq // BLOCK != self.located_number:
             self.located_number = seq // BLOCK
             self.located = self.index._blocks.get(self.located_number)
-        if self.located is None or at >= self.located.room or not self.located.subject[at]:
+        cdef BlockFields block = self.located
+        if block is None:
             return 0
-        place[0] = self.located.base + <uint64_t>self.located.place[at]
-        return <size_t>self.located.size[at] + UNCOUNTED
+        cdef Py_ssize_t row = any_rows_before(block, seq % BLOCK)
+        if row >= block.room or not block.subject[row]:
+            return 0
+        if block.positions is not None and block.positions[row] != seq % BLOCK:
+            return 0
+        place[0] = block.base + <uint64_t>block.place[row]
+        return <size_t>block.size[row] + UNCOUNTED
 
     cdef bint read_among(self, list seqs, Py_ssize_t at, Record* record) except -1:
         """The same as ``read`` for one of several messages that may be far apart. The next ones are

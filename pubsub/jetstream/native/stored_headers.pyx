@@ -7,6 +7,9 @@ from cpython.bytearray cimport PyByteArray_AS_STRING
 from libc.stdint cimport uint16_t, uint32_t, uint64_t
 from libc.string cimport memchr, memcmp, memcpy
 
+from pubsub.jetstream.native.index_parts cimport (
+    BlockFields, place_of, position_of, rows_before, size_of, subject_of,
+)
 from pubsub.jetstream.native.reader cimport RecordReader, give_back, take_reader
 from pubsub.jetstream.native.records cimport (
     FIXED, HAS_HEADERS, MESSAGE, UNCOUNTED, Record, read_record
@@ -93,7 +96,7 @@ def copy_headers(
     tuple names not None, list out not None,
 ):
     """See ``_copy_headers``. Messages without headers are not checked for damage."""
-    cdef array subjects, sizes, places
+    cdef array positions, subjects, sizes, places
     cdef const char* text
     cdef const char* value = NULL
     cdef uint64_t place, size
@@ -101,14 +104,14 @@ def copy_headers(
     cdef Py_ssize_t end, number, length
     cdef Record record
     cdef bytes name
-    subjects, sizes, places = columns
-    if at < 0 or (subjects.itemsize, sizes.itemsize, places.itemsize) != (4, 4, 4):
+    positions, subjects, sizes, places = columns
+    if at < 0 or [each.itemsize for each in columns] != [2, 8, 4, 4]:
         raise ValueError("the columns have another size")
     if len(out) != 3 * len(names):
         raise ValueError("each name needs three buffers")
-    end = min(len(subjects), len(sizes), len(places))
+    end = min(len(positions), len(subjects), len(sizes), len(places))
     for at in range(at, end):
-        if not subjects.data.as_uints[at]:
+        if not subjects.data.as_ulonglongs[at]:
             continue
         place, size = places.data.as_uints[at], <uint64_t>sizes.data.as_uints[at] + UNCOUNTED
         if place < offset or size < FIXED or place - offset + size > <uint64_t>len(data):
@@ -116,9 +119,9 @@ def copy_headers(
         text = <const char*>data + (place - offset)
         if text[8] == MESSAGE and not text[9] & HAS_HEADERS:
             continue
-        if not read_record(text, size, salt, &record) or record.seq != start + at:
+        distance = positions.data.as_ushorts[at]
+        if not read_record(text, size, salt, &record) or record.seq != start + distance:
             return at
-        distance = <uint16_t>at
         for number in range(len(names)):
             name = names[number]
             length = value_of(&record, name, len(name), &value)
@@ -130,7 +133,10 @@ def copy_headers(
     return end
 
 
-def read_header(log, block, uint64_t start, Py_ssize_t at, uint64_t below, bytes name not None):
+def read_header(
+    log, BlockFields block not None, uint64_t start, uint64_t at, uint64_t below,
+    bytes name not None,
+):
     """Read a header of the first messages in a part of a block, up to one that is damaged, distant
     or not written yet.
 
@@ -141,30 +147,30 @@ def read_header(log, block, uint64_t start, Py_ssize_t at, uint64_t below, bytes
     :return: the sequences, times and values of the messages in which the header is not empty, and
         the sequence to continue with.
     """
-    cdef array subjects = block.subject, sizes = block.size, places = block.place
     cdef list seqs = [], times = [], values = []
-    cdef Py_ssize_t end, stop, count = 0
+    cdef Py_ssize_t row, end, stop, count = 0
     cdef size_t size, left = 0
     cdef RecordReader reader
     cdef Record record
     cdef const char* value = NULL
     cdef Py_ssize_t length
-    if at < 0 or (subjects.itemsize, sizes.itemsize, places.itemsize) != (4, 4, 8):
-        raise ValueError("the columns have another size")
-    end = min(len(subjects), len(sizes), len(places))
-    stop = at
-    while stop < end and start + stop < below and count < MESSAGES and left < BYTES:
-        if subjects.data.as_uints[stop]:
+    if block.frozen:
+        raise ValueError("the columns are no arrays")
+    end = rows_before(block, max(below, start) - start)
+    stop = row = rows_before(block, at)
+    while stop < end and count < MESSAGES and left < BYTES:
+        if subject_of(block, stop):
             count += 1
-            left += <size_t>sizes.data.as_uints[stop] + UNCOUNTED
+            left += <size_t>size_of(block, stop) + UNCOUNTED
         stop += 1
     reader = take_reader(log)
     try:
-        while at < stop:
-            if subjects.data.as_uints[at]:
-                size = <size_t>sizes.data.as_uints[at] + UNCOUNTED
+        while row < stop:
+            at = position_of(block, row)
+            if subject_of(block, row):
+                size = <size_t>size_of(block, row) + UNCOUNTED
                 if (
-                    not reader.read(places.data.as_ulonglongs[at], size, left, &record)
+                    not reader.read(place_of(block, row), size, left, &record)
                     or record.seq != start + at
                 ):
                     break
@@ -175,6 +181,7 @@ def read_header(log, block, uint64_t start, Py_ssize_t at, uint64_t below, bytes
                     times.append(record.time)
                     values.append(value[:length])
             at += 1
+            row += 1
     finally:
         give_back(reader)
     return seqs, times, values, start + at

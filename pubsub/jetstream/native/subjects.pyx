@@ -1,7 +1,7 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
 """The subjects in the index of a stream: the compiled version of ``store/subjects.py``.
 
-A subject has no Python object. It takes 100 bytes besides its text, 56 of them in the tree.
+A subject has no Python object. It takes 104 bytes besides its text, 56 of them in the tree.
 """
 
 from array import array as make_array
@@ -9,8 +9,7 @@ from os import urandom
 
 from cpython.array cimport array, clone
 from cpython.mem cimport PyMem_Free
-from libc.stdint cimport UINT32_MAX, UINT64_MAX, uint32_t, uint64_t
-from libc.string cimport memcpy
+from libc.stdint cimport UINT64_MAX, uint32_t, uint64_t
 
 from pubsub.store_interfaces import SubjectState
 
@@ -18,7 +17,9 @@ from pubsub.jetstream.native.chains cimport (
     free_chains, free_pages, head_of, link, link_of, relink, reserve, reserve_link, trim_chains,
     trim_pages, unlink,
 )
-from pubsub.jetstream.native.columns cimport Column, close_column, number_in, open_column
+from pubsub.jetstream.native.columns cimport (
+    Column, close_column, count_below, number_at, number_in, open_column,
+)
 from pubsub.jetstream.native.subject_tree cimport (
     Leaf, hash_of, is_match, is_sparse, leaf_at, oldest_free_slot, text_at,
 )
@@ -35,9 +36,10 @@ cdef enum:
     # The texts that ``popitem`` frees.
     POPPED = 128
 
-cdef array NUMBERS = make_array("I")
-cdef array SEQUENCES = make_array("Q")
-cdef uint32_t SECRET = int.from_bytes(urandom(4), "little") | 1
+cdef array NUMBERS = make_array("Q")
+# those of any block that is not packed
+cdef object ALL_POSITIONS = range(1 << 16)
+cdef uint64_t SECRET = int.from_bytes(urandom(8), "little") | 1
 
 
 cdef class TextFilter:
@@ -68,7 +70,7 @@ cdef class IndexedSubject:
 
     cdef SubjectTable table
     cdef uint32_t slot
-    cdef readonly uint32_t number
+    cdef readonly uint64_t number
 
     cdef Subject* known(self) except NULL:
         if self.table is None:
@@ -126,32 +128,45 @@ cdef IndexedSubject shown(SubjectTable table, Subject* known):
 
 
 cdef array checked(array numbers):
-    if numbers is None or numbers.typecode != "I":
-        raise TypeError("the numbers of subjects have 32 bits")
+    if numbers is None or numbers.typecode != "Q":
+        raise TypeError("the numbers of subjects have 64 bits")
     return numbers
 
 
-cdef int count_block(SubjectTable table, uint64_t start, object subjects) except -1:
-    """Add the messages of a block to their subjects, which have no texts yet."""
-    cdef Column column
-    cdef Subject* known = NULL
-    cdef Py_ssize_t at
-    cdef uint32_t number
-    open_column(&column, subjects)
+cdef int open_rows(Column* numbers, Column* positions, subjects, each_position) except -1:
+    """Begin to read the subjects of some rows, and their positions; both have to be closed."""
+    open_column(numbers, subjects)
     try:
-        for at in range(column.length):
-            number = number_in(&column, at)
+        open_column(positions, each_position)
+    except BaseException:
+        close_column(numbers)
+        raise
+    numbers.length = positions.length = min(numbers.length, positions.length)
+    return 0
+
+
+cdef int count_block(SubjectTable table, uint64_t start, object block) except -1:
+    """Add the messages of a block to their subjects, which have no texts yet."""
+    cdef Column column, positions
+    cdef Subject* known = NULL
+    cdef Py_ssize_t row
+    cdef uint64_t number
+    open_rows(&column, &positions, block.subject, block.each_position())
+    try:
+        for row in range(column.length):
+            number = number_in(&column, row)
             if number == 0:
                 continue
             if known == NULL or known.number != number:
                 known = numbered(table, number)
             if known == NULL:
-                known = table.reserve_number(number, start + at)
+                known = table.reserve_number(number, start + number_in(&positions, row))
             else:
-                known.last = start + at
+                known.last = start + number_in(&positions, row)
                 known.messages += 1
     finally:
         close_column(&column)
+        close_column(&positions)
     return 0
 
 
@@ -170,13 +185,15 @@ cdef int name_all(SubjectTable table, bytes numbers, bytes lengths, bytes texts)
     cdef const char* text = texts
     cdef size_t left = len(texts)
     cdef Py_ssize_t at
-    cdef uint32_t number, length
+    cdef uint64_t number
+    cdef uint32_t length
+    cdef Py_ssize_t width = 8 if len(numbers) > len(lengths) else 4
     cdef Subject* known
-    if len(numbers) != len(lengths) or len(numbers) % 4:
+    if len(numbers) != len(lengths) // 4 * width or len(lengths) % 4:
         raise ValueError("the subjects have another number of lengths")
-    for at in range(0, len(numbers), 4):
-        memcpy(&number, <const char*>numbers + at, 4)
-        memcpy(&length, <const char*>lengths + at, 4)
+    for at in range(len(lengths) // 4):
+        number = number_at(numbers, at, width)
+        length = <uint32_t>number_at(lengths, at, 4)
         if length > left:
             raise ValueError("the subjects are shorter than their lengths")
         table.numbers = max(table.numbers, number)
@@ -239,7 +256,7 @@ cdef int shrink(SubjectTable table) except -1:
 cdef class SubjectTable:
     """The subjects that have messages, by their texts and their numbers."""
 
-    def __cinit__(self, uint32_t numbers=0):
+    def __cinit__(self, uint64_t numbers=0):
         self.tree = TokenTree()
         self.secret = SECRET
         self.scans = []
@@ -271,10 +288,10 @@ cdef class SubjectTable:
     def get(self, bytes text not None):
         return shown(self, self.find(text, len(text), 0))
 
-    def numbered(self, uint32_t number):
+    def numbered(self, uint64_t number):
         return shown(self, numbered(self, number))
 
-    def text_of(self, uint32_t number):
+    def text_of(self, uint64_t number):
         return text_at(self.tree, self.existing(number).slot)
 
     def add(self, bytes text not None, uint64_t seq):
@@ -290,28 +307,34 @@ cdef class SubjectTable:
         free_chains(&self.by_number)
         return texts
 
-    def subtract(self, array numbers, uint64_t start):
+    def subtract(self, numbers, uint64_t start, each_position):
         cdef dict texts = {}
         cdef list without_last = []
         cdef Subject* known = NULL
-        cdef Py_ssize_t at
-        cdef uint32_t number
-        for at in range(len(checked(numbers))):
-            number = numbers.data.as_uints[at]
-            if number == 0:
-                continue
-            if known == NULL or known.number != number:
-                known = self.existing(number)
-                key = number
-                if key not in texts:
-                    texts[key] = text_at(self.tree, known.slot)
-            known.messages -= 1
-            known.first = 0
-            if known.messages == 0:
-                self.delete(known)
-                known = NULL
-            elif known.last == start + at:
-                without_last.append(shown(self, known))
+        cdef Column column, positions
+        cdef Py_ssize_t row
+        cdef uint64_t number
+        open_rows(&column, &positions, numbers, each_position)
+        try:
+            for row in range(column.length):
+                number = number_in(&column, row)
+                if number == 0:
+                    continue
+                if known == NULL or known.number != number:
+                    known = self.existing(number)
+                    key = number
+                    if key not in texts:
+                        texts[key] = text_at(self.tree, known.slot)
+                known.messages -= 1
+                known.first = 0
+                if known.messages == 0:
+                    self.delete(known)
+                    known = NULL
+                elif known.last == start + number_in(&positions, row):
+                    without_last.append(shown(self, known))
+        finally:
+            close_column(&column)
+            close_column(&positions)
         return texts, without_last
 
     # search
@@ -330,19 +353,22 @@ cdef class SubjectTable:
         cdef bytes literal = selected.literal
         if literal:
             known = self.find(literal, len(literal), 0)
-            return make_array("I", () if known == NULL else (known.number,))
+            return make_array("Q", () if known == NULL else (known.number,))
         patterns = getattr(selected, "valid_patterns", None)
         if patterns is None or len(patterns) > most:
             return None
-        found = self.tree.slots_matching(patterns, most)
-        for at in range(0 if found is None else len(found)):
-            found.data.as_uints[at] = state_at(self, found.data.as_uints[at]).number
+        cdef array slots = self.tree.slots_matching(patterns, most)
+        if slots is None:
+            return None
+        found = clone(NUMBERS, len(slots), False)
+        for at in range(len(slots)):
+            found.data.as_ulonglongs[at] = state_at(self, slots.data.as_uints[at]).number
         return found
 
     def scan(self, selected):
         cdef TextFilter wanted = TextFilter(selected)
         cdef uint32_t step = QUICK_STEP if selected is None or wanted.patterns else SLOW_STEP
-        cdef uint32_t highest = self.numbers
+        cdef uint64_t highest = self.numbers
         cdef Scan scan = Scan()
         cdef uint32_t end
         cdef Subject* known
@@ -364,7 +390,7 @@ cdef class SubjectTable:
                     if known == NULL or not 0 < known.number <= highest:
                         continue
                     if wanted.matches(self.tree, known.slot):
-                        found.data.as_uints[count] = known.number
+                        found.data.as_ulonglongs[count] = known.number
                         count += 1
                 yield found[:count]
         finally:
@@ -379,9 +405,9 @@ cdef class SubjectTable:
         cdef Py_ssize_t count = 0
         cdef Subject* known
         for at in range(len(numbers)):
-            known = self.existing(numbers.data.as_uints[at])
+            known = self.existing(numbers.data.as_ulonglongs[at])
             if known.last >= seq:
-                later.data.as_uints[count] = known.number
+                later.data.as_ulonglongs[count] = known.number
                 count += 1
                 first = min(first, known.first)
                 last = max(last, known.last)
@@ -389,13 +415,13 @@ cdef class SubjectTable:
         return later[:count], SubjectState(first if count else 0, last, messages)
 
     def lasts(self, array numbers, uint64_t up_to):
-        cdef array found = clone(SEQUENCES, len(checked(numbers)), False)
+        cdef array found = clone(NUMBERS, len(checked(numbers)), False)
         cdef list later = []
         cdef Py_ssize_t at
         cdef Py_ssize_t count = 0
         cdef Subject* known
         for at in range(len(numbers)):
-            known = self.existing(numbers.data.as_uints[at])
+            known = self.existing(numbers.data.as_ulonglongs[at])
             if known.last <= up_to:
                 found.data.as_ulonglongs[count] = known.last
                 count += 1
@@ -408,38 +434,47 @@ cdef class SubjectTable:
         cdef Py_ssize_t at
         cdef Subject* known
         for at in range(len(checked(numbers))):
-            known = self.existing(numbers.data.as_uints[at])
+            known = self.existing(numbers.data.as_ulonglongs[at])
             found[text_at(self.tree, known.slot)] = known.messages
         return found
 
     def texts_at(self, dict blocks not None, uint64_t length, seqs):
         cdef list found = []
-        cdef Column column
-        cdef uint64_t seq
+        cdef Column column, positions
+        cdef uint64_t seq, number
         cdef uint64_t current = UINT64_MAX
-        cdef uint32_t number
-        column.length = column.width = 0
+        cdef Py_ssize_t row
+        cdef bint is_open = False, is_packed = False
         try:
             for seq in seqs:
                 if seq // length != current:
-                    close_column(&column)
-                    column.length = column.width = 0
+                    if is_open:
+                        close_column(&column)
+                        close_column(&positions)
+                        is_open = False
                     current = seq // length
                     block = blocks.get(current)
                     if block is not None:
-                        open_column(&column, block.subject)
+                        is_packed = block.positions is not None
+                        each_position = block.each_position() if is_packed else ALL_POSITIONS
+                        open_rows(&column, &positions, block.subject, each_position)
+                        is_open = True
                 number = 0
-                if seq % length < <uint64_t>column.length:
-                    number = number_in(&column, seq % length)
+                if is_open:
+                    row = count_below(&positions, seq % length) if is_packed else seq % length
+                    if row < column.length and number_in(&positions, row) == seq % length:
+                        number = number_in(&column, row)
                 found.append(text_at(self.tree, self.existing(number).slot) if number else b"")
         finally:
-            close_column(&column)
+            if is_open:
+                close_column(&column)
+                close_column(&positions)
         return found
 
     # files
 
     def pack(self, numbers):
-        cdef array found = make_array("I")
+        cdef array found = make_array("Q")
         cdef array lengths = make_array("I")
         cdef bytearray texts = bytearray()
         cdef bytes text
@@ -457,7 +492,7 @@ cdef class SubjectTable:
         cdef uint32_t slot
         cdef bytes text
         for start, block in blocks:
-            count_block(self, start, block.subject)
+            count_block(self, start, block)
         try:
             for numbers, lengths, texts in reversed(parts):
                 name_all(self, bytes(numbers), bytes(lengths), bytes(texts))
@@ -485,13 +520,13 @@ cdef class SubjectTable:
         cdef uint32_t slot = self.tree.find(text, length, h if h else hash_of(text, length))
         return state_at(self, slot) if slot else NULL
 
-    cdef Subject* existing(self, uint32_t number) except NULL:
+    cdef Subject* existing(self, uint64_t number) except NULL:
         cdef Subject* known = numbered(self, number)
         if known == NULL:
             raise KeyError(number)
         return known
 
-    cdef Subject* reserve_number(self, uint32_t number, uint64_t seq) except NULL:
+    cdef Subject* reserve_number(self, uint64_t number, uint64_t seq) except NULL:
         """Add a subject with one message, and no text yet."""
         cdef uint32_t slot = self.tree.top + 1
         cdef Subject* known
@@ -511,8 +546,6 @@ cdef class SubjectTable:
     cdef Subject* insert(self, const char* text, size_t length, uint64_t seq) except NULL:
         """Add a subject with its first message."""
         cdef Subject* known
-        if self.numbers == UINT32_MAX:
-            raise OverflowError("the stream has used all numbers for subjects")
         known = self.reserve_number(self.numbers + 1, seq)
         try:
             self.tree.place(known.slot, text, length, hash_of(text, length))

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from array import array
-from itertools import accumulate, chain
+from collections.abc import Sequence
+from itertools import accumulate, chain, compress
 from operator import sub
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -12,7 +13,22 @@ from pubsub.jetstream.extensions import COMPILED
 if TYPE_CHECKING:
     from pubsub.jetstream.store.compressed import CompressedColumn
 
-__all__ = ["Column", "differences", "expand", "is_even", "pack", "running_sums", "sum_live"]
+__all__ = [
+    "FARTHEST",
+    "Column",
+    "differences",
+    "expand",
+    "expand_positions",
+    "is_even",
+    "live_rows",
+    "pack",
+    "running_sums",
+    "shift",
+    "sum_live",
+]
+
+#: ``preceding`` has 32 bits; with a longer distance, all messages in between are searched
+FARTHEST = 2**32 - 1
 
 #: A column: an array, or if it is frozen compact or compressed data, a shared array, or a formula.
 Column: TypeAlias = "array[int] | memoryview | CompressedColumn | range"
@@ -30,6 +46,38 @@ def expand(column: Column, base: int, wide: bool) -> array[int]:
     return array("I", column)
 
 
+def expand_positions(column: Column) -> array[int]:
+    """An array with the numbers of a column, which have 16 bits."""
+    return array("H", iter(column))
+
+
+def shift(numbers: array[int], by: int) -> array[int]:
+    """The numbers with 64 bits, each but 0 increased by another one, which may be negative."""
+    return array("Q", [number and number + by for number in numbers])
+
+
+def live_rows(positions: array[int] | None, columns: Sequence[array[int]]) -> list[array[int]]:
+    """The positions and the four columns of a block, with only the rows that have messages.
+
+    A distance that leads to one of the other rows is increased by that row's own.
+
+    :param positions: those of the rows; ``None`` if each position has a row.
+    """
+    subject, preceding, size, place = columns
+    each = range(len(subject)) if positions is None else positions
+    removed: dict[int, int] = {}
+    ways = []
+    for at, number, way in zip(each, subject, preceding, strict=True):
+        whole = min(way + removed.get(at - way, 0), FARTHEST)
+        if number:
+            ways.append(whole)
+        elif whole:
+            removed[at] = whole
+    kept = zip(("H", subject.typecode, "I", "Q"), (each, subject, size, place), strict=True)
+    found = [array(code, [*compress(column, subject)]) for code, column in kept]
+    return [*found[:2], array("I", ways), *found[2:]]
+
+
 def sum_live(subjects: array[int], sizes: array[int]) -> tuple[int, int]:
     """The number of messages in two columns, and the sum of their sizes."""
     live = [size for size, number in zip(sizes, subjects, strict=True) if number]
@@ -41,20 +89,20 @@ def is_even(numbers: array[int]) -> bool:
     first, last, count = numbers[0], numbers[-1], len(numbers)
     step = numbers[1] - first if count > 1 else 0
     if not step:
-        return numbers == array("I", (first,)) * count
+        return numbers == array(numbers.typecode, (first,)) * count
     expected = range(first, first + step * count, step)
-    return last == expected[-1] and numbers == array("I", expected)
+    return last == expected[-1] and numbers == array(numbers.typecode, expected)
 
 
 def pack(numbers: array[int]) -> tuple[str, bytes]:
     """The numbers with the fewest bytes that fit all of them, and the type code of that width."""
     highest = max(numbers)
-    width = "B" if highest < 1 << 8 else "H" if highest < 1 << 16 else "I"
+    width = "Q" if highest >> 32 else "I" if highest >> 16 else "H" if highest >> 8 else "B"
     return width, array(width, numbers).tobytes()
 
 
 def differences(numbers: array[int]) -> array[int]:
-    """Each number minus the one before it, modulo 2**32."""
+    """Each number of 32 bits minus the one before it, modulo 2**32."""
     return array("I", map(0xFFFFFFFF.__and__, map(sub, numbers, chain((0,), numbers))))
 
 
@@ -67,8 +115,11 @@ if COMPILED and not TYPE_CHECKING:
     from pubsub.jetstream.native.columns import (
         differences,
         expand,
+        expand_positions,
         is_even,
+        live_rows,
         pack,
         running_sums,
+        shift,
         sum_live,
     )

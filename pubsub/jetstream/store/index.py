@@ -2,7 +2,9 @@
 
 Blocks contain the entries (:mod:`pubsub.jetstream.store.blocks`). Each has the distance to
 the previous message of its subject, and keeps it when the message is removed. So all earlier
-messages of a subject can be found from any of them. Blocks without messages are deleted.
+messages of a subject can be found from any of them. Blocks without messages are deleted, and those
+with few are packed, except for the last one. If a distance leads to a row that is gone, a search
+continues from there.
 
 When many messages are removed together, the ``first`` of their subjects becomes 0, which means that
 it is unknown: :meth:`MessageIndex.subject_state` finds it when it is needed.
@@ -20,6 +22,7 @@ from typing import TYPE_CHECKING, Any
 
 from pubsub.jetstream.store import queries
 from pubsub.jetstream.store.blocks import BLOCK, Block, RemovedPart
+from pubsub.jetstream.store.columns import FARTHEST
 from pubsub.jetstream.store.selection import SelectedNumbers
 from pubsub.jetstream.store.subjects import IndexedSubject, SubjectTable
 
@@ -28,8 +31,6 @@ if TYPE_CHECKING:
 
 __all__ = ["MessageIndex"]
 
-#: ``preceding`` has 32 bits; with a longer distance, all messages in between are searched
-_FARTHEST = 2**32 - 1
 #: The number of steps between messages of a subject that take as long as a search of one block.
 _STEPS = 8
 #: The number of messages from which on removing them together is faster.
@@ -53,6 +54,8 @@ class MessageIndex:
         self.messages = 0
         self.size = 0
         self._blocks: dict[int, Block] = {}
+        #: the block that was last prepared for new messages; it is shrunk when another one is
+        self._tail = -1
         #: the subjects of the messages; another table replaces it when all are removed at once
         self.table = SubjectTable()
         #: called with large dictionaries and tables that are not needed any more
@@ -76,30 +79,33 @@ class MessageIndex:
         return self.messages == self.last_seq - self.first_seq + 1
 
     @property
-    def vacant_rows(self) -> int:
-        """The sequences without a message that blocks have room for, besides those of one block."""
+    def gaps(self) -> int:
+        """The sequences without a message in the blocks, besides those of one block."""
         return max((len(self._blocks) - 1) * BLOCK - self.messages, 0)
+
+    @property
+    def vacant_rows(self) -> int:
+        """At most how many of those have a row: a block is packed when half of its rows do."""
+        return min(self.gaps, self.messages)
 
     # changes
 
     def append(self, subject: bytes, size: int, place: int) -> int:
         """Add a message; return its sequence."""
         self.last_seq = seq = self.last_seq + 1
-        number, at = seq // BLOCK, seq % BLOCK
-        block = self._blocks.get(number)
-        if block is None:
-            block = self._begin_block(number)
-        if at >= block.room:
-            block.grow(at)
+        at = seq % BLOCK
+        block = self._appendable(seq // BLOCK, at)
         known = self.table.get(subject)
         if known is None:
             known = self.table.add(subject, seq)
         else:
             way = seq - known.last
-            block.preceding[at] = way if way < _FARTHEST else _FARTHEST
+            block.preceding[at] = way if way < FARTHEST else FARTHEST
             known.last = seq
             known.messages += 1
-        block.subject[at] = known.number
+        if (subject_number := known.number) >> 32:
+            block.widen()
+        block.subject[at] = subject_number
         block.size[at] = size
         block.place[at] = place
         block.live += 1
@@ -109,12 +115,35 @@ class MessageIndex:
         self.size += size
         return seq
 
-    def _begin_block(self, number: int) -> Block:
-        before = self._blocks.get(number - 1)
-        if before is not None and not before.live:
-            del self._blocks[number - 1]
-        block = self._blocks[number] = Block()
+    def _appendable(self, number: int, at: int) -> Block:
+        """The block for new messages, with arrays that have a row for each position up to one."""
+        self._end_with(number)
+        block = self._blocks.get(number)
+        if block is None:
+            block = self._blocks[number] = Block()
+        elif block.frozen or block.positions is not None:
+            # a revert may need the rows of this one as they are
+            block = self._blocks[number] = block.copy()
+            block.unpack()
+        if at >= block.room:
+            block.grow(at)
         return block
+
+    def _end_with(self, number: int) -> None:
+        """Note which block gets new messages, and shrink the one that has got them so far."""
+        if number != self._tail:
+            self._shrink(self._tail)
+            self._tail = number
+
+    def _shrink(self, number: int) -> None:
+        """Delete a block that has no messages, or replace a thin one by a packed one."""
+        block = self._blocks.get(number)
+        if block is None:
+            return
+        if not block.live:
+            del self._blocks[number]
+        elif block.is_thin:
+            self._blocks[number] = block.packed()
 
     def _writable(self, number: int) -> Block | None:
         """The block with this number, ready for changes."""
@@ -142,18 +171,18 @@ class MessageIndex:
 
     def remove(self, seq: int) -> bytes:
         """Remove a message; return its subject, ``b""`` if it does not exist."""
-        if seq not in self:
+        number, at = seq // BLOCK, seq % BLOCK
+        block = self._blocks.get(number)
+        if block is None or (row := block.row(at)) < 0 or not block.subject[row]:
             return b""
-        block = self._writable(seq // BLOCK)
-        assert block is not None
-        at = seq % BLOCK
-        known = self.table.numbered(block.subject[at])
+        self._writable(number)
+        known = self.table.numbered(block.subject[row])
         assert known is not None
         subject = known.text
-        block.subject[at] = 0
+        block.subject[row] = 0
         block.live -= 1
         self.messages -= 1
-        self.size -= block.size[at]
+        self.size -= block.size[row]
         known.messages -= 1
         if not known.messages:
             self.table.remove(known)
@@ -161,8 +190,9 @@ class MessageIndex:
             known.first = self._second(seq, known)
         elif known.last == seq:
             known.last = self._preceding(seq, known)
-        if not block.live and seq // BLOCK != self.last_seq // BLOCK:
-            del self._blocks[seq // BLOCK]
+        # a block that loses its messages in their order will soon be empty
+        if (seq != self.first_seq or not block.live) and number != self.last_seq // BLOCK:
+            self._shrink(number)
         if seq == self.first_seq:
             self.first_seq = self._next_live(seq + 1)
         return subject
@@ -183,19 +213,22 @@ class MessageIndex:
     def _remove_from(self, number: int, seqs: Sequence[int]) -> RemovedPart:
         """Remove existing messages from one block."""
         block, start = self._blocks[number], number * BLOCK
-        if len(seqs) == block.live and number != self.last_seq // BLOCK:
+        is_last = number == self.last_seq // BLOCK
+        if len(seqs) == block.live and not is_last:
             del self._blocks[number]
             numbers = block.numbers()
         else:
             self._writable(number)
-            numbers = array("I", bytes(4 * block.room))
-            for seq in seqs:
-                numbers[seq - start] = block.subject[seq - start]
-                block.subject[seq - start] = 0
+            column = block.subject
+            numbers = array(column.typecode, bytes(column.itemsize * block.room))
+            rows = [seq - start for seq in seqs]
+            for row in rows if block.positions is None else map(block.row, rows):
+                numbers[row] = column[row]
+                column[row] = 0
             block.live -= len(seqs)
-        oldest = self.table.numbered(numbers[seqs[0] - start])
+        oldest = self.table.numbered(numbers[block.row(seqs[0] - start)])
         is_trimmed = oldest is not None and oldest.first == seqs[0] and oldest.messages > len(seqs)
-        subjects, without_last = self.table.subtract(numbers, start)
+        subjects, without_last = self.table.subtract(numbers, start, block.each_position())
         for known in without_last:
             known.last = self._preceding(known.last, known)
         if oldest is not None and is_trimmed and len(subjects) == 1:
@@ -204,6 +237,8 @@ class MessageIndex:
         self.messages -= len(seqs)
         self.size -= sum(compress(block.size, numbers))
         self.first_seq = self._next_live(self.first_seq)
+        if self.first_seq < seqs[-1] and not is_last:
+            self._shrink(number)
         return RemovedPart(self.last_seq, start, block, numbers, subjects)
 
     def remove_before(self, seq: int) -> int:
@@ -220,7 +255,7 @@ class MessageIndex:
 
     def _keep_from(self, seq: int) -> None:
         """Remove all messages, and add the few ones from ``seq`` on again."""
-        last, blocks = self.last_seq, self._blocks
+        last = self.last_seq
         kept = [(each, self.find(each), self.size_at(each)) for each in self.each_from(None, seq)]
         self.clear()
         for each, found, size in kept:
@@ -228,8 +263,6 @@ class MessageIndex:
             self.last_seq = each - 1
             self._add_kept(*found, size)
         self.last_seq = last
-        for number, block in self._blocks.items():
-            block.version = blocks[number].version + 1
 
     def _add_kept(self, subject: bytes, place: int, size: int) -> None:
         """Add a message again after all were removed."""
@@ -253,7 +286,9 @@ class MessageIndex:
 
     def restore(self, seq: int, subject: bytes, size: int, place: int) -> None:
         """Add a removed message again."""
-        block = self._writable(seq // BLOCK) or self._begin_block(seq // BLOCK)
+        block = self._writable(seq // BLOCK)
+        if block is None:
+            block = self._blocks[seq // BLOCK] = Block().packed()
         known = self.table.get(subject)
         if known is None:
             known = self.table.add(subject, seq)
@@ -261,12 +296,9 @@ class MessageIndex:
             known.first = min(known.first, seq)
             known.last = max(known.last, seq)
             known.messages += 1
-        at = seq % BLOCK
-        if at >= block.room:
-            block.grow(at)
-        block.subject[at] = known.number
-        block.size[at] = size
-        block.place[at] = place
+        row = block.add_row(seq % BLOCK, known.number)
+        block.size[row] = size
+        block.place[row] = place
         block.live += 1
         self.first_seq = min(self.first_seq, seq) if self.messages else seq
         self.messages += 1
@@ -286,10 +318,9 @@ class MessageIndex:
             return self.last_seq + 1
         for number in self._numbers_from(seq):
             block = self._blocks[number]
-            start = max(seq - number * BLOCK, 0)
-            for at in range(start, block.room):
-                if block.subject[at]:
-                    return number * BLOCK + at
+            for row in range(block.rows_before(max(seq - number * BLOCK, 0)), block.room):
+                if block.subject[row]:
+                    return number * BLOCK + block.position(row)
         return self.last_seq + 1
 
     def _numbers_from(self, seq: int) -> Iterator[int]:
@@ -335,10 +366,10 @@ class MessageIndex:
         """The last message of a subject before ``seq``, which has or had this subject, too."""
         while True:
             block = self._blocks.get(seq // BLOCK)
-            at = seq % BLOCK
-            way = block.preceding[at] if block is not None and at < block.room else 0
-            if not 0 < way < _FARTHEST:
-                # the block was deleted, or the distance is too long: search all messages
+            row = -1 if block is None else block.row(seq % BLOCK)
+            way = 0 if block is None or row < 0 else block.preceding[row]
+            if not 0 < way < FARTHEST:
+                # the row is gone, or the distance is too long: search all messages
                 return self._search_before(seq, known.number)
             seq -= way
             block = self._blocks.get(seq // BLOCK)
@@ -361,10 +392,23 @@ class MessageIndex:
     def find(self, seq: int) -> tuple[bytes, int] | None:
         """The subject and place of a message; ``None`` if it does not exist."""
         block = self._blocks.get(seq // BLOCK)
-        number = block.number(seq % BLOCK) if block is not None else 0
-        if block is None or not number:
+        if block is None or (row := block.row(seq % BLOCK)) < 0:
             return None
-        return self.table.text_of(number), block.base + block.place[seq % BLOCK]
+        number = block.subject[row]
+        return (self.table.text_of(number), block.base + block.place[row]) if number else None
+
+    def place_of(self, seq: int, missing: int = 0) -> int:
+        """The place of a message; ``missing`` if it does not exist."""
+        block = self._blocks.get(seq // BLOCK)
+        if block is None or (row := block.row(seq % BLOCK)) < 0 or not block.subject[row]:
+            return missing
+        return block.base + block.place[row]
+
+    def set_place(self, seq: int, place: int) -> None:
+        """Change the place of an existing message."""
+        block = self._writable(seq // BLOCK)
+        assert block is not None
+        block.place[block.row(seq % BLOCK)] = place
 
     def subjects_of(self, seqs: Sequence[int]) -> list[bytes]:
         """The subjects of several messages; ``b""`` for those that do not exist."""
@@ -372,7 +416,8 @@ class MessageIndex:
 
     def size_at(self, seq: int) -> int:
         """The bytes that an existing message adds to the stream."""
-        return self._blocks[seq // BLOCK].size[seq % BLOCK]
+        block = self._blocks[seq // BLOCK]
+        return block.size[seq % BLOCK if block.positions is None else block.row(seq % BLOCK)]
 
     def blocks_from(self, seq: int) -> Iterator[tuple[int, Block]]:
         """The blocks for ``seq`` and later sequences, each with its first one. Only read them."""
@@ -392,15 +437,15 @@ class MessageIndex:
         found: list[int] = []
         each, messages = known.last, known.messages
         for _ in range(2 * messages + _STEPS):
-            block, at = self._blocks.get(each // BLOCK), each % BLOCK
-            if block is None or at >= block.room:
+            block = self._blocks.get(each // BLOCK)
+            if block is None or (row := block.row(each % BLOCK)) < 0:
                 break
-            if block.subject[at] == number:
+            if block.subject[row] == number:
                 found.append(each)
-            way = block.preceding[at]
+            way = block.preceding[row]
             if len(found) == messages or each - way < seq:
                 return found
-            if not 0 < way < _FARTHEST:
+            if not 0 < way < FARTHEST:
                 break
             each -= way
         return None
@@ -445,15 +490,16 @@ class MessageIndex:
         found: list[int] = []
         if block is None:
             return found
-        first, few = self.first_seq - start, self.first_seq - start + _TOGETHER
-        for at in range(first, min(few, block.room)):
+        first, positions = block.rows_before(self.first_seq - start), block.each_position()
+        few = first + _TOGETHER
+        for row in range(first, min(few, block.room)):
             if size <= 0:
                 return found
-            if block.subject[at]:
-                found.append(start + at)
-                size -= block.size[at]
+            if block.subject[row]:
+                found.append(start + positions[row])
+                size -= block.size[row]
         if size > 0 and few < block.room:
-            rest = [*compress(range(few, block.room), block.subject[few:])]
+            rest = [*compress(positions[few:], block.subject[few:])]
             sizes = [*accumulate(compress(block.size[few:], block.subject[few:]))]
             found += [start + at for at in rest[: bisect_left(sizes, size) + 1]]
         return found
@@ -522,7 +568,8 @@ class MessageIndex:
         if (own := self._blocks.get(key)) is None:
             return rest
         end = min(self.last_seq + 1 - key * BLOCK, BLOCK)
-        return rest + SelectedNumbers(self.table, None).count(own.subject, seq % BLOCK, end)
+        rows = own.rows_before(seq % BLOCK), own.rows_before(end)
+        return rest + SelectedNumbers(self.table, None).count(own.subject, *rows)
 
     def seq_at(self, time: int, time_of: Callable[[int], int]) -> int:
         """The first message stored at or after ``time``, else ``last_seq + 1``.

@@ -115,7 +115,7 @@ class MemoryStream(ReplicatedStream):
     @property
     def holes(self) -> int:
         """About how many removed messages have left a gap between others, which is still empty."""
-        return min(len(self._vacant), self._index.vacant_rows)
+        return min(len(self._vacant), self._index.gaps)
 
     # changes
 
@@ -138,11 +138,11 @@ class MemoryStream(ReplicatedStream):
 
     def remove(self, seq: int, erase: bool = False) -> bytes:
         """Remove a message; return its subject, ``b""`` if it does not exist."""
-        block = self._index._blocks.get(seq // blocks.BLOCK)
+        place = self._index.place_of(seq)
         subject = self._index.remove(seq)
-        if subject and block is not None:
-            self._messages[block.place[seq % blocks.BLOCK]] = b""
-            self._vacant.append(block.place[seq % blocks.BLOCK])
+        if subject:
+            self._messages[place] = b""
+            self._vacant.append(place)
             if self._unproposed is not None and erase:
                 self._unproposed.erases = True
                 self._add_record(records.ERASED, b"", records.pack_ranges((seq,)))
@@ -167,7 +167,8 @@ class MemoryStream(ReplicatedStream):
             self._messages, self._vacant = [], array("I")
         else:
             for seq in seqs:
-                place = by_number[seq // blocks.BLOCK].place[seq % blocks.BLOCK]
+                block, at = by_number[seq // blocks.BLOCK], seq % blocks.BLOCK
+                place = block.place[at if block.positions is None else block.row(at)]
                 messages[place] = b""
                 self._vacant.append(place)
         if self._unproposed is not None:
@@ -183,7 +184,7 @@ class MemoryStream(ReplicatedStream):
         for start, block in index.blocks_from(index.first_seq) if keeps_most else ():
             if start >= seq:
                 break
-            rows = slice(max(index.first_seq - start, 0), min(seq - start, blocks.BLOCK))
+            rows = slice(*map(block.rows_before, (max(index.first_seq - start, 0), seq - start)))
             gone.extend(compress(block.place[rows], block.subject[rows]))
         removed = index.remove_before(seq)
         if keeps_most:
@@ -193,9 +194,10 @@ class MemoryStream(ReplicatedStream):
             return removed
         self._messages, self._vacant = [], array("I")
         for each in index.each_from(None, seq):
-            places, at = index._blocks[each // blocks.BLOCK].place, each % blocks.BLOCK
-            self._messages.append(before[places[at]])
-            places[at] = len(self._messages) - 1
+            block, at = index._blocks[each // blocks.BLOCK], each % blocks.BLOCK
+            places, row = block.place, at if block.positions is None else block.row(at)
+            self._messages.append(before[places[row]])
+            places[row] = len(self._messages) - 1
         index.discard(before)
         return removed
 
@@ -221,10 +223,10 @@ class MemoryStream(ReplicatedStream):
 
     def load(self, seq: int) -> StoredMessage | None:
         """Load a message by its sequence."""
-        block, at = self._index._blocks.get(seq // blocks.BLOCK), seq % blocks.BLOCK
-        if block is None or at >= block.room or not block.subject[at]:
+        block = self._index._blocks.get(seq // blocks.BLOCK)
+        if block is None or (row := block.row(seq % blocks.BLOCK)) < 0 or not block.subject[row]:
             return None
-        packed = self._messages[block.place[at]]
+        packed = self._messages[block.place[row]]
         time, subject, headers = _HEAD.unpack_from(packed)
         subject += _HEAD.size
         headers += subject
@@ -234,10 +236,9 @@ class MemoryStream(ReplicatedStream):
 
     def time_of(self, seq: int) -> int:
         """The time when a message was stored."""
-        block, at = self._index._blocks.get(seq // blocks.BLOCK), seq % blocks.BLOCK
-        if block is None or at >= block.room or not block.subject[at]:
+        if (place := self._index.place_of(seq, -1)) < 0:
             return 0
-        time: int = _HEAD.unpack_from(self._messages[block.place[at]])[0]
+        time: int = _HEAD.unpack_from(self._messages[place])[0]
         return time
 
     # consumers

@@ -197,9 +197,14 @@ def _parts(index: MessageIndex, seq: int, reach: int) -> Iterator[tuple[Block, i
             return
 
 
+def _rows(block: Block, at: int, end: int) -> tuple[int, int]:
+    """The range of the rows for a range of positions."""
+    return block.rows_before(at), block.rows_before(end)
+
+
 def _counts_of(index: MessageIndex, block: Block, start: int) -> array[int] | None:
     """The counts of a block; ``None`` if it has none. They are made when they are first needed."""
-    if start + blocks.BLOCK > index.last_seq:
+    if start + blocks.BLOCK > index.last_seq or block.room <= blocks.FEW_ROWS:
         return None
     # new messages change only ``live``
     state = block.version * (blocks.BLOCK + 1) + block.live
@@ -230,7 +235,12 @@ def _next(
         following = start + end
         known = _counts_of(index, block, start) if end - at == blocks.BLOCK else None
         if known is None or selection.total(known):
-            found += selection.positions(block.subject, at, end, start, most - len(found))
+            if block.positions is None:
+                found += selection.positions(block.subject, at, end, start, most - len(found))
+            else:
+                rows, positions = _rows(block, at, end), block.each_position()
+                chosen = selection.positions(block.subject, *rows, 0, most - len(found))
+                found += [start + positions[row] for row in chosen]
             if found and len(found) == most:
                 following = found[-1] + 1
                 break
@@ -248,9 +258,10 @@ def _count(index: MessageIndex, selection: SelectedNumbers, seq: int) -> tuple[i
     for block, start, at, end in _parts(index, seq, reach):
         following = start + end
         known = _counts_of(index, block, start) if end - at == blocks.BLOCK else None
-        count += (
-            selection.count(block.subject, at, end) if known is None else selection.total(known)
-        )
+        if known is None:
+            count += selection.count(block.subject, *_rows(block, at, end))
+        else:
+            count += selection.total(known)
     return count, following if following <= index.last_seq else 0
 
 
@@ -259,8 +270,8 @@ def _previous(index: MessageIndex, selection: SelectedNumbers, seq: int, reach: 
     for start, block in index.blocks_back(seq):
         end = min(seq + 1 - start, blocks.BLOCK)
         at = max(end - reach, 0)
-        if (found := selection.last(block.subject, at, end)) >= 0:
-            return start + found
+        if (found := selection.last(block.subject, *_rows(block, at, end))) >= 0:
+            return start + block.position(found)
         reach -= end - at
         if reach <= 0:
             break

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from itertools import compress
 from typing import TYPE_CHECKING, NoReturn
 
 from twisted.internet.defer import Deferred
@@ -288,7 +289,12 @@ class ReplicatedStream(IndexedStream):
             return b""
         if block.live == length:
             return b"\1" * length
-        return bytes(map(bool, block.subject)).ljust(length, b"\0")
+        if block.positions is None:
+            return bytes(map(bool, block.subject)).ljust(length, b"\0")
+        found = bytearray(length)
+        for at in compress(block.positions, block.subject):
+            found[at] = 1
+        return bytes(found)
 
 
 def _fire(commit: Commit) -> None:

@@ -112,7 +112,7 @@ class RevocableIndex(MessageIndex):
     def _restore_part(self, removed: RemovedPart) -> None:
         """Add messages that were removed together again."""
         block = removed.block
-        for at, number in enumerate(removed.numbers):
+        for row, number in enumerate(removed.numbers):
             if number:
-                seq, place = removed.start + at, block.base + block.place[at]
-                self.restore(seq, removed.subjects[number], block.size[at], place)
+                seq, place = removed.start + block.position(row), block.base + block.place[row]
+                self.restore(seq, removed.subjects[number], block.size[row], place)

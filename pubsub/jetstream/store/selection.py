@@ -77,18 +77,18 @@ class SelectedNumbers:
         return map(has, numbers)
 
     def positions(self, subjects: Column, at: int, end: int, start: int, most: int) -> list[int]:
-        """The first selected positions of a column from ``at`` up to ``end``, each plus
+        """The first selected rows of a column from ``at`` up to ``end``, each plus
         ``start``."""
         chosen = self._chosen(subjects[at:end])
         return [*islice(compress(range(start + at, start + end), chosen), most)]
 
     def last(self, subjects: Column, at: int, end: int) -> int:
-        """The last of these positions; -1 if there is none."""
+        """The last of these rows; -1 if there is none."""
         part = subjects[at:end][::-1]
         return next(compress(range(at + len(part) - 1, -1, -1), self._chosen(part)), -1)
 
     def count(self, subjects: Column, at: int, end: int) -> int:
-        """The number of these positions."""
+        """The number of these rows."""
         return sum(self._chosen(subjects[at:end]))
 
     def total(self, counts: array[int]) -> int:
@@ -105,7 +105,7 @@ def count_numbers(columns: Iterable[Column], most: int) -> array[int] | None:
         del counts[0]
         if len(counts) > most:
             return None
-    return array("I", chain(*counts.items()))
+    return array("Q" if max(counts, default=0) >> 32 else "I", chain(*counts.items()))
 
 
 if COMPILED and not TYPE_CHECKING:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from array import array
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence, Sized
+from itertools import compress
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.extensions import COMPILED
@@ -27,7 +28,7 @@ _SLOW_STEP = 256
 
 
 class PackedSubjects(NamedTuple):
-    """Subjects with their numbers, as files have them. Numbers and lengths have 32 bits."""
+    """Subjects with their numbers, as files have them. Lengths have 32 bits, numbers 32 or 64."""
 
     numbers: bytes | memoryview = b""
     lengths: bytes | memoryview = b""
@@ -35,7 +36,8 @@ class PackedSubjects(NamedTuple):
 
     def items(self) -> Iterator[tuple[int, bytes]]:
         """Each number with its subject."""
-        numbers, lengths = memoryview(self.numbers).cast("I"), memoryview(self.lengths).cast("I")
+        lengths, data = memoryview(self.lengths).cast("I"), memoryview(self.numbers)
+        numbers = data.cast("Q") if len(self.numbers) > len(self.lengths) else data.cast("I")
         texts, at = bytes(self.texts), 0
         for number, length in zip(numbers, lengths, strict=True):
             yield number, texts[at : at + length]
@@ -138,18 +140,18 @@ class SubjectTable:
         self._tree.remove(text)
 
     def subtract(
-        self, numbers: array[int], start: int
+        self, numbers: array[int], start: int, positions: Sequence[int]
     ) -> tuple[dict[int, bytes], list[IndexedSubject]]:
         """Subtract removed messages from their subjects, and remove the subjects without messages.
         The first message of the others becomes unknown.
 
-        :param numbers: the subject of each removed message from the sequence ``start`` on; 0 for
-            other sequences.
+        :param numbers: the subject of each removed message in the rows of a block; 0 for others.
+        :param positions: the distance of each row from the sequence ``start``.
         :return: the texts of these subjects by their numbers, and the remaining subjects whose last
             message was removed.
         """
         texts, without_last = {}, []
-        counts = Counter(numbers)
+        counts, removed = Counter(numbers), {*compress(positions, numbers)}
         counts.pop(0, None)
         for number, count in counts.items():
             known = self._by_number[number]
@@ -159,7 +161,7 @@ class SubjectTable:
                 self.remove(known)
                 continue
             known.first = 0
-            if 0 <= known.last - start < len(numbers) and numbers[known.last - start]:
+            if known.last - start in removed:
                 without_last.append(known)
         return texts, without_last
 
@@ -175,26 +177,26 @@ class SubjectTable:
         ``most`` nodes and subjects."""
         if selected.literal:
             known = self._by_text.get(selected.literal)
-            return array("I", () if known is None else (known.number,))
+            return array("Q", () if known is None else (known.number,))
         patterns = getattr(selected, "valid_patterns", None)
         if patterns is None or len(patterns) > most:
             return None
         texts = self._tree.matching(patterns, most)
-        return None if texts is None else array("I", [self._by_text[t].number for t in texts])
+        return None if texts is None else array("Q", [self._by_text[t].number for t in texts])
 
     def scan(self, selected: ISubjectFilter | None) -> Iterator[array[int]]:
         """Compare each present subject with a filter; return the numbers of those that it selects
         in parts. The table may change between two parts."""
-        numbers = array("I", self._by_number)
+        numbers = array("Q", self._by_number)
         for at in range(0, len(numbers), _SLOW_STEP):
             part = filter(None, map(self._by_number.get, numbers[at : at + _SLOW_STEP]))
-            yield array("I", [k.number for k in part if not selected or selected.matches(k.text)])
+            yield array("Q", [k.number for k in part if not selected or selected.matches(k.text)])
 
     def span(self, numbers: array[int], seq: int) -> tuple[array[int], SubjectState]:
         """Those of some subjects that have a message at or after ``seq``, and the state of all
         their messages together. Its ``first`` is too low if that of a subject is unknown."""
         later = [known for known in map(self._by_number.__getitem__, numbers) if known.last >= seq]
-        return array("I", [known.number for known in later]), SubjectState(
+        return array("Q", [known.number for known in later]), SubjectState(
             min([known.first for known in later], default=0),
             max([known.last for known in later], default=0),
             sum([known.messages for known in later]),
@@ -229,7 +231,7 @@ class SubjectTable:
         """The fields of a :class:`PackedSubjects` with those of some subjects that exist."""
         found = {n: known.text for n in numbers if (known := self._by_number.get(n)) is not None}
         lengths = array("I", map(len, found.values()))
-        return array("I", found).tobytes(), lengths.tobytes(), b"".join(found.values())
+        return array("Q", found).tobytes(), lengths.tobytes(), b"".join(found.values())
 
     def load(
         self,

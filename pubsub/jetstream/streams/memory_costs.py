@@ -18,6 +18,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.extensions import COMPILED
+from pubsub.jetstream.store.blocks import BLOCK
 from pubsub.jetstream.store.indexed import IndexedStream
 from pubsub.jetstream.store.memory import MemoryStream
 
@@ -26,22 +27,22 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.notes import MessageTtls
     from pubsub.store_interfaces import IStreamStore
 
-__all__ = ["ID", "KEY", "MESSAGE", "TTL", "Holdings", "is_sparse"]
+__all__ = ["ID", "KEY", "MESSAGE", "TTL", "Holdings"]
 
 #: A subject in the index, and a node of its tree: ``devices.ID.state`` takes one for each id.
-KEY, _BRANCH = (122, 40) if COMPILED else (450, 400)
+KEY, _BRANCH = (126, 40) if COMPILED else (450, 400)
 #: A ``Nats-Msg-Id`` in the duplicate window.
 ID = 210
 #: The expiry time of a message with ``Nats-TTL``.
 TTL = 160
-#: A sequence in a block of the index. Only a store in memory cannot freeze its blocks.
+#: A row in a block of the index. Only a store in memory cannot freeze its blocks.
 _ROW = 20
+#: The objects of a packed block, which a single message can keep.
+_BLOCK = 720
 #: A message of a stream in memory, besides the bytes that the stream counts for it.
 MESSAGE = 52 + _ROW
 #: Python keeps objects up to this size in pools, each for one size.
 _POOLED = 512
-#: The empty rows of a stream that are too few to matter: a megabyte.
-_FEW_ROWS = 50_000
 
 
 class Holdings(NamedTuple):
@@ -66,18 +67,11 @@ class Holdings(NamedTuple):
         return size
 
 
-def is_sparse(store: IStreamStore) -> bool:
-    """Whether overwrites have made a stream in memory grow noticeably. Each one leaves an empty row
-    in the index, which stays as long as any message of its block does."""
-    if not isinstance(store, MemoryStream):
-        return False
-    return store.message_index.vacant_rows > max(_FEW_ROWS, store.messages)
-
-
 def _store_cost(store: IndexedStream, budget: int) -> int:
     index = store.message_index
     table = index.table
     size = KEY * len(table) + table.text_size + _BRANCH * table.branches
+    size += _BLOCK * (index.gaps // BLOCK)
     gaps = table.vacant * (KEY + _ROW + min(table.text_size // max(len(table), 1), _POOLED))
     if isinstance(store, MemoryStream):
         size += index.size + MESSAGE * index.messages + _ROW * index.vacant_rows

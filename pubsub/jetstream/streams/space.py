@@ -42,9 +42,6 @@ _MESSAGES = 64
 #: The number of removed messages that count for the memory of each new one. One in a file frees
 #: none unless it is the last of its subject, so there is no other end to the search.
 _REPLACED = 256
-#: The share of a budget by which the empty rows that overwrites leave may exceed it. That is at
-#: most half of the memory that the budget keeps free.
-_SPARSE_EXCESS = 0.25
 
 
 class NewMessage(NamedTuple):
@@ -114,10 +111,6 @@ class Space:
         growth = self._cost(messages, new, skipped)
         if not growth or growth <= (room := stream.memory.room()).free:
             return
-        if memory_costs.is_sparse(store) and not self._relieve(messages, adds_keys=bool(new)):
-            last = stream.memory.room(_SPARSE_EXCESS)
-            if last.free < 0:
-                raise out_of_memory(stream.account, last.server)
         replaces = False
         for freed in islice(self._freed(messages, subjects), _REPLACED * len(messages)):
             growth, replaces = growth - freed, True

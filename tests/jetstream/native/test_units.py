@@ -24,9 +24,9 @@ COVERS = {
     "named_pairs": "jetstream/consumers/test_progress.py",
     "packed": "jetstream/store/test_replica_histories.py",
     "headers": "jetstream/native/test_agreement.py",
+    "columns": "jetstream/store/files/test_hints.py",
     "records": "jetstream/store/files/test_recovery.py",
     "index_parts": "jetstream/store/test_stores.py",
-    "columns": "jetstream/store/files/test_hints.py",
     "chains": "jetstream/test_subject_tree.py",
     "subject_tree": "jetstream/test_subject_tree.py",
     "prefixes": "jetstream/test_quotas.py",
@@ -98,8 +98,8 @@ def test_numbers_are_those_of_python() -> None:
         if name != "HEADERS_LENGTH":
             assert getattr(records, name) == value
     assert _numbers("index_parts") == {"BLOCK": index.BLOCK}
-    assert _numbers("removal") == {"STEPS": index._STEPS, "FARTHEST": index._FARTHEST}
-    assert _numbers("index_tail")["FARTHEST"] == index._FARTHEST
+    assert _numbers("removal") == {"STEPS": index._STEPS}
+    assert _numbers("columns") == {"FARTHEST": index.FARTHEST}
     for name in ("DEEPEST", "FIRST_TRY"):
         assert _numbers("subject_tree")[name] == getattr(subject_tree, f"_{name}")
     assert _numbers("sequence_sets") == {"RANGE": sequence_sets._RANGE}

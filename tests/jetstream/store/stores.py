@@ -6,7 +6,6 @@ import itertools
 import os
 import shutil
 import tempfile
-from array import array
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from copy import deepcopy
@@ -21,10 +20,12 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from pubsub.jetstream.store import blocks, index, indexed
+from pubsub.jetstream.store.blocks import constant
 from pubsub.jetstream.store.files import hint_writer, hints, placed, replay
 from pubsub.jetstream.store.files.store import FileStore
 from pubsub.jetstream.store.memory import MemoryStore
 from pubsub.jetstream.store.sqlite.store import SqliteStore
+from pubsub.jetstream.store.subjects import SubjectTable
 from pubsub.store_interfaces import (
     EncryptionKeys,
     IDistantArchive,
@@ -46,7 +47,13 @@ def use_small_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     for module in (blocks, index, indexed, hint_writer, hints, placed, replay):
         monkeypatch.setattr(module, "BLOCK", 16)
     monkeypatch.setattr(index, "_TOGETHER", 4)
-    monkeypatch.setattr(hints, "constant", lambda value: array("I", (value,)) * 16)
+    monkeypatch.setattr(blocks, "FEW_ROWS", 2)
+    monkeypatch.setattr(hints, "constant", lambda value: constant.__wrapped__(value))
+
+
+def start_numbers_at(monkeypatch: pytest.MonkeyPatch, used: int) -> None:
+    """Let new indexes begin as if they had had so many subjects."""
+    monkeypatch.setattr(index, "SubjectTable", lambda numbers=0: SubjectTable(numbers or used))
 
 
 class Threads:

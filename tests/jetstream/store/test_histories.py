@@ -11,7 +11,14 @@ from hypothesis.stateful import run_state_machine_as_test
 from pubsub.jetstream.store.files import reclaim, rollover, stream
 from tests.databases import missing
 from tests.jetstream.store.histories import Crashes, Histories
-from tests.jetstream.store.stores import EncryptedFiles, Files, Memory, Postgresql, Sqlite
+from tests.jetstream.store.stores import (
+    EncryptedFiles,
+    Files,
+    Memory,
+    Postgresql,
+    Sqlite,
+    start_numbers_at,
+)
 from tests.thorough import rounds
 
 
@@ -22,6 +29,8 @@ def _small(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rollover, "LARGEST_SEGMENT", 1500)
     monkeypatch.setattr(stream, "RECLAIM_AFTER", 100)
     monkeypatch.setattr(reclaim, "_LITTLE", 100)
+    # the numbers of subjects soon need more than 32 bits
+    start_numbers_at(monkeypatch, 2**32 - 4)
 
 
 class MemoryHistories(Histories):

@@ -39,6 +39,9 @@ class _History:
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
         self.index = PlacedIndex()
+        # the numbers of these subjects soon need more than 32 bits
+        self.first_number = 2**32 - 20 if seed % 2 else 0
+        self.index.table = SubjectTable(self.first_number)
         self.store = MemoryStream("S", b"", 0, 1)
         self.store._index = self.index
         self.model: dict[int, bytes] = {}
@@ -108,9 +111,10 @@ class _History:
         """Give blocks the columns that they would have in a hint."""
         self._keep()
         for start, block in self.index.blocks_from(1):
-            if not block.frozen and start + blocks.BLOCK <= self.index.last_seq:
-                columns = block.subject, block.preceding, block.size
-                block.freeze([*map(_frozen, columns), _frozen(array("I", block.place))], 0)
+            if block.live and not block.frozen and start + blocks.BLOCK <= self.index.last_seq:
+                columns = *block.columns[:3], array("I", block.place)
+                positions = block.positions and _frozen(array("I", block.positions))
+                block.freeze([*map(_frozen, columns)], 0, positions)
 
     def _keep(self) -> None:
         self.index.keep()
@@ -122,7 +126,7 @@ class _History:
 
 
 def _frozen(numbers: array[int]) -> Column:
-    if is_even(numbers):
+    if len(numbers) > 1 and is_even(numbers):
         step = numbers[1] - numbers[0]
         return range(numbers[0], numbers[-1] + step, step) if step else numbers
     width, packed = pack(numbers)
@@ -210,7 +214,7 @@ def test_a_table_is_loaded_from_blocks_and_packed_subjects(
     own = history.index
     expected, highest = sorted(own.subjects(None)), own.subject_numbers
     # the texts of the others are read from their messages
-    parts = [own.pack_subjects(range(first, highest + 1, 3)) for first in (1, 2)]
+    parts = [own.pack_subjects(range(history.first_number + n, highest + 1, 3)) for n in (1, 2)]
     for read, succeeds in ((history.model.__getitem__, True), (lambda seq: b"", False)):
         own.table = SubjectTable(highest)
         assert own.table.load([*own.blocks_from(1)], parts, read) is succeeds
@@ -227,7 +231,7 @@ def test_numbers_far_apart_are_not_confused() -> None:
         own.append(b"b.%d" % number, 1, 0)
     own.append(b"a.1", 1, 0)
     chosen = SelectedNumbers(own.table, SubjectFilter([b"a.*"]), 1)
-    chosen.add(array("I", [1]))
+    chosen.add(array("Q", [1]))
     assert sum(chosen.count(block.subject, 0, 4096) for _, block in own.blocks_from(1)) == 2
 
 

@@ -121,27 +121,15 @@ def test_growing_overwrites_end_at_the_overdraft_and_others_never(world):
     assert "error" not in world.publish(*key(count - 1))
 
 
-@pytest.mark.parametrize("pins", [True, False])
-def test_overwrites_in_memory_end_before_their_empty_rows_use_up_the_limit(
-    world, monkeypatch, pins
-):
-    monkeypatch.setattr(memory_costs, "_FEW_ROWS", 5000)
+def test_seldom_written_keys_among_overwrites_in_memory_stay_within_the_budget(world):
     world.stream(storage="memory", **_BUCKET)
-    for i in range(5):
-        world.publish(*key(i))
-    budget, client = limit(world, 100_000), world.client()
-    answers = []
+    budget, client = limit(world), world.client()
     for i in range(1, 5):
         for _ in range(BLOCK):
             client.publish(key(0)[0].encode(), _VALUE)
         world.advance()
-        # A key that is seldom written keeps its block of the index.
-        answers.append(world.publish(*key(i if pins else 0)).get("error"))
-    assert answers == [None, *3 * [_REFUSAL if pins else None]]
-    assert budget.used < 2 * budget.most
-    assert "error" not in world.publish(key(4)[0], b"", "KV-Operation: DEL")
-    world.request("STREAM.PURGE.S", {"filter": "S.1.>"})
-    assert "error" not in world.publish(*key(0))
+        assert "error" not in world.publish(*key(i))
+    assert 2 * memory_costs._BLOCK < budget.used < budget.most / 2
 
 
 @pytest.mark.parametrize("storage", ["file", "memory"])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import zlib
 from collections import Counter
 from pathlib import Path
 from typing import Any
@@ -61,19 +60,8 @@ def _messages(server: Server) -> int:
     return int(server.world.request("STREAM.INFO.S")["state"]["messages"])
 
 
-def _as_an_earlier_release(data: bytearray) -> None:
-    """Check a hint as that does, and remove the appendix."""
-    start = len(hints.MAGIC) + 8
-    assert data[:start] == hints.MAGIC + zlib.crc32(data[start:]).to_bytes(8, "little")
-    *sections, last = hints._split(bytes(data), start)
-    assert len(sections) == 8
-    rest = hints._join([*sections, last[: last.index(b">\r\n")]])
-    data[:] = hints.MAGIC + zlib.crc32(rest).to_bytes(8, "little") + rest
-
-
 def _as_a_later_release(data: bytearray) -> None:
-    rest = data[len(hints.MAGIC) + 8 : -2] + b"9\n"
-    data[:] = hints.MAGIC + zlib.crc32(rest).to_bytes(8, "little") + rest
+    data[-2:] = b"9\n"
 
 
 def _corrupt_id(data: bytearray) -> None:
@@ -92,7 +80,6 @@ def _corrupt_summary(data: bytearray) -> None:
     "change",
     [
         None,
-        _as_an_earlier_release,
         _as_a_later_release,
         _corrupt_id,
         _corrupt_ttl,

@@ -16,7 +16,7 @@ from itertools import compress
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.extensions import COMPILED
-from pubsub.jetstream.store.columns import expand
+from pubsub.jetstream.store.columns import expand, expand_positions
 from pubsub.jetstream.store.files import records
 from pubsub.wire.headers import get_header
 from pubsub.wire.message_ids import MSG_ID, id_key
@@ -104,24 +104,24 @@ def _copy_headers(
     names: tuple[bytes, ...],
     out: list[bytearray],
 ) -> int:
-    """Copy the headers of the messages from a position on; return the position of the first one
-    that is damaged, or not within the data.
+    """Copy the headers of the messages from a row on; return the row of the first one that is
+    damaged, or not within the data.
 
     :param offset: that of the data in their segment.
-    :param columns: subject, size and offset; position 0 has the sequence ``start``.
+    :param columns: position, subject, size and offset; position 0 has the sequence ``start``.
     :param out: gets the distances, times and values of each name.
     """
-    subjects, sizes, places = columns
+    positions, subjects, sizes, places = columns
     for each in compress(range(at, len(subjects)), subjects[at:]):
-        begin = places[each] - offset
+        begin, seq = places[each] - offset, start + positions[each]
         is_within = 0 <= begin <= len(data) - sizes[each] - records.UNCOUNTED
         record = records.read_record(data, begin, salt) if is_within else None
-        if record is None or (record.kind, record.seq) != (records.MESSAGE, start + each):
+        if record is None or (record.kind, record.seq) != (records.MESSAGE, seq):
             return each
         for number, name in enumerate(names if record.headers else ()):
             if value := get_header(record.headers, name):
                 value = id_key(record.headers, value) if name == MSG_ID else value
-                out[3 * number] += _distance.pack(each)
+                out[3 * number] += _distance.pack(positions[each])
                 out[3 * number + 1] += _time.pack(record.time)
                 out[3 * number + 2] += value + b"\r\n"
     return len(subjects)
@@ -147,10 +147,12 @@ def collect_pages(disk: Disk, path: str, salt: int, slices: Iterable[Slice]) -> 
 
 def _collect(disk: Disk, descriptor: int, salt: int, part: Slice, pages: list[bytes]) -> bool:
     copy = copy_headers if COMPILED else _copy_headers
-    subjects, sizes, places = columns = [expand(part.columns[at], 0, False) for at in (0, 2, 3)]
-    positions = range(len(subjects))
-    at = next(compress(positions, subjects), len(subjects))
-    last = next(compress(reversed(positions), reversed(subjects)), -1)
+    subjects = expand(part.columns[0], 0, True)
+    rows = range(len(subjects))
+    sizes, places = (expand(each, 0, False) for each in part.columns[2:])
+    columns = [expand_positions(part.positions or rows), subjects, sizes, places]
+    at = next(compress(rows, subjects), len(subjects))
+    last = next(compress(reversed(rows), reversed(subjects)), -1)
     while at <= last:
         offset, before = places[at], at
         size = max(min(places[last] + sizes[last] - offset, _WINDOW), sizes[at])

@@ -171,7 +171,7 @@ class HintWriter:
 
     @inlineCallbacks
     def _upgrade(self, segment: Segment) -> Generator[Any, Any, None]:
-        """Give an existing hint a new appendix."""
+        """Write an existing hint in the present format."""
         log, upkeep, pages = self._log, self._upkeep, None
         disk, path = log.files.disk, log.owned_path(segment)
         hint = yield upkeep.read(read_hint, disk, path)
@@ -179,6 +179,8 @@ class HintWriter:
         try:
             if hint is not None and segment.key in self._needed:
                 pages = yield upkeep.read(collect_pages, disk, path, log.salt, hint.slices)
+            elif hint is not None and hint.pages is not None:
+                pages = yield upkeep.read(read_pages, disk, path, list_pages(hint.pages))
             if hint is not None:
                 arguments = disk, path, segment.size, hint, pages
                 # A reader of the former pages would take the new file for a damaged one.

@@ -4,19 +4,22 @@ A hint is a file beside its segment. It contains the segment's part of the index
 that remove older messages. Hints are optional: if one is missing or does not match its segment, the
 segment is read.
 
-The file begins with ``MAGIC`` and the CRC-32 of the rest, which consists of sections with their
-lengths. Numbers have the byte order of the processor; hints with another order are ignored. Each
-column of the index has the smallest width that fits its numbers, or is a formula if these are
-evenly spaced.
+The file begins with ``MAGIC``, and continues with sections, each after its
+length. Numbers have the byte order of the processor; hints with another order are ignored. The
+index is in *slices*, one for each block with messages. A thin slice has only their rows, like a
+packed block. Each column is compressed, or a formula if its numbers are evenly spaced, or plain if
+it is short.
 
-The last section has the columns, and after them an *appendix*. Earlier releases ignore it, but
-encrypt, rewrite and delete it with the rest. This one reads neither the plain columns nor, until a
-stream needs them, the pages::
+The last section is the *appendix*. Its pages are read only when a stream needs them::
 
     pages     copies of headers (see ``header_pages``)
     summary   sections: the list of the pages with their checksums, then the compressed columns
     footer    the offsets of the last section and of the summary, whether there is a list, the
-              CRC-32 of the other sections, the summary and these fields, and ``_APPENDIX``
+              CRC-32 of all before the last section, the summary and these fields, and ``_APPENDIX``
+
+Version 1 has a row for each sequence, and subject numbers of 32 bits. Its last section begins with
+all columns in plain form, and may have nothing else. Its magic is followed by the CRC-32 of the
+rest, and the footer's leaves out both.
 """
 
 from __future__ import annotations
@@ -25,9 +28,11 @@ import struct
 import sys
 from array import array
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from io import BytesIO
 from typing import TYPE_CHECKING, NamedTuple
 
-from pubsub.jetstream.store.blocks import BLOCK, constant
+from pubsub.jetstream.store import blocks
+from pubsub.jetstream.store.blocks import BLOCK, Block, constant
 from pubsub.jetstream.store.columns import Column, expand, is_even, pack, sum_live
 from pubsub.jetstream.store.compressed import CompressedColumn
 from pubsub.jetstream.store.files import records
@@ -51,7 +56,8 @@ __all__ = [
     "write_hint",
 ]
 
-MAGIC = f"pubsub hint 1 {sys.byteorder}\n".encode()
+MAGIC = f"pubsub hint 2 {sys.byteorder}\n".encode()
+_MAGIC_1 = f"pubsub hint 1 {sys.byteorder}\n".encode()
 #: Version 2 has pages with the keys of message ids. A release ignores a version that it does not
 #: know, and reads the headers from the messages.
 _APPENDIX = b"appendix 2\n"
@@ -63,26 +69,41 @@ _numbers = struct.Struct("<QQQQ")
 _length = struct.Struct("<Q")
 _page = struct.Struct("<BQQQII")
 _footer = struct.Struct("<QQ?")
-_START, _END = len(MAGIC) + _length.size, _footer.size + _length.size + len(_APPENDIX)
-#: first sequence, count, messages, their bytes; for each column its kind and two numbers
-_slice = struct.Struct("<QIIQ" + "cQq" * 4)
-#: Kinds of columns: evenly spaced numbers (with the first one and the distance), or numbers of a
-#: fixed width (with their offset in the section of columns).
-_EVEN = b"="
+_START_1, _END = len(_MAGIC_1) + _length.size, _footer.size + _length.size + len(_APPENDIX)
+#: first sequence, length, rows, messages, their bytes; the bytes of the positions and four columns
+_slice = struct.Struct("<QHHHQ5H")
+#: first sequence, length, messages, their bytes; for each column its kind and two numbers
+_slice_1 = struct.Struct("<QIIQ" + "cQq" * 4)
+#: The first byte of a column of evenly spaced numbers, which has the first one and the distance,
+#: and of a plain column, which has a type code and the numbers.
+_EVEN, _PLAIN = b"=", b"."
+_even = struct.Struct("<Qq")
+#: The number of rows to encode before other threads may run, where a slice counts as some more.
+_REST_AFTER, _SLICE_ROWS = 4096, 256
 
 
 class Slice(NamedTuple):
     """A range of the columns of an index, see :mod:`pubsub.jetstream.store.blocks`."""
 
-    #: the first sequence
+    #: the first sequence, and the number of sequences
     start: int
+    length: int
+    #: the distance of each row from the first sequence; ``None`` if each sequence has a row
+    positions: Column | None
     #: subject, preceding, size, and place, of which only the offset in the segment is stored
     columns: Sequence[Column]
     #: the number of messages in the range, and their bytes
     live: int = 0
     live_size: int = 0
-    #: the version of the block
-    version: int = 0
+    #: the state of the block
+    version: object = None
+
+    def block(self, base: int = 0) -> Block:
+        """A frozen block with these rows, whose position 0 is the first sequence."""
+        block = Block()
+        block.freeze(self.columns, base, self.positions)
+        block.live = self.live
+        return block
 
 
 class Hint(NamedTuple):
@@ -103,7 +124,7 @@ class Hint(NamedTuple):
     slices: Sequence[Slice]
     #: the encoded list of the pages; ``None`` if the headers are only in the messages
     pages: bytes | None = None
-    #: whether the file has no appendix
+    #: whether the file has no appendix, or thin slices with all their rows
     is_old: bool = False
 
 
@@ -159,9 +180,8 @@ def write_hint(
     if numbers is None:
         numbers = set[int]()
         # One call for all slices would hold the GIL, and so block the reactor.
-        for each in hint.slices:
+        for each in _resting(disk, hint.slices):
             numbers.update(each.columns[0])
-            disk.rest()
         numbers.discard(0)
     hint = hint._replace(removals=b"".join(entries), subjects=pack_subjects(numbers))
     return store_hint(disk, path, size, hint, pages)
@@ -176,26 +196,22 @@ def store_hint(
         sections = [_fingerprint(disk, descriptor, size), _numbers.pack(*hint[:4]), hint.removals]
     finally:
         disk.close(descriptor)
-    sections += [array("Q", hint.lost).tobytes(), *map(bytes, hint.subjects)]
-    table, rest, compressed = bytearray(), bytearray(), []
-    for each in hint.slices:
-        numbers_of = [expand(column, 0, False) for column in each.columns]
-        kinds = [_encode(column, rest) for column in numbers_of]
-        sums = each.start, len(numbers_of[0]), *sum_live(numbers_of[0], numbers_of[2])
-        table += _slice.pack(*sums, *(part for kind in kinds for part in kind))
-        compressed += [_compress(numbers_of[at], at) for at in range(4) if kinds[at][0] != _EVEN]
-        disk.rest()
-    front, listed = _join([*sections, bytes(table)]), bytearray()
-    start = _START + len(front) + _length.size
+    numbers, lengths, texts = map(bytes, hint.subjects)
+    if len(numbers) > len(lengths) and pack(wide := array("Q", numbers))[0] != "Q":
+        numbers = bytes(expand(wide, 0, False))
+    sections += [array("Q", hint.lost).tobytes(), numbers, lengths, texts]
+    table, rest, columns = bytearray(), bytearray(), bytearray()
+    for each in _resting(disk, hint.slices):
+        _encode_slice(each, table, columns)
+    front, listed = MAGIC + _join([*sections, bytes(table)]), bytearray()
+    start = len(front) + _length.size
     for page in pages or ():
         listed += _page.pack(*page_range(page), start + len(rest), len(page), crc32(page))
         rest += page
-    summary = _join([bytes(listed), *compressed])
-    summary += _footer.pack(_START + len(front), start + len(rest), pages is not None)
+    summary = _join([bytes(listed), bytes(columns)])
+    summary += _footer.pack(len(front), start + len(rest), pages is not None)
     rest += summary + _length.pack(crc32(summary, crc32(front))) + _APPENDIX
-    front += _length.pack(len(rest))
-    checksum = _length.pack(crc32(rest, crc32(front)))
-    disk.replace(hint_path(path), b"".join((MAGIC, checksum, front, rest)))
+    disk.replace(hint_path(path), b"".join((front, _length.pack(len(rest)), rest)))
     return read_hint(disk, path)
 
 
@@ -210,39 +226,91 @@ def _split(data: bytes, at: int = 0) -> Iterator[bytes]:
         yield data[start:at]
 
 
-def _compress(numbers: array[int], position: int) -> bytes:
-    """Compress one of the four columns; the last has the places."""
-    return CompressedColumn.encode(numbers, ascending=position == 3)
+def _resting(disk: Disk, slices: Iterable[Slice]) -> Iterator[Slice]:
+    """Let other threads run between slices."""
+    rows = 0
+    for each in slices:
+        yield each
+        rows += len(each.columns[0]) + _SLICE_ROWS
+        if rows >= _REST_AFTER:
+            disk.rest()
+            rows = 0
 
 
-def _encode(numbers: array[int], columns: bytearray) -> tuple[bytes, int, int]:
-    """Return the kind of a column and two numbers; append its data to ``columns`` if needed."""
-    if is_even(numbers):
-        return _EVEN, numbers[0], numbers[1] - numbers[0] if len(numbers) > 1 else 0
-    offset = len(columns)
-    width, packed = pack(numbers)
-    columns += packed
-    return width.encode(), offset, 0
+def _encode_slice(each: Slice, table: bytearray, out: bytearray) -> None:
+    """Add the description of a slice to a table, and its columns to others, if it has messages."""
+    block = each.block()
+    block.thaw()
+    block.live, size = sum_live(block.subject, block.size)
+    if not block.live:
+        return
+    if block.is_thin:
+        block = block.packed()
+    positions = b"" if block.positions is None else _encode(expand(block.positions, 0, False), True)
+    columns = [
+        positions,
+        *map(_encode, block.columns[:3]),
+        _encode(expand(block.place, 0, False), True),
+    ]
+    table += _slice.pack(each.start, each.length, block.room, block.live, size, *map(len, columns))
+    out += b"".join(columns)
 
 
-def _decode(kind: tuple[bytes, int, int], count: int, compressed: Iterator[bytes]) -> Column:
+def _encode(numbers: array[int], ascending: bool = False) -> bytes:
+    """Encode a column."""
+    if len(numbers) <= blocks.FEW_ROWS:
+        width, packed = pack(numbers)
+        return _PLAIN + width.encode() + packed
+    # only whole blocks share a constant column
+    if is_even(numbers) and ((step := numbers[1] - numbers[0]) or len(numbers) == BLOCK):
+        return _EVEN + _even.pack(numbers[0], step)
+    return CompressedColumn.encode(numbers, ascending=ascending)
+
+
+def _decode(data: bytes, count: int) -> Column:
     """Decode a column."""
-    name, value, step = kind
-    if name != _EVEN:
-        return CompressedColumn(next(compressed), count)
+    if data[:1] == _PLAIN:
+        return array(chr(data[1]), data[2:])
+    if data[:1] == _EVEN:
+        return _spaced(*_even.unpack_from(data, 1), count)
+    return CompressedColumn(data, count)
+
+
+def _spaced(first: int, step: int, count: int) -> Column:
+    """A column of evenly spaced numbers."""
     if step:
-        return range(value, value + step * count, step)
-    return constant(value) if count == BLOCK else constant(value)[:count]
+        return range(first, first + step * count, step)
+    return constant(first) if count == BLOCK else constant(first)[:count]
+
+
+def _slices(table: bytes, compressed: Iterator[bytes]) -> Iterator[Slice]:
+    """Decode the slices of a hint."""
+    read = BytesIO(next(compressed)).read
+    for start, length, rows, live, size, *sizes in _slice.iter_unpack(table):
+        columns = [_decode(read(each), rows) for each in sizes if each]
+        yield Slice(start, length, columns.pop(0) if sizes[0] else None, columns, live, size)
+
+
+def _slices_1(table: bytes, compressed: Iterator[bytes]) -> Iterator[Slice]:
+    """The same for version 1."""
+    for start, count, live, size, *fields in _slice_1.iter_unpack(table):
+        columns = [
+            _spaced(first, step, count)
+            if kind == _EVEN
+            else CompressedColumn(next(compressed), count)
+            for kind, first, step in zip(*[iter(fields)] * 3, strict=True)
+        ]
+        yield Slice(start, count, None, columns, live, size)
 
 
 def _compress_all(table: bytes, columns: bytes) -> Iterator[bytes]:
     """Compress the columns of a hint without an appendix."""
-    for _, count, _, _, *kinds in _slice.iter_unpack(table):
+    for _, count, _, _, *kinds in _slice_1.iter_unpack(table):
         for at, (name, offset) in enumerate(zip(kinds[::3], kinds[1::3], strict=True)):
             if name != _EVEN:
                 numbers = array(name.decode())
                 numbers.frombytes(columns[offset : offset + count * numbers.itemsize])
-                yield _compress(expand(numbers, 0, False), at)
+                yield CompressedColumn.encode(expand(numbers, 0, False), ascending=at == 3)
 
 
 class _Parts(NamedTuple):
@@ -251,7 +319,8 @@ class _Parts(NamedTuple):
     sections: Sequence[bytes]
     compressed: Iterator[bytes]
     pages: bytes | None
-    is_old: bool
+    has_appendix: bool
+    is_version_1: bool
 
 
 def _read_parts(disk: Disk, descriptor: int) -> _Parts | None:
@@ -260,19 +329,23 @@ def _read_parts(disk: Disk, descriptor: int) -> _Parts | None:
     footer = disk.read(descriptor, _END, max(size - _END, 0))
     if len(footer) == _END and footer.endswith(_KNOWN_APPENDICES):
         end, start, has_pages = _footer.unpack_from(footer)
-        if _START <= end <= start <= size - _END:
+        if len(MAGIC) <= end <= start <= size - _END:
             front = disk.read(descriptor, end, 0)
             summary = disk.read(descriptor, size - _END - start, start)
-            found = crc32(summary + footer[: _footer.size], crc32(memoryview(front)[_START:]))
-            if front.startswith(MAGIC) and found == _length.unpack_from(footer, _footer.size)[0]:
-                rest = _split(summary)
-                pages = next(rest)
-                return _Parts([*_split(front, _START)], rest, pages if has_pages else None, False)
+            is_1 = front.startswith(_MAGIC_1)
+            checked = memoryview(front)[_START_1 if is_1 else 0 :]
+            found = crc32(summary + footer[: _footer.size], crc32(checked))
+            is_known = is_1 or front.startswith(MAGIC)
+            if is_known and found == _length.unpack_from(footer, _footer.size)[0]:
+                sections, rest = [*_split(front, _START_1 if is_1 else len(MAGIC))], _split(summary)
+                listed = next(rest)
+                pages = listed if has_pages else None
+                return _Parts(sections, rest, pages, True, is_1)
     data = disk.read(descriptor, size, 0)
-    if not data.startswith(MAGIC + _length.pack(crc32(memoryview(data)[_START:]))):
+    if not data.startswith(_MAGIC_1 + _length.pack(crc32(memoryview(data)[_START_1:]))):
         return None
-    *sections, columns = _split(data, _START)
-    return _Parts(sections, _compress_all(sections[-1], columns), None, True)
+    *sections, columns = _split(data, _START_1)
+    return _Parts(sections, _compress_all(sections[-1], columns), None, False, True)
 
 
 def read_hint(disk: Disk, path: str, findings: FileFindings | None = None) -> Hint | None:
@@ -296,14 +369,12 @@ def read_hint(disk: Disk, path: str, findings: FileFindings | None = None) -> Hi
             return None
     finally:
         disk.close(descriptor)
-    slices = []
-    for start, count, live, size, *fields in _slice.iter_unpack(table):
-        kinds = zip(*[iter(fields)] * 3, strict=True)
-        columns = [_decode(kind, count, parts.compressed) for kind in kinds]
-        slices.append(Slice(start, columns, live, size))
+    slices = [*(_slices_1 if parts.is_version_1 else _slices)(table, parts.compressed)]
+    is_thin = parts.is_version_1 and any(2 * each.live <= each.length == BLOCK for each in slices)
+    is_old = is_thin or not parts.has_appendix
     last_number, first_entry, end_entry, last_seq = _numbers.unpack(numbers)
     contents = removals, [*array("Q", lost)], PackedSubjects(names, lengths, texts), slices
-    return Hint(last_number, first_entry, end_entry, last_seq, *contents, parts.pages, parts.is_old)
+    return Hint(last_number, first_entry, end_entry, last_seq, *contents, parts.pages, is_old)
 
 
 def list_pages(listed: bytes) -> list[HintPage]:

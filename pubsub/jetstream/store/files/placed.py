@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from array import array
+from bisect import bisect_left
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import compress, islice, takewhile
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream.extensions import COMPILED
+from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.blocks import BLOCK
-from pubsub.jetstream.store.columns import Column, expand
-from pubsub.jetstream.store.compressed import ColumnCache
+from pubsub.jetstream.store.compressed import ColumnCache, server_cache
 from pubsub.jetstream.store.files.hints import Slice
 from pubsub.jetstream.store.revocable import RevocableIndex
 from pubsub.jetstream.store.subjects import PackedSubjects
@@ -26,6 +28,8 @@ __all__ = ["Liveness", "PlacedIndex", "offset_of", "place_at", "segment_of"]
 
 #: The number of subjects that are packed at once: a millisecond.
 _PACKED = 4096
+#: The number of blocks whose subjects are copied at once: a few milliseconds if they are frozen.
+_COPIED = 128
 
 
 def place_at(segment: int, offset: int) -> int:
@@ -44,20 +48,29 @@ def offset_of(place: int) -> int:
 
 
 class Liveness:
-    """Tells whether a sequence has a message, by the subjects of each block."""
+    """Tells whether a sequence has a message.
 
-    def __init__(self, subjects: Mapping[int, Column]) -> None:
-        self._subjects = subjects
+    :ivar rows: the subjects of each block, and their positions if it is packed. They are copies or
+        read-only views, which a thread can use.
+    """
+
+    def __init__(self) -> None:
+        self.rows: dict[int, tuple[Sequence[int], Sequence[int] | None]] = {}
 
     def __call__(self, seq: int) -> bool:
         """Whether it has one."""
-        block = self._subjects.get(seq // BLOCK)
-        return block is not None and seq % BLOCK < len(block) and block[seq % BLOCK] != 0
+        subjects, positions = self.rows.get(seq // BLOCK, ((), None))
+        at = row = seq % BLOCK
+        if positions is not None:
+            row = bisect_left(positions, at)
+            if row == len(positions) or positions[row] != at:
+                return False
+        return row < len(subjects) and subjects[row] != 0
 
     def skip_removed(self, data: bytes, at: int, salt: int) -> int:
         """The offset behind some undamaged entries of removed messages. A busy queue has hardly
         any others, and Python would take longer for each than it took to store and deliver."""
-        return int(skip_removed(data, at, salt, self._subjects, BLOCK)) if COMPILED else at
+        return int(skip_removed(data, at, salt, self.rows, BLOCK)) if COMPILED else at
 
 
 class PlacedIndex(RevocableIndex):
@@ -72,6 +85,10 @@ class PlacedIndex(RevocableIndex):
         self.live: dict[int, int] = {}
         self.freed = 0
         self._decoded = ColumnCache()
+
+    def join_cache(self) -> None:
+        """Use the server's cache of columns, once no other thread uses the index."""
+        self._decoded.join(server_cache())
 
     def seal(self, segment: int) -> None:
         """Close a segment: new messages are in another one from now on."""
@@ -112,7 +129,7 @@ class PlacedIndex(RevocableIndex):
     def _subtract(self, block: Block, removed: Sequence[int]) -> None:
         """Subtract the bytes of messages in several segments from the live ones.
 
-        :param removed: not 0 at the positions of these messages.
+        :param removed: not 0 in the rows of these messages.
         """
         for place, size in compress(zip(block.place, block.size, strict=True), removed):
             if place >> 32 in self.live:
@@ -139,17 +156,17 @@ class PlacedIndex(RevocableIndex):
         self.freed = freed
         self.live = dict.fromkeys(self.live, 0)
 
-    def liveness(self, after: int, last: int) -> Liveness:
-        """Return a function that tells whether a sequence in a range has a message at that time."""
-        subjects = {
-            # a copy or a read-only view, which a thread can use
-            number: block.subject[:]
-            for number in takewhile(
-                lambda number: number <= last // BLOCK, self._numbers_from(after + 1)
+    def copy_liveness(self, after: int, last: int, into: Liveness) -> Iterator[None]:
+        """Record which sequences in a range have a message, in steps."""
+        numbers = takewhile(lambda number: number <= last // BLOCK, self._numbers_from(after + 1))
+        for count, number in enumerate(numbers, 1):
+            block = self._blocks[number]
+            into.rows[number] = (
+                block.subject[:],
+                None if block.positions is None else block.positions[:],
             )
-            for block in [self._blocks[number]]
-        }
-        return Liveness(subjects)
+            if not count % _COPIED:
+                yield
 
     def move(self, moved: Iterable[tuple[int, int]], segment: int) -> list[tuple[int, int]]:
         """Update the places of messages that were copied to another segment.
@@ -163,9 +180,7 @@ class PlacedIndex(RevocableIndex):
                 size = self.size_at(seq)
                 self.live[found[1] >> 32] -= size
                 self.live[segment] += size
-                block = self._writable(seq // BLOCK)
-                assert block is not None
-                block.place[seq % BLOCK] = segment << 32 | offset
+                self.set_place(seq, segment << 32 | offset)
             else:
                 removed.append((seq, offset))
         return removed
@@ -177,26 +192,30 @@ class PlacedIndex(RevocableIndex):
             if number > last // BLOCK:
                 break
             block, start = self._blocks[number], number * BLOCK
-            first, end = max(after + 1 - start, 0), min(last + 1 - start, block.room)
-            if first < end:
-                columns = [
-                    each[first:end]
-                    for each in (block.subject, block.preceding, block.size, block.place)
-                ]
-                found.append(Slice(start + first, columns, version=block.version))
+            first, end = max(after + 1 - start, 0), min(last + 1 - start, BLOCK)
+            rows = slice(block.rows_before(first), block.rows_before(end))
+            columns = [each[rows] for each in block.columns]
+            if not any(columns[0]):
+                continue
+            positions, length = None, len(columns[0])
+            if block.positions is not None:
+                positions, length = block.positions[rows], end - first
+                if first:
+                    positions = array("H", [at - first for at in positions])
+            found.append(Slice(start + first, length, positions, columns, version=block.state))
         return found
 
-    def adopt(self, slices: Iterable[Slice], versions: Iterable[int], segment: int) -> None:
+    def adopt(self, slices: Iterable[Slice], versions: Iterable[object], segment: int) -> None:
         """Use the written columns for complete blocks that have not changed since.
 
-        :param versions: the versions that the blocks had when they were written.
+        :param versions: the states that the blocks had when they were written.
         """
         for each, version in zip(slices, versions, strict=True):
-            block = self._blocks.get(each.start // BLOCK)
-            whole = not each.start % BLOCK and len(each.columns[0]) == BLOCK
-            if block is not None and whole and block.version == version:
-                block.freeze(each.columns, segment << 32)
-                self._decoded.manage(block)
+            if each.length == BLOCK and len(each.columns[0]) > blocks.FEW_ROWS:
+                block = self._blocks.get(each.start // BLOCK)
+                if block is not None and block.state == version:
+                    block.freeze(each.columns, segment << 32, each.positions)
+                    self._decoded.manage(block)
 
     @property
     def has_old_numbers(self) -> bool:
@@ -223,41 +242,44 @@ class PlacedIndex(RevocableIndex):
 
     def _put_slice(self, each: Slice, segment: int) -> None:
         number, at = each.start // BLOCK, each.start % BLOCK
-        subject, preceding, size, place = each.columns
-        block = self._blocks.get(number) or self._begin_block(number)
-        end = at + len(subject)
-        if end - at == BLOCK:
-            block.freeze(each.columns, segment << 32)
-            self._decoded.manage(block)
+        own = each.block(segment << 32)
+        self._end_with(number)
+        if each.length < BLOCK:
+            own.unpack()
+            count = min(own.room, each.length)
+            block = self._appendable(number, at + count - 1)
+            if max(own.subject.itemsize, block.subject.itemsize) > 4:
+                own.widen()
+                block.widen()
+            for column, numbers in zip(block.columns, own.columns, strict=True):
+                column[at : at + count] = numbers[:count]
+            block.live += each.live
+        elif own.is_thin:
+            # version 1 of the hints has all rows
+            self._blocks[number] = own.packed()
         else:
-            if end > block.room:
-                block.grow(end - 1)
-            block.subject[at:end] = expand(subject, 0, False)
-            block.preceding[at:end] = expand(preceding, 0, False)
-            block.size[at:end] = expand(size, 0, False)
-            block.place[at:end] = expand(place, segment << 32, True)
-        block.live += each.live
+            self._blocks[number] = own
+            if own.room <= blocks.FEW_ROWS:
+                own.thaw()
+            else:
+                self._decoded.manage(own)
         self.messages += each.live
         self.size += each.live_size
-
-    def place_of(self, seq: int) -> int:
-        """The place of a message; 0 if it does not exist."""
-        if seq not in self:
-            return 0
-        block = self._blocks[seq // BLOCK]
-        return block.base + block.place[seq % BLOCK]
 
     def drop(self, seq: int) -> None:
         """Remove a message before the subjects are loaded."""
         place = self.place_of(seq)
         block = self._writable(seq // BLOCK) if place else None
         if block is not None:
-            size = block.size[seq % BLOCK]
-            block.subject[seq % BLOCK] = 0
+            row = block.row(seq % BLOCK)
+            size = block.size[row]
+            block.subject[row] = 0
             block.live -= 1
             self.messages -= 1
             self.size -= size
             self.live[place >> 32] -= size
+            if seq // BLOCK != self.last_seq // BLOCK:
+                self._shrink(seq // BLOCK)
 
     def learn_subjects(
         self, parts: Sequence[PackedSubjects], read: Callable[[int, int], bytes]
@@ -271,13 +293,14 @@ class PlacedIndex(RevocableIndex):
         :param parts: the subjects in the hints, in order.
         :param read: reads the subject of a message by its place and size; ``b""`` if damaged.
         """
-        blocks = [(number * BLOCK, block) for number, block in sorted(self._blocks.items())]
-        self._decoded.is_scanning = True
+        found = [(number * BLOCK, block) for number, block in sorted(self._blocks.items())]
+        # each column is used only once
+        most, self._decoded.most = self._decoded.most, 0
         is_loaded = self.table.load(
-            blocks, parts, lambda seq: read(self.place_of(seq), self.size_at(seq))
+            found, parts, lambda seq: read(self.place_of(seq), self.size_at(seq))
         )
-        self._decoded.is_scanning = False
+        self._decoded.most = most
         if not is_loaded:
             return False
-        self.first_seq = self._next_live(blocks[0][0] if blocks else 0)
+        self.first_seq = self._next_live(found[0][0] if found else 0)
         return True

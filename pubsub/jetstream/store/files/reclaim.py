@@ -21,13 +21,12 @@ from typing import TYPE_CHECKING, NamedTuple
 from twisted.internet.defer import CancelledError, inlineCallbacks
 from twisted.logger import Logger
 
-from pubsub.jetstream.store.blocks import BLOCK
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.erase import Erased
 from pubsub.jetstream.store.files.hints import hint_path
 from pubsub.jetstream.store.files.log import Segment, SegmentDamaged, remove_segments
 from pubsub.jetstream.store.files.pack import is_archived
-from pubsub.jetstream.store.files.placed import place_at
+from pubsub.jetstream.store.files.placed import Liveness, place_at
 from pubsub.jetstream.store.files.rollover import MOST_SEQUENCES
 from pubsub.jetstream.store.files.upkeep import Job
 from pubsub.store_interfaces import StoreProblem
@@ -43,7 +42,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.files.erase import Eraser
     from pubsub.jetstream.store.files.log import StreamLog
     from pubsub.jetstream.store.files.losses import Losses
-    from pubsub.jetstream.store.files.placed import Liveness, PlacedIndex
+    from pubsub.jetstream.store.files.placed import PlacedIndex
     from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
 
 __all__ = ["Reclaimer", "join_segments"]
@@ -52,9 +51,6 @@ __all__ = ["Reclaimer", "join_segments"]
 _LITTLE = 4096
 #: The maximum size of a joined segment.
 _MOST = 64 * 1024 * 1024
-#: The blocks of the index that a join may change. Each takes about 300 KB until the new hint is
-#: written, even for a single message, as in a bucket whose other keys are overwritten all the time.
-_MOST_BLOCKS = 64
 #: The number of segments of similar size that are joined.
 _MANY = 8
 #: The most messages whose places are updated in one reactor turn, and between two looks at the
@@ -335,21 +331,18 @@ class Reclaimer:
         if first is None:
             return self._choose_small(older, most)
         last, total = first, _copied(older[first], live)
-        room, blocks = min(most, self._room(most)), self._blocks(older[first])
+        room = min(most, self._room(most))
 
         def fits(each: Segment) -> bool:
             small = is_thin(each) or each.size <= max(total, _LITTLE)
-            is_near = blocks + self._blocks(each) <= max(blocks, _MOST_BLOCKS)
-            return small and is_near and total + _copied(each, live) <= room
+            return small and total + _copied(each, live) <= room
 
         while last + 1 < len(older) and fits(older[last + 1]):
             last += 1
             total += _copied(older[last], live)
-            blocks += self._blocks(older[last])
         while first > 0 and fits(older[first - 1]):
             first -= 1
             total += _copied(older[first], live)
-            blocks += self._blocks(older[first])
         return older[first : last + 1]
 
     def _room(self, default: int) -> int:
@@ -362,12 +355,6 @@ class Reclaimer:
         index = self._index()
         return MOST_SEQUENCES * index.size // index.messages if index.messages else default
 
-    def _blocks(self, segment: Segment) -> float:
-        """About how many blocks of the index have messages of a segment."""
-        index = self._index()
-        messages = index.live[segment.key] * index.messages / max(index.size, 1)
-        return min(messages, (segment.last_seq - segment.base) / BLOCK)
-
     def _choose_small(self, older: list[Segment], most: int) -> list[Segment]:
         """Choose adjacent segments of similar size, to limit the number of segments."""
         index, room = self._index(), self._room(most)
@@ -376,8 +363,7 @@ class Reclaimer:
             if sum(index.live[each.key] for each in run) > room:
                 continue
             total = sum(each.size for each in run)
-            is_even = total + total // 15 <= most and 4 * max(each.size for each in run) <= total
-            if is_even and sum(map(self._blocks, run)) <= _MOST_BLOCKS:
+            if total + total // 15 <= most and 4 * max(each.size for each in run) <= total:
                 return run
         return []
 
@@ -406,7 +392,10 @@ class Reclaimer:
     def _join(self, run: list[Segment]) -> Generator[Any, Any, None]:
         log, upkeep, index = self._log, self._upkeep, self._index()
         disk, first = log.files.disk, run[0]
-        selection = index.liveness(first.base, run[-1].last_seq), index.first_seq
+        is_live = Liveness()
+        for _ in index.copy_liveness(first.base, run[-1].last_seq, is_live):
+            yield upkeep.turn()
+        selection = is_live, index.first_seq
         yield upkeep.sync()
         paths = [log.owned_path(each) for each in run]
         header = log.joined_header(run)

@@ -184,6 +184,7 @@ class FileStream(ReadableStream):
     def _adopt(self, contents: Contents) -> None:
         """Replace the state by the one from the log."""
         self._index = contents.index
+        self._index.join_cache()
         self._times = {}
         for key in self._index.live.keys() - contents.segments.keys():
             # recovery has discarded this segment, and the next one gets its number

@@ -528,7 +528,7 @@ def hint_cut(store: Directory) -> None:
 
 @case(Fault.HINT_DAMAGED, ("plain",))
 def hint_newer(store: Directory) -> None:
-    replace(store.segments()[1].with_suffix(".hint"), b"hint 1", b"hint 9")
+    replace(store.segments()[1].with_suffix(".hint"), b"hint 2", b"hint 9")
 
 
 @case(Fault.REDO_DAMAGED, ("compressed", "encrypted"))

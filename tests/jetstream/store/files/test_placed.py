@@ -62,7 +62,8 @@ def test_moved_messages_are_found_in_their_new_place(index: PlacedIndex) -> None
 
 def test_liveness_is_that_of_its_moment(index: PlacedIndex) -> None:
     index.remove(2)
-    is_live = index.liveness(0, 20)
+    is_live = Liveness()
+    assert [*index.copy_liveness(0, 20, is_live)] == []
     index.remove(3)
     assert [seq for seq in range(1, 6) if is_live(seq)] == [1, 3, 4, 5]
 
@@ -77,15 +78,19 @@ def test_block_that_has_changed_keeps_its_columns(index: PlacedIndex) -> None:
 
 
 @pytest.mark.skipif(not COMPILED, reason="only compiled code skips entries: build the extensions")
-@pytest.mark.parametrize("size", [10, 20_000])
-def test_skipping_removed_messages_stops_at_a_live_or_damaged_one(size: int) -> None:
+@pytest.mark.parametrize(("size", "is_packed"), [(10, False), (10, True), (20_000, False)])
+def test_skipping_removed_messages_stops_at_a_live_or_damaged_one(
+    size: int, is_packed: bool
+) -> None:
     data = bytearray()
     for seq in range(4):
         records.add_record(data, records.MESSAGE, seq, seq, 0, payload=bytes(size), salt=7)
-    each, liveness = len(data) // 4, Liveness({0: array("I", [0, 0, 0, 1])})
+    each, liveness = len(data) // 4, Liveness()
+    packed = array("I", [0, 1]), array("H", [1, 3])
+    liveness.rows[0] = packed if is_packed else (array("I", [0, 0, 0, 1]), None)
     assert liveness.skip_removed(bytes(data), 0, 7) == 3 * each
-    assert Liveness({}).skip_removed(bytes(data), each, 7) == 4 * each
-    assert Liveness({}).skip_removed(bytes(data[:-1]), 0, 7) == 3 * each
+    assert Liveness().skip_removed(bytes(data), each, 7) == 4 * each
+    assert Liveness().skip_removed(bytes(data[:-1]), 0, 7) == 3 * each
     for at in range(each, each + records.FIXED + 1):
         data[at] ^= 0xFF
         assert liveness.skip_removed(bytes(data), 0, 7) == each

@@ -142,11 +142,8 @@ def test_filtered_purge_joins_no_more_messages_than_a_full_segment_has(
     assert (max(kept) <= 500) == is_bounded
 
 
-@pytest.mark.parametrize(("most", "is_bounded"), [(8, True), (1000, False)])
-def test_join_changes_few_blocks_of_the_index(monkeypatch, most, is_bounded):
-    """A single message keeps its block, which a join converts to arrays and copies."""
+def test_join_leaves_thin_blocks_packed(monkeypatch):
     monkeypatch.setattr(rollover, "MOST_SEQUENCES", 4 * BLOCK)
-    monkeypatch.setattr(reclaim, "_MOST_BLOCKS", most)
     files, kept = Files(), []
     stream = files.create()
     for number in range(40):
@@ -158,8 +155,8 @@ def test_join_changes_few_blocks_of_the_index(monkeypatch, most, is_bounded):
         stream.settle()
         let_work(files)
     counts = [sum(each.base < seq <= each.last_seq for seq in kept) for each in stream.log.closed()]
-    assert max(counts) > 4
-    assert (max(counts) <= 8) == is_bounded
+    assert max(counts) > 8
+    assert [block.room for _, block in stream.message_index.blocks_from(1)][:39] == [1] * 39
     assert [stream.load(seq).subject for seq in kept] == [b"seldom"] * 40
 
 

@@ -49,7 +49,8 @@ def test_zeros_at_the_end_of_a_log_cost_no_second_pass(monkeypatch: pytest.Monke
 def test_only_recently_used_columns_are_decoded(most: int, monkeypatch: pytest.MonkeyPatch) -> None:
     use_small_blocks(monkeypatch)
     monkeypatch.setattr(rollover, "MOST_SEQUENCES", 100)
-    monkeypatch.setattr(compressed, "MOST_DECODED", most)
+    cache = compressed.ColumnCache(most * compressed._OBJECTS)
+    monkeypatch.setattr(compressed._local, "cache", cache, raising=False)
     chance, files, model = Random(1), Files(), {}
     stream = files.create()
     for number in range(500):
