@@ -82,6 +82,27 @@ def test_a_packed_block_links_the_messages_of_a_subject() -> None:
     assert index.readable(0).room == 9
 
 
+@pytest.mark.parametrize("removed", [[], [6]])
+def test_links_include_the_messages_that_only_an_older_hint_has(
+    removed: list[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    use_small_blocks(monkeypatch)
+    index, loaded = PlacedIndex(), PlacedIndex()
+    for seq in range(1, 18):
+        index.append(b"a" if seq in (1, 2, 6, 17) else b"b", 1, 0)
+    slices = index.cut_out(0, 4)
+    index.remove_all([2, 3, 4, 5, *range(7, 13)])
+    index.remove_all(removed)
+    slices += index.cut_out(4, 17)
+    for each in slices:
+        loaded._put_slice(each._replace(live=sum(map(bool, each.columns[0]))), 1)
+    loaded.last_seq = 17
+    assert loaded.learn_subjects([index.pack_subjects([1, 2])], lambda place, size: b"")
+    expected = [seq for seq in (2, 6, 17) if seq not in removed]
+    known = loaded.table.get(b"a")
+    assert [loaded._preceding(seq, known) for seq in expected] == [1, *expected[:-1]]
+
+
 def test_a_packed_block_becomes_the_last_one_again(monkeypatch: pytest.MonkeyPatch) -> None:
     use_small_blocks(monkeypatch)
     index = PlacedIndex()

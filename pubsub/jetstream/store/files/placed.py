@@ -245,15 +245,7 @@ class PlacedIndex(RevocableIndex):
         own = each.block(segment << 32)
         self._end_with(number)
         if each.length < BLOCK:
-            own.unpack()
-            count = min(own.room, each.length)
-            block = self._appendable(number, at + count - 1)
-            if max(own.subject.itemsize, block.subject.itemsize) > 4:
-                own.widen()
-                block.widen()
-            for column, numbers in zip(block.columns, own.columns, strict=True):
-                column[at : at + count] = numbers[:count]
-            block.live += each.live
+            self._put_part(own, number, at, each.length)
         elif own.is_thin:
             # version 1 of the hints has all rows
             self._blocks[number] = own.packed()
@@ -265,6 +257,28 @@ class PlacedIndex(RevocableIndex):
                 self._decoded.manage(own)
         self.messages += each.live
         self.size += each.live_size
+
+    def _put_part(self, part: Block, number: int, at: int, length: int) -> None:
+        """Add the rows for a part of a block, from the position ``at`` on.
+
+        The hint for the positions before may be older. Then it has messages that a later entry
+        removes, and that the distances in this part skip already.
+        """
+        if at and part.live < part.room:
+            part = part.packed()
+        part.unpack()
+        count = min(part.room, length)
+        block = self._appendable(number, at + count - 1)
+        if max(part.subject.itemsize, block.subject.itemsize) > 4:
+            part.widen()
+            block.widen()
+        for column, numbers in zip(block.columns, part.columns, strict=True):
+            column[at : at + count] = numbers[:count]
+        block.live += part.live
+        lasts = dict(zip(block.subject, range(at), strict=False))
+        firsts = dict(zip(part.subject[count - 1 :: -1], range(count - 1, -1, -1), strict=True))
+        for subject in lasts.keys() & firsts.keys() - {0}:
+            block.preceding[at + firsts[subject]] = at + firsts[subject] - lasts[subject]
 
     def drop(self, seq: int) -> None:
         """Remove a message before the subjects are loaded."""
