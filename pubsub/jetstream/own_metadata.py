@@ -43,7 +43,7 @@ def describe_unknown_keys(metadata: Mapping[str, str], stream: StreamConfig | No
     unknown = [
         key for key in metadata if key[: len(_PREFIX)].lower() == _PREFIX and key not in known
     ]
-    if stream is not None and READS in metadata and not stream.has_local_reads:
+    if stream is not None and READS in metadata and not _uses_reads(stream):
         unknown.append(READS)
     if not unknown:
         text = "" if stream is None else shared_prefix(stream)
@@ -52,6 +52,11 @@ def describe_unknown_keys(metadata: Mapping[str, str], stream: StreamConfig | No
     more = f" and {len(unknown) - _MOST} more" if len(unknown) > _MOST else ""
     hints = dict.fromkeys(_hint(key, known) for key in shown)
     return f"has metadata without effect: {', '.join(map(repr, shown))}{more}. {' '.join(hints)}"
+
+
+def _uses_reads(stream: StreamConfig) -> bool:
+    is_local = stream.metadata.get(READS) == "local"
+    return is_local and (stream.allow_direct or stream.answers_for_origin)
 
 
 def _hint(key: str, known: tuple[str, ...]) -> str:

@@ -134,8 +134,8 @@ def test_ids_and_requested_filters_outlast_roles_leaders_and_restarts():
 def test_followers_mirrors_and_changes_of_the_leader():
     with Cluster(4, start=False) as cluster:
         _turn_off(cluster["n4"])
-        admin = _begin(cluster, metadata={"pubsub.reads": "local"})
-        admin.stream("M", subjects=[], mirror={"name": "S"}, mirror_direct=True, allow_direct=True)
+        admin = _begin(cluster, metadata=(local := {"pubsub.reads": "local"}))
+        admin.stream("M", subjects=[], mirror={"name": "S"}, allow_direct=True, metadata=local)
         cluster.advance(2)
         for each in cluster:
             _use(cluster, each)

@@ -170,7 +170,8 @@ def test_mirror_with_a_transform_does_not_answer_for_its_origin(config, update):
             _edit(each, r"A \{ ", importer)
         admin = _begin(cluster, num_replicas=1)
         admin.publish("S.b.1", b"S.b.1")
-        admin.stream("M", subjects=[], mirror_direct=True, num_replicas=1, **config)
+        local = {"pubsub.reads": "local"}
+        admin.stream("M", subjects=[], mirror_direct=True, num_replicas=1, metadata=local, **config)
         cluster.advance(3)
         updated = admin.request("STREAM.INFO.M")["config"] | update
         assert "error" not in admin.request("STREAM.UPDATE.M", updated)

@@ -112,6 +112,8 @@ class HostedStream:
         #: whether those subscriptions are in no queue group, and whether they come first in it
         self._answers_alone = self._is_near = False
         self._mirror_sids: list[bytes] = []
+        #: whether a mirror has reached the end of its origin, and has not diverged since
+        self._has_caught_up = False
         #: by consumer: the subject of each sid
         self._sids: dict[str, dict[bytes, bytes]] = {}
         self.fence: Fence | None = None
@@ -127,7 +129,7 @@ class HostedStream:
         #: set before the stream starts, if it is one of the server's own
         self.service: IStreamService | None = None
         origins.on_caught_up = self._caught_up
-        origins.on_diverged = partial(_leave, client, self._mirror_sids)
+        origins.on_diverged = self._diverged
         stream.describe_origins = origins.describe
         stream.on_lost = self._revert
         stream.bound_waiting(sink.collect)
@@ -244,8 +246,10 @@ class HostedStream:
                 alone = not (self._is_near or self._has_mirrors()) and self._has_silent_replica()
             self._answers_alone = alone
             self._listen_for_gets(config.name, self._direct_sids, alone=self._answers_alone)
-        if config.mirror is None or not config.mirror_direct:
+        if not config.answers_for_origin:
             _leave(self._client, self._mirror_sids)
+        elif self._has_caught_up:
+            self._caught_up()
 
     def entrances(self) -> Iterator[Entrance]:
         """The subscriptions of the stream, its service and its consumers."""
@@ -307,9 +311,13 @@ class HostedStream:
 
     def _caught_up(self) -> None:
         """A mirror has almost all messages of its origin, so it can answer direct gets for it."""
-        config = self.stream.config
-        if config.mirror is not None and config.mirror_direct and not self._mirror_sids:
+        config, self._has_caught_up = self.stream.config, True
+        if config.mirror is not None and config.answers_for_origin and not self._mirror_sids:
             self._listen_for_gets(config.mirror.name, self._mirror_sids)
+
+    def _diverged(self) -> None:
+        self._has_caught_up = False
+        _leave(self._client, self._mirror_sids)
 
     def leave(self) -> Steps[None]:
         """Unsubscribe from the subjects, in steps, as the stream will be deleted."""

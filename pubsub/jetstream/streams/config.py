@@ -157,7 +157,8 @@ class StreamConfig(JsonFields):
     republish: Republish | None = f.optional("republish", Republish)
     #: answer ``DIRECT.GET`` requests, which are faster than ``STREAM.MSG.GET``
     allow_direct: bool = f.flag("allow_direct", always=True)
-    #: answer ``DIRECT.GET`` requests for the origin, too; by default if the origin answers them
+    #: answer ``DIRECT.GET`` requests for an external origin, too; for another one only with
+    #: the metadata ``pubsub.reads=local``
     mirror_direct: bool = f.flag("mirror_direct", always=True)
     #: apply ``discard: new`` to each subject, too; needs ``max_msgs_per_subject``
     discard_new_per_subject: bool = f.flag("discard_new_per_subject")
@@ -187,6 +188,14 @@ class StreamConfig(JsonFields):
     allow_batched: bool = f.flag("allow_batched")
     #: names and values of your own, up to 128 KiB; the prefix ``_nats.`` is reserved
     metadata: Mapping[str, str] = f.mapping("metadata")
+
+    @property
+    def answers_for_origin(self) -> bool:
+        """Whether a mirror serves direct gets for its origin. Unless that is external, clients and
+        the server set ``mirror_direct`` unasked, so it shows no consent to stale reads."""
+        if self.mirror is None or not self.mirror_direct:
+            return False
+        return self.mirror.external is not None or self.metadata.get(READS) == "local"
 
     @property
     def has_local_reads(self) -> bool:

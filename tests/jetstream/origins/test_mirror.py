@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from twisted.logger import capturedLogs, formatEvent
 
-from tests.jetstream.origins.worlds import Files, add, fill, messages, state
+from tests.jetstream.origins.worlds import Files, add, fill, messages, state, wait
 from tests.jetstream.world import World
 
 
@@ -162,7 +162,7 @@ def test_a_promoted_mirror_is_a_normal_stream(world: World) -> None:
 def test_a_mirror_answers_direct_gets_for_its_origin(world: World) -> None:
     world.stream("O", allow_direct=True)
     fill(world, 30)
-    add(world, mirror={"name": "O"})
+    add(world, mirror={"name": "O"}, metadata={"pubsub.reads": "local"})
     world.advance(1)
     world.request("STREAM.UPDATE.O", {"name": "O", "subjects": ["O.>"]})
     (answer,) = world.send("$JS.API.DIRECT.GET.O.O.a")
@@ -172,6 +172,20 @@ def test_a_mirror_answers_direct_gets_for_its_origin(world: World) -> None:
     config = world.request("STREAM.INFO.M")["config"]
     world.request("STREAM.UPDATE.M", {**config, "mirror_direct": False, "metadata": {}})
     assert world.send("$JS.API.DIRECT.GET.O.O.a") == []
+
+
+def test_a_mirror_changes_the_answers_of_its_origin_only_while_it_is_asked_to(world: World) -> None:
+    world.stream("O", allow_direct=True)
+    fill(world, 1)
+    config = add(world, mirror={"name": "O"}, mirror_direct=True, allow_direct=True)["config"]
+    world.advance(1)
+    world.request("STREAM.PURGE.O")
+    for metadata in {}, {"pubsub.reads": "local"}, {}:
+        assert "error" not in world.request("STREAM.UPDATE.M", {**config, "metadata": metadata})
+        wait(world, 2)
+        found = {world.send("$JS.API.DIRECT.GET.O.O.a")[0].payload for _ in range(50)}
+        assert found == ({b"", b"0"} if metadata else {b""})
+        assert world.send("$JS.API.DIRECT.GET.M.O.a")[0].payload == b"0"
 
 
 def test_a_sealed_mirror_does_not_change(world: World) -> None:

@@ -191,7 +191,13 @@ def test_no_direct_get_goes_to_a_leader_that_has_lost_its_power(world: Failover)
     assert answers() == {1}
     old.start()
     world.cluster.settle()
-    world.stream("M", subjects=None, mirror={"name": "S"}, mirror_direct=True)
+    world.stream(
+        "M",
+        subjects=None,
+        mirror={"name": "S"},
+        mirror_direct=True,
+        metadata={"pubsub.reads": "local"},
+    )
     world.client.send("$JS.API.DIRECT.GET.S.S.a")
     world.cluster.advance(1)
     assert answers() == {1}
