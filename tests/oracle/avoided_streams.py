@@ -143,6 +143,14 @@ def new_source_with_a_backlog(s: Situation) -> object:
 
 
 @RULES.add
+def source_with_a_duplicate_window(s: Situation) -> object:
+    """This server also compares the payloads of copies, and may add their digests as a header."""
+    is_written = s.request in ("STREAM.CREATE", "STREAM.UPDATE")
+    # a short window only accompanies a short ``max_age``
+    return is_written and s.fields.get("sources") and s.fields.get("duplicate_window", 0) > 10**9
+
+
+@RULES.add
 def external_origin_of_a_full_stream(s: Situation) -> object:
     """This server holds the messages in flight, even if the origin removes them meanwhile."""
     is_external = any("external" in origin for origin in origins(s.fields))

@@ -632,12 +632,15 @@ class OriginReader:
         return work
 
     def _take_later(self, miss: NotCached, batch: Batch) -> Steps[None]:
-        """Copy a counter when its present total has been fetched."""
+        """Copy a message when the total of its counter, or the one with its id, is fetched."""
         try:
             yield from arrival(miss.ready)
-        except StoreFailed:
+        except StoreFailed as failure:
             if self._state == _State.READING:
-                self._not_copied(self._copier.seq + 1, ApiError(errors.MESSAGE_COUNTER_BROKEN))
+                error = ApiError(errors.STREAM_STORE_FAILED, str(failure))
+                if self._stream.config.allow_msg_counter:
+                    error = ApiError(errors.MESSAGE_COUNTER_BROKEN)
+                self._not_copied(self._copier.seq + 1, error)
                 self.retry()
             return
         while batch and self._state == _State.READING:

@@ -131,14 +131,14 @@ class SourceCopier:
         self.end_batch()
 
     def copy(self, delivered: Delivered, subject: bytes, headers: bytes, payload: bytes) -> None:
-        """Store a message, unless one with the same id is already stored."""
-        if not self._copies.is_known(headers):
-            origin = write_source(self._index, delivered.seq, subject, self.identity)
-            if b"\r\nNats-Stream-Source:" in headers:
-                headers = h.without_headers(headers, [h.SOURCE])
-            headers = h.add_headers(headers, [(h.SOURCE, origin)])
+        """Store a message, unless one with the same id and payload is already stored."""
+        origin = write_source(self._index, delivered.seq, subject, self.identity)
+        if b"\r\nNats-Stream-Source:" in headers:
+            headers = h.without_headers(headers, [h.SOURCE])
+        headers = h.add_headers(headers, [(h.SOURCE, origin)])
+        if (identified := self._copies.identify(headers, payload)) is not None:
             converted = self._transforms.convert(subject)
-            self._copies.store(converted, headers, payload, self._stream.stamp())
+            self._copies.store(converted, identified, payload, self._stream.stamp())
         self._position.seq = delivered.seq
         if delivered.time >= self._position.landmark[1]:
             self._position.landmark = delivered.seq, delivered.time

@@ -25,7 +25,7 @@ from pubsub.jetstream.streams.schedules import check_schedule
 from pubsub.jetstream.streams.space import NewMessage
 from pubsub.store_interfaces import StoredMessage, StoreFailed
 from pubsub.wire.headers import get_header
-from pubsub.wire.message_ids import plain_id
+from pubsub.wire.message_ids import copy_scope, plain_id
 
 if TYPE_CHECKING:
     from pubsub.interfaces import IStreamHook
@@ -123,6 +123,8 @@ class Checks:
             check_max_msg_size(headers, payload, stream)
             _check_size(subject, headers, payload)
             check_increment(given, payload, config)
+            if config.sources and config.scopes_copies and (key := given.get(h.MSG_ID)):
+                self._id({h.MSG_ID: copy_scope(key, payload) + plain_id(key)}, subject, now)
             for header, check in _SINGLE:
                 if not header or given.get(header):
                     check(self, given, subject, now)

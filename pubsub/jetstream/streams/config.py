@@ -198,6 +198,14 @@ class StreamConfig(JsonFields):
         return self.mirror.external is not None or self.metadata.get(READS) == "local"
 
     @property
+    def scopes_copies(self) -> bool:
+        """Whether the key of each copy includes its payload, since the stream may remove the copy
+        before a duplicate arrives: see :mod:`pubsub.wire.message_ids`."""
+        if not (self.sources and self.duplicate_window):
+            return False
+        return self.retention != LIMITS or self.max_msgs_per_subject > 0
+
+    @property
     def has_local_reads(self) -> bool:
         """Whether each current replica answers direct gets, and not only the leader."""
         return self.allow_direct and self.metadata.get(READS) == "local"

@@ -16,6 +16,8 @@ from pubsub.jetstream.streams.counters import add_copied
 from pubsub.jetstream.streams.fetching import load_now
 from pubsub.jetstream.streams.protection import forbids_rollup
 from pubsub.jetstream.streams.timeline import Setback
+from pubsub.store_interfaces import StoreFailed
+from pubsub.wire.message_ids import copy_scope, plain_id, published_key, with_scoped_id
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -103,12 +105,37 @@ class Copies:
 
         return compiled_copies(intake, self._stream, convert)
 
-    def is_known(self, headers: bytes) -> bool:
-        """Whether the stream has a recent message with the id of this one."""
-        message_id = h.read_headers(headers).get(h.MSG_ID) if headers else None
-        if not message_id:
+    def identify(self, headers: bytes, payload: bytes) -> bytes | None:
+        """The headers for a source's message; ``None`` if a recent one has its id and its payload.
+        An id alone proves nothing: origins choose theirs independently, and reuse them.
+
+        :raises NotCached: the earlier message is being fetched.
+        """
+        stream, key = self._stream, h.read_headers(headers).get(h.MSG_ID)
+        if not key:
+            return headers
+        ids, now, config = self._intake.known_ids(), stream.now(), stream.config
+        if not config.duplicate_window:
+            return headers
+        scope = copy_scope(key, payload)
+        if ids.find(scope + plain_id(key), now):
+            return None
+        earlier = ids.find(published_key(key), now)
+        if earlier and self._has_payload(earlier, payload):
+            return None
+        if not (earlier or config.scopes_copies or key.startswith(b"$COPY.")):
+            return headers
+        scoped = with_scoped_id(scope, headers)
+        # A message that is refused would hold back all later ones.
+        is_too_large = 0 <= config.max_msg_size < len(scoped) + len(payload)
+        return headers if is_too_large or len(scoped) > h.MAX_HEADERS else scoped
+
+    def _has_payload(self, seq: int, payload: bytes) -> bool:
+        try:
+            message = load_now(self._stream.store, seq)
+        except StoreFailed:
             return False
-        return bool(self._intake.known_ids().find(message_id, self._stream.now()))
+        return message is not None and message.payload == payload
 
     def _allowed(self, given: Mapping[bytes, bytes]) -> Mapping[bytes, bytes]:
         """The instructions that the configuration of this stream allows."""

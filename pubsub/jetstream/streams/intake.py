@@ -232,6 +232,9 @@ class Intake:
         try:
             # compiled code reads only the router's batches, not those of a replay
             compiled = None if isinstance(batch, deque) else self.compiled
+            if stream.config.sources and stream.config.scopes_copies and self._may_have_ids(batch):
+                # it knows only the plain keys
+                compiled = None
             answers = (compiled or self).store_all(batch, now, end)
             if (last := store.last_seq) == before:
                 self._confirm(answers)

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from pubsub.jetstream.streams.config import StreamConfig
 from tests.jetstream.origins.worlds import Files, add, fill, messages, state, wait
 from tests.jetstream.world import World
 
@@ -67,6 +68,71 @@ def test_the_header_names_the_last_of_several_streams(world: World) -> None:
     assert message.headers[0] == "A: b"
     assert message.headers[1].startswith("Nats-Stream-Source: P 1 > > O.a ")
     assert len(message.headers) == 2
+
+
+def _shops(world: World, **config: object) -> None:
+    for name in "OPQ":
+        world.stream(name)
+    sources = [{"name": name} for name in "OPQ"]
+    add(world, subjects=["m"], sources=sources, duplicate_window=60_000_000_000, **config)
+    world.advance(1)
+
+
+@pytest.mark.parametrize("config", [{}, {"retention": "workqueue"}, {"max_msgs_per_subject": 5}])
+@pytest.mark.parametrize("payloads", ["aaa", "aba", "abb", "abc"])
+def test_a_duplicate_has_the_id_and_the_payload_of_a_message_from_before_a_restart(
+    tmp_path: Path, payloads: str, config: dict[str, object]
+) -> None:
+    files = Files(tmp_path)
+    _shops(world := files.start(), **config)
+    for name, payload in zip("OPQ", payloads, strict=True):
+        world.publish(f"{name}.a", payload.encode(), "Nats-Msg-Id: 1")
+        world.close()
+        wait(world := files.start(), 3)
+    assert [each.payload.decode() for each in messages(world)] == sorted({*payloads})
+    assert world.publish("m", b"a", "Nats-Msg-Id: 1") == {
+        "stream": "M",
+        "seq": 1,
+        "duplicate": True,
+    }
+    world.close()
+
+
+@pytest.mark.parametrize("scopes", [True, False])
+def test_a_finished_job_does_not_return_from_another_origin(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, scopes: bool
+) -> None:
+    if not scopes:
+        monkeypatch.setattr(StreamConfig, "scopes_copies", False)
+    files = Files(tmp_path)
+    _shops(world := files.start(), retention="workqueue")
+    world.publish("O.a", b"job", "Nats-Msg-Id: 1")
+    assert world.request("STREAM.MSG.DELETE.M", {"seq": 1})["success"]
+    world.close()
+    wait(world := files.start(), 3)
+    world.publish("P.a", b"job", "Nats-Msg-Id: 1")
+    world.publish("Q.a", b"other", "Nats-Msg-Id: 1")
+    assert [each.payload for each in messages(world)] == [b"job"] * (not scopes) + [b"other"]
+    world.close()
+
+
+@pytest.mark.parametrize("order", ["OM", "MO"])
+def test_a_copy_of_a_copy_is_a_duplicate_of_the_original(world: World, order: str) -> None:
+    _shops(world, max_msgs_per_subject=5)
+    world.publish("O.a", b"job", "Nats-Msg-Id: 1")
+    config = add(world, "N", sources=[{"name": order[0]}], duplicate_window=60_000_000_000)
+    wait(world, 2)
+    sources = [{"name": name} for name in order]
+    world.request("STREAM.UPDATE.N", {**config["config"], "sources": sources})
+    wait(world, 2)
+    assert [each["seq"] for each in world.request("STREAM.INFO.N")["sources"]] == [1, 1]
+    assert len(messages(world, "N")) == 1
+
+
+def test_a_copy_that_has_no_room_for_its_digest_is_stored_without(world: World) -> None:
+    _shops(world, retention="workqueue", max_msg_size=200)
+    world.publish("O.a", b"x" * 100, "Nats-Msg-Id: 1")
+    assert [len(each.headers) for each in messages(world)] == [2]
 
 
 def test_duplicates_are_left_out(world: World) -> None:
