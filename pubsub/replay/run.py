@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
+from pubsub.jetstream import errors
 from pubsub.replay.letters import ReasonGroups, failure_header
 from pubsub.replay.requests import (
     DENIED,
@@ -35,6 +36,11 @@ _BATCH = 256
 _BATCHES_PER_SECOND = 10
 #: The causes and streams that a report names, and the sequences for each cause.
 _MAX_NAMED, _MAX_EXAMPLES = 20, 10
+#: The errors for a key that another client has written meanwhile.
+_CONFLICTS = (
+    errors.STREAM_WRONG_LAST_SEQUENCE.number,
+    errors.STREAM_WRONG_LAST_SEQUENCE_CONSTANT.number,
+)
 
 
 class SkippedLetters:
@@ -96,6 +102,7 @@ class LetterReplay:
     def survey(self) -> Work[None]:
         """Count the selected letters, and find the warnings of ``targets``."""
         yield from self.source.open(self._selection)
+        self.targets = ReplayTargets(self._requests, spares_keys=self.source.has_keys)
         while self._has_more():
             for letter in (yield from self.source.read()):
                 if self._selection.matches(letter):
@@ -135,7 +142,8 @@ class LetterReplay:
         if self._removes:
             yield from self.source.check_removal()
         # The streams may have changed while the user was reading the survey.
-        self.targets, self.skipped = ReplayTargets(self._requests), SkippedLetters()
+        self.targets = ReplayTargets(self._requests, spares_keys=self.source.has_keys)
+        self.skipped = SkippedLetters()
         self.source.rewind(self._first, self._last)
         batch: list[Letter] = []
         size = 0
@@ -172,17 +180,30 @@ class LetterReplay:
 
     def _publish(self, letters: list[Letter]) -> Work[tuple[list[int], Fields | None]]:
         """Return the sequences of the acknowledged letters, and an error that ends the run."""
-        jobs = []
+        stored: list[int] = []
+        for part in _with_distinct_subjects(letters) if self.source.has_keys else [letters]:
+            seqs, failure = yield from self._publish_together(part)
+            stored += seqs
+            if failure is not None:
+                return stored, failure
+        return stored, None
+
+    def _publish_together(self, letters: list[Letter]) -> Work[tuple[list[int], Fields | None]]:
+        conditions = yield from self.source.conditions(letters)
+        letters, jobs = [letter for letter in letters if letter.seq in conditions], []
         for letter in letters:
             # A subject mapping could lead to another stream than the one that was checked.
             own = f"Nats-Msg-Id: {letter.job_id}", f"Nats-Expected-Stream: {letter.stream}"
-            headers = [*map(str.encode, own), *self.source.job_headers(letter)]
+            headers = [*map(str.encode, own), *conditions[letter.seq]]
+            headers += self.source.job_headers(letter)
             jobs.append(JobPublish(letter.seq, letter.subject.decode(), headers, letter.payload))
             yield None
         stored, failure = [], None
         for letter, answer in zip(letters, (yield from self._requests.send(jobs)), strict=True):
             if is_transient(answer) or error_code(answer) == DENIED:
                 failure = answer
+            elif conditions[letter.seq] and answer.get("error", {}).get("err_code") in _CONFLICTS:
+                self.source.outdated += 1
             elif "error" in answer:
                 self.skipped.add(letter.seq, str(answer["error"].get("description")))
             elif answer.get("stream") != letter.stream or not answer.get("seq"):
@@ -192,3 +213,13 @@ class LetterReplay:
                 self.duplicates += bool(answer.get("duplicate"))
                 self.last_ack = answer
         return stored, failure
+
+
+def _with_distinct_subjects(letters: list[Letter]) -> list[list[Letter]]:
+    """Split letters so that each follows the acknowledgement of the one before on its subject."""
+    parts: dict[int, list[Letter]] = {}
+    counts: Counter[bytes] = Counter()
+    for letter in letters:
+        counts[letter.subject] += 1
+        parts.setdefault(counts[letter.subject], []).append(letter)
+    return [*parts.values()]

@@ -39,6 +39,11 @@ class StreamLetters:
     :ivar position: the sequence at which the next read begins; ``first`` and ``last`` bound it.
     """
 
+    #: whether each subject is a key, whose newer value no letter replaces
+    has_keys = False
+    #: the selected letters that were left out for that reason
+    outdated = 0
+
     def __init__(
         self, requests: ReplayRequests, name: str, max_payload: int, subject: str = ">"
     ) -> None:
@@ -121,6 +126,11 @@ class StreamLetters:
         if not letter.subject or not letter.stream:
             return f"the header Dead-Letter-{'Stream' if letter.subject else 'Subject'} is missing"
         return ""
+
+    def conditions(self, letters: list[Letter]) -> Work[dict[int, list[bytes]]]:
+        """By the sequence of each letter that is not outdated, headers that keep it so."""
+        yield None
+        return {letter.seq: [] for letter in letters}
 
     def job_headers(self, letter: Letter) -> list[bytes]:
         """The application's headers. A forged letter must not instruct the server."""

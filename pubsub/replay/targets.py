@@ -48,11 +48,12 @@ class ReplayTargets:
     """The streams that letters name. Any publisher can forge a letter, so its job goes only to a
     subject of the named stream.
 
+    :param spares_keys: whether the jobs replace no newer message of their subject.
     :ivar warnings: the side effects of the jobs that were checked, as a set in their order.
     """
 
-    def __init__(self, requests: ReplayRequests) -> None:
-        self._requests = requests
+    def __init__(self, requests: ReplayRequests, *, spares_keys: bool = False) -> None:
+        self._requests, self._spares_keys = requests, spares_keys
         self._streams: dict[str, _TargetStream] = {}
         self._cached = 0
         #: the last destination that was checked, with the result
@@ -130,7 +131,8 @@ class ReplayTargets:
         for limit, used in ("max_msgs", "messages"), ("max_bytes", "bytes"):
             if config.get(limit, 0) > 0 and config.get("discard") != "new":
                 target.room[limit] = config[limit] - info["state"][used]
-        if config.get("max_msgs_per_subject", 0) > 0 and not config.get("discard_new_per_subject"):
+        is_safe = self._spares_keys or config.get("discard_new_per_subject")
+        if config.get("max_msgs_per_subject", 0) > 0 and not is_safe:
             self._warn(f"{name} has max_msgs_per_subject, so jobs may replace newer messages")
         if MAX_MSGS in config.get("metadata", {}) and config.get("discard") != "new":
             self._warn(f"{name} has {MAX_MSGS}, so jobs may replace newer messages")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+from base64 import b64decode
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
@@ -14,13 +16,14 @@ from pubsub.jetstream.streams import headers as h
 from pubsub.replay.letters import Letter, LetterSelection, failure_header
 from pubsub.replay.requests import ReplayFailed
 from pubsub.replay.sources import BATCH_BYTES, StreamLetters
+from pubsub.router.subjects import is_valid_literal
 from pubsub.store_interfaces import StoredMessage
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from pubsub.replay.requests import ReplayRequests, Work
+    from pubsub.replay.requests import Fields, ReplayRequests, Work
 
 __all__ = ["BackupLetters", "find_archive"]
 
@@ -30,6 +33,8 @@ _ARCHIVES = ("stream.arc.s2", "stream.tar.s2")
 _CHUNK = 256 * 1024
 #: The server's headers that a job keeps: without them, it would run early or never expire.
 _KEPT = (b"Nats-TTL:", b"Nats-Schedule:", b"Nats-Schedule-")
+#: The id of a replayed message, with the sequence and the time that it has in its backup.
+_RESTORED = re.compile(rb"restored\.(\d{1,20})\.(\d{1,20})")
 
 
 def find_archive(path: Path, stream: str) -> Path:
@@ -41,6 +46,10 @@ def find_archive(path: Path, stream: str) -> Path:
         if each.is_file():
             return each
     raise UsageError(f"{path} is neither an archive nor a directory with {' or '.join(_ARCHIVES)}")
+
+
+def _is_key(subject: bytes) -> bool:
+    return is_valid_literal(subject) and subject.decode(errors="ignore").encode() == subject
 
 
 class BackupLetters(StreamLetters):
@@ -57,6 +66,8 @@ class BackupLetters(StreamLetters):
         self._deleted = SequenceRanges()
         self._selection = LetterSelection()
         self._unread: Iterator[Content] = iter(())
+        #: the time of the last message of the archive
+        self._end = 0
         self.present = 0
 
     def _contents(self) -> Iterator[Content]:
@@ -73,10 +84,18 @@ class BackupLetters(StreamLetters):
     def open(self, selection: LetterSelection) -> Work[None]:
         """Verify the whole archive. The older format names its deleted messages only at the end."""
         yield from self._read_state()
+        config = self._info["config"]
+        if config.get("allow_msg_counter") or self.name.startswith("OBJ_"):
+            raise ReplayFailed(
+                f"cannot replay into {self.name}: that would corrupt its counters or objects. "
+                "Restore the backup elsewhere, and copy what you need"
+            )
+        self.has_keys = self.name.startswith("KV_") or config.get("max_msgs_per_subject") == 1
         self._selection, first, last = selection, 0, 0
         for content in self._contents():
             if isinstance(content, StoredMessage):
                 first, last = first or content.seq, content.seq
+                self._end = max(self._end, content.time)
             elif isinstance(content, Removal):
                 for pair in content.ranges:
                     self._deleted.add(*pair)
@@ -108,10 +127,47 @@ class BackupLetters(StreamLetters):
         stored = {(each["seq"], parse_moment(each["time"])) for each in found if each is not None}
         missing = [each for each in letters if (each.seq, each.time) not in stored]
         self.present += len(letters) - len(missing)
+        current = yield from self.conditions(missing)
+        missing = [each for each in missing if each.seq in current]
         # A worker may finish these before the second pass.
         for seq in {each.seq for each in letters} - {each.seq for each in missing}:
             self._deleted.add(seq, seq)
         return missing
+
+    def conditions(self, letters: list[Letter]) -> Work[dict[int, list[bytes]]]:
+        """Leave out the letters whose keys have newer values, and let the stream refuse the others
+        if their keys change meanwhile."""
+        found = yield from super().conditions(letters)
+        # The other subjects are reported as invalid.
+        keyed = [each for each in letters if self.has_keys and _is_key(each.subject)]
+        for start in range(0, len(keyed), self._max_gets):
+            part = keyed[start : start + self._max_gets]
+            keys = [each.subject.decode() for each in part]
+            lasts = yield from self._get([{"last_by_subj": key} for key in keys])
+            # Behind a delete marker, the history may have a later value than the letter.
+            firsts = yield from self._get([{"seq": 1, "next_by_subj": key} for key in keys])
+            for letter, first, last in zip(part, firsts, lasts, strict=True):
+                if self._supersedes(first, letter) or self._supersedes(last, letter):
+                    del found[letter.seq]
+                    self.outdated += 1
+                else:
+                    revision = last["seq"] if last else 0
+                    found[letter.seq] = [b"%b: %d" % (h.EXPECTED_LAST_SUBJECT_SEQ, revision)]
+        return found
+
+    def _supersedes(self, message: Fields | None, letter: Letter) -> bool:
+        """Whether a message is later than a letter, and no deletion that the replay is to undo."""
+        if message is None:
+            return False
+        headers = b64decode(message.get("hdrs", ""))
+        seq, time = message["seq"], parse_moment(message["time"])
+        if restored := _RESTORED.fullmatch(get_header(headers, h.MSG_ID) or b""):
+            seq, time = map(int, restored.groups())
+        is_marker = get_header(headers, b"KV-Operation") or get_header(headers, h.MARKER_REASON)
+        if is_marker and time > self._end:
+            return False
+        # A clock can go back, and a stream that was created again has other sequences.
+        return bool(seq >= letter.seq or time > letter.time)
 
     def _saved_letter(self, message: StoredMessage) -> Letter:
         seq, time, subject, headers, payload = message

@@ -106,6 +106,7 @@ def _print_survey(run: LetterReplay) -> list[str]:
             f"Messages in the backup: {run.selected:,} selected, "
             f"and {source.present:,} still in {source.name}"
         )
+        _print_outdated(source.outdated)
         if run.streams:
             warnings.append("jobs that were finished after the backup will run again")
     else:
@@ -122,6 +123,11 @@ def _print_survey(run: LetterReplay) -> list[str]:
     for warning in warnings:
         print_line(f"Warning: {warning}")
     return warnings
+
+
+def _print_outdated(count: int) -> None:
+    if count:
+        print_line(f"Left out, since their keys have newer values: {count:,}")
 
 
 async def _ask() -> bool:
@@ -161,7 +167,7 @@ def _stopping_at_signals(run: LetterReplay) -> Iterator[None]:
 
 
 async def _send(driver: ReplayDriver, run: LetterReplay) -> None:
-    is_complete = False
+    is_complete, outdated = False, run.source.outdated
     try:
         with _stopping_at_signals(run):
             await _with_progress(driver, run, "Replaying", run.run())
@@ -169,6 +175,7 @@ async def _send(driver: ReplayDriver, run: LetterReplay) -> None:
     finally:
         known = f", of which {run.duplicates:,} had been sent before" if run.duplicates else ""
         print_line(f"Replayed: {run.done:,}{known}")
+        _print_outdated(run.source.outdated - outdated)
         if not is_complete and run.rest:
             print_line(f"Stopped early. To continue, run the command again with --seq {run.rest}")
 
