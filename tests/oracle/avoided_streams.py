@@ -143,6 +143,15 @@ def new_source_with_a_backlog(s: Situation) -> object:
 
 
 @RULES.add
+def source_with_a_new_filter(s: Situation) -> object:
+    """nats-server copies the messages again that the former filter has selected."""
+    before, after = origins(s.config), origins(s.fields)
+    removed = {each["name"] for each in before if each not in after}
+    is_replaced = any(each["name"] in removed for each in after if each not in before)
+    return s.request == "STREAM.UPDATE" and s.fields.get("sources") and is_replaced
+
+
+@RULES.add
 def source_with_a_duplicate_window(s: Situation) -> object:
     """This server also compares the payloads of copies, and may add their digests as a header."""
     is_written = s.request in ("STREAM.CREATE", "STREAM.UPDATE")

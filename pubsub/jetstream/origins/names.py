@@ -22,6 +22,7 @@ __all__ = [
     "SourcePosition",
     "consumer_id",
     "given_consumer",
+    "index_filters",
     "index_name",
     "read_delivered",
     "read_source",
@@ -60,6 +61,11 @@ def index_name(source: StreamSource) -> str:
         destinations = [each.dest for each in source.subject_transforms]
     parts = (_SEPARATOR.join(each or ">" for each in part) for part in (filters, destinations))
     return " ".join([f"{_place(source)}{given}", *parts])
+
+
+def index_filters(index: str) -> list[str]:
+    """The filters in a result of :func:`index_name`."""
+    return index.split(" ")[1].split(_SEPARATOR)
 
 
 def given_consumer(source: StreamSource) -> str:

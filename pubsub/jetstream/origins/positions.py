@@ -11,7 +11,8 @@ The position of a removed source stays, so that the source continues there if it
 A mirror has such a record for the identity and the epochs of its origin.
 
 Version 1 of the record has ``source`` and ``identity``, and from some releases ``since``,
-``landmark`` and ``qualifiers``. Version 2, from cluster level 4 on, adds ``epochs``.
+``landmark`` and ``qualifiers``. Version 2, from cluster level 4 on, adds ``epochs``. Both can have
+``replaced``, without which a source with new filters may copy messages again.
 """
 
 from __future__ import annotations
@@ -71,6 +72,8 @@ class StoredPosition:
     :ivar landmark: see :mod:`~pubsub.jetstream.origins.rollback`; stored if ``stores_landmark``.
     :ivar qualifier: see :mod:`~pubsub.jetstream.origins.qualifiers`; ``None`` until it is chosen.
     :ivar stale_qualifier: that of a consumer which the origin may still have, or ``None``.
+    :ivar replaced: the last sequence of each of its :mod:`~pubsub.jetstream.origins.predecessors`,
+        by index name.
     :ivar is_known: whether the store had the position.
     :ivar last: the last sequence of this stream when the position was stored.
     """
@@ -95,6 +98,7 @@ class StoredPosition:
         self.qualifier: str | None = None
         self.stale_qualifier: str | None = None
         self._is_renamed = False
+        self.replaced: dict[str, int] = {}
         if known is not None:
             record, self._record = known
             fields = decode_object(record)
@@ -107,6 +111,8 @@ class StoredPosition:
             match fields.get("qualifiers"):
                 case [str(qualifier), str() | None as stale]:
                     self.qualifier, self.stale_qualifier = qualifier, stale
+            if isinstance(replaced := fields.get("replaced"), Mapping):
+                self.replaced = {key: seq for key, seq in replaced.items() if type(seq) is int}
             self.seq, self.last = self._record.progress().delivered
         self._stored_time = self.landmark[1]
         #: the last stored position, and the last durable one
@@ -123,6 +129,13 @@ class StoredPosition:
         """Set both qualifiers. They are stored with the next position."""
         self._is_renamed |= (qualifier, stale) != (self.qualifier, self.stale_qualifier)
         self.qualifier, self.stale_qualifier = qualifier, stale
+
+    def replace(self, former: StoredPosition) -> None:
+        """Add a removed source to the predecessors. They are stored with the next position."""
+        for index, seq in (*former.replaced.items(), (former.index, former.seq)):
+            if seq and index != self.index:
+                self.replaced[index] = seq
+        self.since, self._is_renamed = max(self.since, former.since), True
 
     def store(self, last: int) -> bool:
         """Store the position; return whether it has changed.
@@ -153,6 +166,8 @@ class StoredPosition:
             fields["landmark"] = [*self.landmark]
         if self.qualifier is not None:
             fields["qualifiers"] = [self.qualifier, self.stale_qualifier]
+        if self.replaced:
+            fields["replaced"] = self.replaced
         if self._has_version:
             fields.update(version=OwnRecord.SOURCE.version, epochs=write_epochs(self.epochs))
         return go_json(fields)

@@ -20,8 +20,11 @@ from pubsub.jetstream.origins.transforms import OriginTransforms
 from pubsub.jetstream.streams import headers as h
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from pubsub.jetstream.origins.names import Delivered
     from pubsub.jetstream.origins.positions import StoredPosition
+    from pubsub.jetstream.origins.predecessors import Predecessor
     from pubsub.jetstream.streams.config import StreamSource
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.jetstream.streams.copies import Copies
@@ -37,6 +40,7 @@ class SourceCopier:
 
     :param position: where to continue, and where to store the position.
     :param is_new: the stream cannot have removed any copies of this origin.
+    :param predecessors: the sources that have copied some of the messages after the position.
     """
 
     _log = Logger()
@@ -51,11 +55,15 @@ class SourceCopier:
         source: StreamSource,
         position: StoredPosition,
         is_new: bool = False,
+        predecessors: Sequence[Predecessor] = (),
     ) -> None:
         self._stream = stream
         self._copies = copies
         self.source = source
         self._position = position
+        self._predecessors = predecessors
+        #: those of them that have read the present origin, each with its reach
+        self._reaches: list[tuple[int, Predecessor]] = []
         self._index = index_name(source)
         self._transforms = OriginTransforms(source)
         self._runs = CopyRuns(stream, copies, self._transforms)
@@ -63,6 +71,8 @@ class SourceCopier:
         position.stores_landmark = source.external is not None
         if not position.is_known:
             self._begin_position(is_new)
+        elif predecessors:
+            self.end_batch()
 
     def _begin_position(self, is_new: bool) -> None:
         """Decide where a new source begins, before other messages change the stream."""
@@ -108,6 +118,7 @@ class SourceCopier:
     def learn(self, epochs: Epochs) -> None:
         """Store the epochs of the origin, ahead of their messages."""
         self._position.epochs = epochs
+        self._find_reaches()
         self._position.commit(self._stream.commits)
 
     def start(self) -> OriginStart:
@@ -127,11 +138,25 @@ class SourceCopier:
             raise ApiError(errors.SOURCE_CONSUMER_SETUP_FAILED, "invalid sequence of the origin")
         self._position.seq = max(self.seq, delivered)
         self._position.identity = identity
+        self._find_reaches()
         self._runs.name_source(*split_source(self._index, identity))
         self.end_batch()
 
+    def _find_reaches(self) -> None:
+        self._reaches = [(each.reach(self._position), each) for each in self._predecessors]
+
     def copy(self, delivered: Delivered, subject: bytes, headers: bytes, payload: bytes) -> None:
-        """Store a message, unless one with the same id and payload is already stored."""
+        """Store a message, unless a predecessor has, or it is a duplicate by id and payload."""
+        for reach, each in self._reaches:
+            if delivered.seq <= reach and each.selects(delivered, subject):
+                break
+        else:
+            self._store(delivered, subject, headers, payload)
+        self._position.seq = delivered.seq
+        if delivered.time >= self._position.landmark[1]:
+            self._position.landmark = delivered.seq, delivered.time
+
+    def _store(self, delivered: Delivered, subject: bytes, headers: bytes, payload: bytes) -> None:
         origin = write_source(self._index, delivered.seq, subject, self.identity)
         if b"\r\nNats-Stream-Source:" in headers:
             headers = h.without_headers(headers, [h.SOURCE])
@@ -139,12 +164,11 @@ class SourceCopier:
         if (identified := self._copies.identify(headers, payload)) is not None:
             converted = self._transforms.convert(subject)
             self._copies.store(converted, identified, payload, self._stream.stamp())
-        self._position.seq = delivered.seq
-        if delivered.time >= self._position.landmark[1]:
-            self._position.landmark = delivered.seq, delivered.time
 
     def copy_run(self, batch: Batch, consumer: bytes, consumer_seq: int, end: float) -> CopiedRun:
         """Store ordinary messages at the beginning of a batch."""
+        if self._reaches and any(self.seq < reach for reach, _ in self._reaches):
+            return CopiedRun(consumer_seq, self.seq)
         run = self._runs.copy(batch, consumer, consumer_seq, self.seq, end)
         self._position.seq = run.seq
         if run.time >= self._position.landmark[1]:

@@ -19,6 +19,7 @@ from pubsub.jetstream.origins.positions import (
     prune_positions,
     recall_positions,
 )
+from pubsub.jetstream.origins.predecessors import Predecessor, load_predecessors, succeed
 from pubsub.jetstream.origins.qualifiers import qualify
 from pubsub.jetstream.origins.reader import OriginReader
 from pubsub.jetstream.origins.requests import OriginRequests
@@ -138,8 +139,10 @@ class StreamOrigins:
         positions = yield from self._load_positions(wanted, records, is_update)
         running = [each.position for each in self._origins.values()]
         yield from qualify(wanted, running, positions.values(), [each.position for each in removed])
-        # Removed messages may have been copies: by another filter, or by a server without records.
-        replaced = {(each.source.name, each.source.external) for each in removed}
+        replaced: dict[tuple[str, str | None], list[_Origin]] = {}
+        for each in removed:
+            replaced.setdefault(_place(each.source), []).append(each)
+        # Removed messages may have been copies by a server without records.
         knows_sources, heartbeat = is_update or bool(records), idle_heartbeat(config.metadata)
         if config.sources:
             # a copied message may have an id
@@ -157,8 +160,10 @@ class StreamOrigins:
                 known.reader.close()
             position = positions[index] if known is None else known.position
             if index:
-                is_new = knows_sources and (source.name, source.external) not in replaced
-                self._add(index, source, "SRC", position, is_new)
+                former = replaced.get(_place(source), ()) if known is None else ()
+                is_new = (yield from _replace(source, position, former)) and knows_sources
+                ahead = yield from load_predecessors(position, store, records)
+                self._add(index, source, "SRC", position, is_new, ahead)
             else:
                 self._add(index, source, "MIRROR", position)
             yield
@@ -203,6 +208,7 @@ class StreamOrigins:
         kind: str,
         position: StoredPosition,
         is_new: bool = False,
+        predecessors: Sequence[Predecessor] = (),
     ) -> None:
         stream, copies = self._stream.context, self._stream.copies
         requests = self._requests(kind, source, position.qualifier if index else None)
@@ -214,7 +220,7 @@ class StreamOrigins:
             copier = MirrorCopier(stream, copies, source, position)
             required = errors.MIRROR_CONSUMER_REQUIRES_ACK_FLOW_CONTROL
         else:
-            copier = SourceCopier(stream, copies, source, position, is_new)
+            copier = SourceCopier(stream, copies, source, position, is_new, predecessors)
             required = errors.SOURCE_CONSUMER_REQUIRES_ACK_FLOW_CONTROL
         reader = OriginReader(
             stream,
@@ -355,6 +361,24 @@ class StreamOrigins:
 
 def _without_start(source: StreamSource) -> StreamSource:
     return replace(source, opt_start_seq=0, opt_start_time=0)
+
+
+def _place(source: StreamSource) -> tuple[str, str | None]:
+    return source.name, source.external.api if source.external is not None else None
+
+
+def _replace(
+    source: StreamSource, position: StoredPosition, removed: Sequence[_Origin]
+) -> Steps[bool]:
+    """Let a source succeed the removed ones of its origin, in steps; return whether it is known
+    which messages all of them have copied. A given consumer has filters of its own."""
+    known = [each for each in removed if each.position.index and each.source.consumer is None]
+    start = source.opt_start_seq, source.opt_start_time
+    # a new start asks for all messages from there on
+    starts = [(each.source.opt_start_seq, each.source.opt_start_time) for each in known]
+    if known and source.consumer is None and start in ((0, 0), *starts):
+        yield from succeed(position, [each.position for each in known])
+    return len(known) == len(removed)
 
 
 def _deletions(origins: Iterable[_Origin]) -> Steps[dict[OriginRequest, _Origin]]:

@@ -123,7 +123,8 @@ def test_a_copy_of_a_copy_is_a_duplicate_of_the_original(world: World, order: st
     config = add(world, "N", sources=[{"name": order[0]}], duplicate_window=60_000_000_000)
     wait(world, 2)
     sources = [{"name": name} for name in order]
-    world.request("STREAM.UPDATE.N", {**config["config"], "sources": sources})
+    answer = world.request("STREAM.UPDATE.N", {**config["config"], "sources": sources})
+    assert "error" not in answer, answer
     wait(world, 2)
     assert [each["seq"] for each in world.request("STREAM.INFO.N")["sources"]] == [1, 1]
     assert len(messages(world, "N")) == 1
