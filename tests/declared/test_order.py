@@ -139,12 +139,12 @@ def test_a_swap_is_rejected_and_leaves_each_subject_with_its_owner(cluster):
     assert client.request("CONSUMER.INFO.Q.x")["num_pending"] == 1
 
 
-def test_a_consumer_gets_the_earlier_jobs_of_a_new_filter_only_after_a_reset(cluster):
+def test_a_consumer_gets_the_earlier_jobs_of_a_new_filter(cluster):
     queue, client = 'retention: workqueue, subjects: ["S.*"], protected: true', cluster.client()
     declare(cluster, S=f"{queue}, consumers {{ c {{ filter_subject: S.a }} }}")
     for subject in "S.b", "S.a":
         client.publish(subject)
     assert client.pull()
     declare(cluster, S=f"{queue}, consumers {{ c {{ filter_subject: S.b }} }}")
-    assert client.request("CONSUMER.INFO.S.c")["num_pending"] == 0
-    assert client.request("CONSUMER.RESET.S.c", {"seq": 1})["num_pending"] == 1
+    info = client.request("CONSUMER.INFO.S.c")
+    assert (info["num_pending"], info["num_ack_pending"]) == (1, 1)

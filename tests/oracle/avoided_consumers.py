@@ -41,6 +41,19 @@ def new_filter_for_a_reader(s: Situation) -> object:
 
 
 @RULES.add
+def new_filter_for_passed_jobs(s: Situation) -> object:
+    """nats-server does not deliver the earlier jobs of a work queue that a new filter selects."""
+    old, new = s.consumer.get("config"), s.fields.get("config")
+    if not (old and new) or s.config.get("retention") != "workqueue":
+        return False
+    return any(
+        any(matches(each, subject) for each in filters(new))
+        and not any(matches(each, subject) for each in filters(old))
+        for subject in s.stream["state"].get("subjects", ())
+    )
+
+
+@RULES.add
 def pinning_without_a_group(s: Situation) -> object:
     """nats-server answers a pull request that is not JSON with an empty pin id."""
     pins = s.consumer.get("config", {}).get("priority_policy") == "pinned_client"

@@ -39,6 +39,7 @@ from pubsub.jetstream.consumers.delivery import Sender
 from pubsub.jetstream.consumers.events import ConsumerEvents
 from pubsub.jetstream.consumers.inactivity import Inactivity
 from pubsub.jetstream.consumers.namesakes import OwnDeliveries
+from pubsub.jetstream.consumers.passed_jobs import find_passed_jobs
 from pubsub.jetstream.consumers.progress import EarlierMessages, Progress
 from pubsub.jetstream.consumers.push import read_last
 from pubsub.jetstream.consumers.record import ConsumerRecord
@@ -665,13 +666,13 @@ class Consumer:
         :param is_stored: whether the store has it already.
         """
         self.sender.wait_for_answer()
-        before = self.config
+        before, marks = self.config, dict[int, int]()
         if before.filters != config.filters:
             sender, selected = self.sender, self.sender.cursor.selected
             # Other grants apply from the last delivery on: they may have changed long before now.
             rewinds = bool(config.owner) and before.requested_filters == config.requested_filters
             moved = sender.cursor.with_filters(config, self._progress.next_seq, rewinds=rewinds)
-            yield from sender.move(moved)
+            yield from sender.move(self._with_passed_jobs(config, moved, marks))
             if self._closed:
                 return
             self._retention.release(selected, self._removed.first_kept)
@@ -687,6 +688,8 @@ class Consumer:
                 # These pulls may come from a connection whose grants do not cover the new filters.
                 self.sender.pulls.end_all(409, "Consumer Filters Changed")
         self.sender.configure(config)
+        if marks:
+            self.sender.return_to(marks)
         self._inactivity.configure(config)
         if before.pause_until != config.pause_until:
             self.announce_pause()
@@ -707,6 +710,14 @@ class Consumer:
             yield from self.sender.keys.prepare()
         if before.metadata != config.metadata and not self._closed:
             yield from self.dead_letters.find_exhausted(before, weakly(self._done_each))
+
+    def _with_passed_jobs(
+        self, config: ConsumerConfig, begin: Steps[Cursor], marks: dict[int, int]
+    ) -> Steps[Cursor]:
+        """Create the cursor for other filters, and add the marks of the jobs that are behind it."""
+        old, new = self.sender.cursor, (yield from begin)
+        marks.update((yield from find_passed_jobs(self._stream, config, self._progress, old, new)))
+        return new
 
     def _update_pending(self, has_moved: bool) -> Steps[None]:
         """Apply the configuration to the pending messages, in steps.

@@ -661,6 +661,18 @@ class Sender:
         if self.keys is not None and not self._closed:
             self.keys.follow(self.cursor)
 
+    def return_to(self, marks: dict[int, int]) -> None:
+        """Deliver the messages of some keys from these marks on, which the cursor has passed."""
+        progress = self._progress
+        progress.marks.update(marks)
+        progress.floor = progress.floor[0], min(progress.floor[1], min(marks) - 1)
+        progress.remember(())
+        self._stream.commits.changed()
+        if self.keys is None:
+            self._order_by_keys()
+        else:
+            self.keys.purged()
+
     def restart(self) -> None:
         """Forget the last delivery, as the consumer was reset."""
         self._pace.restart()

@@ -18,6 +18,9 @@ no other key, neither while it is stuck nor afterwards.
 Only the marks are stored. After a restart, a purge or a change of the filters, the lines are
 *loaded* from them by reading the subjects from the lowest mark to the cursor.
 
+A work queue's consumer also gets marks for the :mod:`~pubsub.jetstream.consumers.passed_jobs` that
+its new filters select. Its running and exhausted jobs may follow these, and are in no line.
+
 This is one file because deliveries, removals and searches all change the same lines.
 """
 
@@ -32,6 +35,7 @@ from pubsub.jetstream.consumers.key_progress import KeyProgress
 from pubsub.jetstream.consumers.key_rule import KeyRule, keys_of, mark_of, tokens_of
 from pubsub.jetstream.consumers.weak import weakly
 from pubsub.jetstream.extensions import COMPILED
+from pubsub.jetstream.streams.config import WORK_QUEUE
 from pubsub.router.large_dicts import SequenceDict
 from pubsub.steps import for_each, sort
 
@@ -147,6 +151,8 @@ class KeyOrder:
         #: while the lines are loaded: the sequence of each mark, and the first uncounted message
         self._firsts: dict[int, int] = {}
         self._uncounted = 0
+        #: the jobs behind a mark that earlier filters have delivered, finished since or not
+        self._delivered: set[int] = set()
         #: The marks to return to if removals are lost, as in :class:`~.cursor.Gaps`, by the number
         #: of the last commit that can contain the removal. A key may have several.
         self._gaps: dict[int, dict[int, int]] = {}
@@ -221,6 +227,7 @@ class KeyOrder:
         self._lines, self._firsts, self._unchecked, self.left = {}, {}, [], 0
         self._ready, self._short, self._changed = OrderedDict(), OrderedDict(), OrderedDict()
         self._loading = self._searching = None
+        self._delivered = set()
 
     # work in steps
 
@@ -259,9 +266,19 @@ class KeyOrder:
             # The cursor may go on before the next part.
             seq = min(seq or self._cursor.seq, self._cursor.seq)
             found = found[: bisect_left(found, seq)]
+            if found and found[0] <= self._progress.skipped:
+                self._delivered.update(filter(self._was_delivered, found))
+                found = [each for each in found if each not in self._delivered]
             self._uncounted = seq
             yield found, self._keys.keys_at(found)
             most = min(2 * most, _TOGETHER)
+
+    def _was_delivered(self, seq: int) -> bool:
+        """Whether a job was delivered before the filters changed, and keeps its state."""
+        progress = self._progress
+        if seq > progress.skipped or self._stream.config.retention != WORK_QUEUE:
+            return False
+        return seq in self._delivered or progress.count(seq) > 0
 
     def _search(self, line: _Line) -> Steps[None]:
         """Find the next messages of a line, and those of other lines on the way."""
@@ -521,6 +538,8 @@ class KeyOrder:
         """Whether a message that the cursor has passed is in a line."""
         if not subject or not self.has_lines or seq in self._progress.pending:
             return False
+        if self._was_delivered(seq):
+            return False
         (key,) = keys_of([subject], self.tokens)
         return self._first_of(key) <= seq and self._cursor.matches(subject)
 
@@ -559,6 +578,8 @@ class KeyOrder:
             if not (key in self._lines or self._firsts) or not cursor.matches(subject):
                 continue
             own = found[subject]
+            if self._delivered:
+                own = [seq for seq in own if seq not in self._delivered]
             if own := own[bisect_left(own, self._first_of(key)) : bisect_left(own, cursor.seq)]:
                 self._add_gaps({own[0]: mark_of(key, self.tokens)})
                 if self._loading is not None:
