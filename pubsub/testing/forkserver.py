@@ -20,6 +20,7 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -68,7 +69,7 @@ _FEATURES = (
     "twisted.internet.epollreactor",
     "twisted.plugins.pubsub_plugin",
 )
-#: maximum bytes of a message, the longest of which is a command line
+#: maximum bytes of a message, the longest of which has a command line and an environment
 _LONGEST = 1 << 20
 #: Maximum seconds for an answer. The first one comes after the imports, which take long on a busy
 #: machine.
@@ -77,8 +78,11 @@ _LONGEST_WAIT = 60.0
 _PATIENCE = 5.0
 #: seconds between two checks whether a process has ended
 _INTERVAL = 0.002
-#: a variable that differs for each test, and that servers do not use
-_UNUSED = "PYTEST_CURRENT_TEST"
+#: The prefixes of the variables that a process reads while it starts or imports modules. A fork
+#: gets the other ones with its request, so tests can vary them without further processes.
+_READ_AT_START = ("PYTHON", "PUBSUB_", "LANG", "LC_", "LD_", "OPENSSL_", "COVERAGE_")
+#: The longest request in bytes; Linux lets a socket's buffer take about 200 kB.
+_LONGEST_REQUEST = 100_000
 
 #: by process id; ``None`` while the server is running
 _ExitCodes = dict[int, int | None]
@@ -87,7 +91,7 @@ _ExitCodes = dict[int, int | None]
 class _ForkServer:
     """The process that has imported the modules.
 
-    :param environment: the environment of all its servers.
+    :param environment: its own, and that of servers whose request has none.
     """
 
     def __init__(self, environment: Mapping[str, str], program: str = _PROGRAM) -> None:
@@ -171,8 +175,8 @@ class ForkedServer:
             os.kill(self.pid, number)
 
 
-#: Fork servers by environment; ``None`` after the first server, since a single one does not need
-#: such a process.
+#: Fork servers by the variables that they have read; ``None`` after the first server, since a
+#: single one does not need such a process.
 _fork_servers: dict[tuple[int, frozenset[tuple[str, str]]], _ForkServer | None] = {}
 
 
@@ -186,8 +190,8 @@ def start_server(
 ) -> ForkedServer | None:
     """Start a server; return ``None`` if the caller has to start it in the usual way.
 
-    This is the case for the first server with each environment, on which modules can depend during
-    their import, and on systems other than Linux.
+    This is the case for the first server with each set of the variables on which modules depend
+    during their import, and on systems other than Linux.
 
     :param arguments: of ``pubsub-server``.
     :param log: the file for its output.
@@ -196,7 +200,14 @@ def start_server(
     """
     if sys.platform != "linux" or sys.implementation.name != "cpython":
         return None
-    items = frozenset(item for item in environment.items() if item[0] != _UNUSED)
+    request = {
+        "arguments": list(arguments),
+        "directory": directory or os.getcwd(),
+        "environment": dict(environment),
+    }
+    if len(json.dumps(request)) > _LONGEST_REQUEST:
+        return None
+    items = frozenset(item for item in environment.items() if item[0].startswith(_READ_AT_START))
     # a fork of this process must not use the fork servers of its parent
     key = (os.getpid(), items)
     if key not in _fork_servers and not at_once:
@@ -204,8 +215,7 @@ def start_server(
         return None
     fork_server = _fork_servers.get(key)
     if fork_server is None:
-        fork_server = _fork_servers[key] = _ForkServer(dict(items))
-    request = {"arguments": list(arguments), "directory": directory or os.getcwd()}
+        fork_server = _fork_servers[key] = _ForkServer(environment)
     pid = fork_server.request(request, log.fileno())
     assert pid is not None
     return ForkedServer(fork_server, pid)
@@ -274,6 +284,12 @@ def _set_up_process(request: dict[str, Any], log: int) -> None:
     os.close(nothing)
     os.close(log)
     os.chdir(request["directory"])
+    if "environment" in request:
+        os.environ.clear()
+        os.environ.update(request["environment"])
+        # these have cached TZ and TMPDIR
+        time.tzset()
+        tempfile.tempdir = None
     sys.argv = ["pubsub-server", *request["arguments"]]
 
 

@@ -104,12 +104,29 @@ def test_server_has_no_open_files_of_another_server(start: Starter) -> None:
 
 def test_the_first_server_of_an_environment_needs_a_process_of_its_own(tmp_path: Path) -> None:
     """Modules may depend on the environment during their import."""
-    environment = {**os.environ, "FIRST": str(tmp_path)}
+    environment = {**os.environ, "PUBSUB_FIRST": str(tmp_path)}
     with (tmp_path / "log").open("wb") as log:
         assert start_server(["-v"], log, environment) is None
         server = start_server(["-v"], log, environment)
         assert server is not None
         assert server.wait() == 0
+
+
+def test_other_variables_reach_a_server_without_another_process(
+    start: Starter, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (config := tmp_path / "s.conf").write_text("server_name: $NAME_OF_TEST")
+    before = start.ready()
+    monkeypatch.setenv("NAME_OF_TEST", "second")
+    assert parent(start.ready()) == parent(before)
+    assert start("-t", "-c", str(config)).wait() == 0
+    monkeypatch.delenv("NAME_OF_TEST")
+    assert start("-t", "-c", str(config)).wait() == 1
+
+
+def test_a_large_environment_needs_a_process_of_its_own(tmp_path: Path) -> None:
+    with (tmp_path / "log").open("wb") as log:
+        assert start_server(["-v"], log, {"LARGE": "x" * 300_000}, at_once=True) is None
 
 
 def test_a_server_runs_where_the_test_does(
