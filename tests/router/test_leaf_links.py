@@ -154,6 +154,19 @@ def test_hub_and_leaf_nodes_receive_messages_of_each_other(world: World) -> None
     assert world.output("h") == b"LMSG a 1\r\n2\r\n"
 
 
+@pytest.mark.parametrize("weights", [(4, 4, 4), (1, 2, 9), (9, 2, 1)])
+def test_leaf_nodes_share_routed_jobs_by_their_members(
+    world: World, weights: tuple[int, ...]
+) -> None:
+    route(world, "r")
+    for name, weight in zip("lmn", weights, strict=True):
+        add_interest(leaf(world, name), b"a", b"q", weight)
+    for _ in range(12):
+        world.feed("r", b"RMSG $G a | q 0\r\n\r\n" * 100)
+    shares = [world.output(name).count(b"LMSG") for name in "lmn"]
+    assert [round(each / 100) for each in shares] == [*weights]
+
+
 def test_routes_receive_the_cluster_of_the_leaf_node(world: World) -> None:
     for name, peer in (
         ("r", {}),

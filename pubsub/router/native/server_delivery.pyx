@@ -173,6 +173,7 @@ cdef int deliver_to_group_for_route(
     cdef size_t i
     cdef size_t seen = 0
     cdef size_t at_workers = 0
+    cdef size_t at_leafs = 0
     cdef bint denied = False
     for i in range(count):
         sub = subs[i]
@@ -191,11 +192,12 @@ cdef int deliver_to_group_for_route(
                 fallback = sub
         elif at_workers:
             continue
-        elif fallback == NULL or fallback.conn == NULL or (
-            fallback.conn.kind == ROUTE_KIND and sub.conn.kind == LEAF_KIND
-        ):
-            fallback = sub
-        elif sub.conn.kind == LEAF_KIND and random32(core) % 2 == 1:
+        elif sub.conn.kind == LEAF_KIND:
+            # Leaf nodes come before routes, and each of their members has the same chance.
+            at_leafs += 1
+            if at_leafs == 1 or random32(core) % at_leafs == 0:
+                fallback = sub
+        elif fallback == NULL or fallback.conn == NULL:
             fallback = sub
     if locals:
         start = random32(core) % locals

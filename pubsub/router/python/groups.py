@@ -112,7 +112,7 @@ def _deliver_to_group_for_route(
     deliver: Deliver,
     message: Message,
 ) -> bool:
-    here, denied, at_workers = [], False, 0
+    here, denied, at_workers, at_leafs = [], False, 0, 0
     chosen: RemoteSubscription | None = None
     for member in members:
         if not member.active:
@@ -130,10 +130,14 @@ def _deliver_to_group_for_route(
                 at_workers += 1
                 if random.next() % at_workers == 0:
                     chosen = member
-        elif not at_workers:
+        elif not at_workers and member.link.kind == PeerKind.LEAF:
+            # Leaf nodes come before routes, and each of their members has the same chance.
             for _ in range(min(member.weight, MOST_WEIGHT)):
-                if chosen is None or _replaces(member, chosen, random):
+                at_leafs += 1
+                if at_leafs == 1 or random.next() % at_leafs == 0:
                     chosen = member
+        elif chosen is None:
+            chosen = member
     for member in _from_random_member(here, random, message) if here else ():
         if deliver(member):
             return True
@@ -141,15 +145,6 @@ def _deliver_to_group_for_route(
     if chosen is not None and (at_workers or not (denied and chosen.link.kind == PeerKind.ROUTE)):
         targets.add(chosen)
     return False
-
-
-def _replaces(
-    member: RemoteSubscription, chosen: RemoteSubscription, random: RandomNumbers
-) -> bool:
-    """Whether ``member`` replaces ``chosen``: leafs replace routes, and each other at random."""
-    if member.link.kind != PeerKind.LEAF:
-        return False
-    return chosen.link.kind == PeerKind.ROUTE or random.next() % 2 == 1
 
 
 def _is_fallback(member: RemoteSubscription, targets: Targets) -> bool:

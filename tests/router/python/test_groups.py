@@ -66,8 +66,8 @@ def test_leaf_nodes_are_chosen_by_weight(python: World) -> None:
     check = RandomNumbers(1)
     for _ in range(20):
         chosen = "l"
-        for name in "lmmm":
-            chosen = name if check.next() % 2 else chosen
+        for count, name in enumerate("lmmm", 2):
+            chosen = chosen if check.next() % count else name
         python.feed("r", b"RMSG $G a | q 0\r\n\r\n")
         assert [name for name in "lm" if python.output(name)] == [chosen]
     assert python.peers["r"].link.kind == PeerKind.ROUTE
