@@ -23,8 +23,9 @@ So a retry follows its first attempt over the same connection. Three rules cover
 * **A planned handover keeps the mandate,** and leaves no gap:
   :mod:`~pubsub.jetstream.routing.change_handover`.
 
-Where there is no taker, one server without a mandate may still refuse the change. Around the start
-of a stream, both the meta leader and its founder may say "not found", so that at least one does.
+Where there is no taker, one server without a mandate may still refuse the change, unless the servers
+that it does not hear could have elected one. Around the start of a stream, both the meta leader and
+its founder may say "not found", so that at least one does.
 """
 
 from __future__ import annotations
@@ -46,6 +47,8 @@ from pubsub.jetstream.routing.request import EARLY, NO_MANDATE, TOO_EARLY, Manda
 from pubsub.values.levels import LEVEL_6
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from pubsub.jetstream.catalog.records import StreamRecord
     from pubsub.jetstream.interfaces import LinkFlush
     from pubsub.jetstream.lifecycle.host import HostedStream
@@ -275,7 +278,13 @@ class ChangeTakers:
             if not routed.row.is_of_meta:
                 replica = home.replica if home is not None else None
                 is_leaderless = replica is not None and replica.health.leaderless >= NO_QUORUM
-                return first if is_leaderless or (home is not None and home.offline) else 0
-        elif record and meta.leader and not routed.row.is_of_meta:
+                has_no_taker = is_leaderless and not self._may_elect(record.present)
+                return first if has_no_taker or (home is not None and home.offline) else 0
+        elif record and not routed.row.is_of_meta and (meta.leader or not record.offline):
             return meta.leader
-        return min(meta.reports, default=0) if meta.leaderless >= NO_QUORUM else 0
+        has_no_taker = meta.leaderless >= NO_QUORUM and not self._may_elect(meta.catalog.servers)
+        return min(meta.reports, default=0) if has_no_taker else 0
+
+    def _may_elect(self, servers: Collection[int]) -> bool:
+        """Whether most members of a group are unheard. They may be down, or beyond a partition."""
+        return 2 * sum(not self._meta.is_online(each) for each in servers) > len(servers)

@@ -7,6 +7,7 @@ import pytest
 from twisted.internet.defer import succeed
 
 from pubsub.jetstream.routing.change_handover import ChangeHandovers
+from pubsub.jetstream.routing.takers import ChangeTakers
 from pubsub.values.levels import LEVEL_5
 from tests.jetstream.clustered.looking import code, config
 from tests.jetstream.clustered.test_topologies import _edit
@@ -290,4 +291,22 @@ def test_a_change_without_a_taker_gets_one_error(way):
             )
         ]
         cluster.advance(1)
-        assert [*map(code, answers)] == [_UNAVAILABLE] * 4 + [0, 0]
+        # the survivor cannot tell the crashes from a partition
+        assert [code(each) if each else None for each in answers] == [None] * 4 + [0, 0]
+
+
+@pytest.mark.parametrize("has_rule", [True, False])
+def test_a_member_that_is_cut_off_does_not_refuse_what_the_others_run(monkeypatch, has_rule):
+    if not has_rule:
+        monkeypatch.setattr(ChangeTakers, "_may_elect", lambda *_: False)
+    with WAYS["hub"]() as remote:
+        cluster = remote.cluster
+        remote.near.stream()
+        alone, *others = remote.members
+        cluster.block([alone], others)
+        cluster.block(others, [alone])
+        cluster.advance(25)
+        answers = [remote.send("STREAM.PURGE.S"), remote.send("STREAM.CREATE.T", config("T"))]
+        cluster.advance(3)
+        codes = [sorted(code([it]) for it in each) for each in answers]
+        assert codes == [[0] if has_rule else [0, _UNAVAILABLE]] * 2
