@@ -23,9 +23,9 @@ So a retry follows its first attempt over the same connection. Three rules cover
 * **A planned handover keeps the mandate,** and leaves no gap:
   :mod:`~pubsub.jetstream.routing.change_handover`.
 
-Where there is no taker, one server without a mandate may still refuse the change, unless the servers
-that it does not hear could have elected one. Around the start of a stream, both the meta leader and
-its founder may say "not found", so that at least one does.
+Where there is no taker, one server without a mandate may still refuse the change, unless the
+servers that it does not hear could have elected one. Around the start of a stream, both the meta
+leader and its founder may say "not found", so that at least one does.
 """
 
 from __future__ import annotations
