@@ -3,6 +3,7 @@
 import asyncio
 import signal
 import threading
+from contextlib import suppress
 from unittest.mock import AsyncMock, Mock
 
 from django.core.management import call_command
@@ -22,6 +23,16 @@ def stored(stream):
             return (await client.jetstream().stream_info(stream)).state.messages
 
     return asyncio.run(count())
+
+
+def last_reason():
+    """Return why the last job has become a dead letter."""
+
+    async def read():
+        async with await connect() as client:
+            return await client.jetstream().get_last_msg("FAILED", "failed.pack")
+
+    return asyncio.run(read()).headers["Dead-Letter-Reason"]
 
 
 def test_worker_packs_an_order(client, ann):
@@ -68,6 +79,7 @@ def test_job_that_always_fails_becomes_a_dead_letter(ann, monkeypatch):
     jobs.submit(Order.objects.create(customer=ann, article="tea"))
     call_command("worker", "--burst")
     assert (pack.call_count, stored("JOBS"), stored("FAILED")) == (4, 0, 1)
+    assert last_reason() == "OSError: no boxes"
 
 
 def test_only_a_burst_skips_the_retry_delays(ann, monkeypatch):
@@ -104,8 +116,23 @@ def test_sigterm_lets_the_job_finish_and_leaves_the_next(ann, monkeypatch):
     assert [each.status for each in Order.objects.order_by("pk")] == ["packed", "queued"]
 
 
+def test_sigterm_ends_a_worker_that_is_trying_to_connect(monkeypatch):
+    async def connecting(**options):
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGTERM)
+        with suppress(asyncio.CancelledError):
+            await asyncio.Event().wait()
+        waits.append("after a missed cancellation")
+        await asyncio.Event().wait()
+
+    waits = []
+    monkeypatch.setattr(worker, "connect", connecting)
+    call_command("worker")
+    assert waits
+
+
 def test_job_without_an_order_becomes_a_dead_letter(ann):
     jobs.submit(Order.objects.create(customer=ann, article="tea"))
     Order.objects.all().delete()
     call_command("worker", "--burst")
     assert (stored("JOBS"), stored("FAILED")) == (0, 1)
+    assert last_reason().startswith("DoesNotExist: ")

@@ -19,6 +19,8 @@ from shop.models import Order
 
 #: seconds between two heartbeats of a running job, well below ``ack_wait`` in nats.conf
 HEARTBEAT = 5.0
+#: characters of an exception for the dead letter, whose reason has up to 4,096 bytes
+_MAX_REASON = 1000
 
 _log = logging.getLogger(__name__)
 
@@ -45,6 +47,17 @@ class Command(BaseCommand):
         self.stopping = True
 
     async def work(self, burst: bool) -> None:
+        others = asyncio.all_tasks()
+        try:
+            await self.connect_and_take_jobs(burst)
+        finally:
+            # nats-py can miss a cancellation while it tries to connect, and would go on forever.
+            while tasks := asyncio.all_tasks() - others:
+                for task in tasks:
+                    task.cancel()
+                await asyncio.wait(tasks, timeout=0.1)
+
+    async def connect_and_take_jobs(self, burst: bool) -> None:
         # The worker waits for a server that has yet to start, or that restarts.
         connecting = asyncio.create_task(connect(max_reconnect_attempts=-1, ping_interval=5))
         while not connecting.done():
@@ -88,17 +101,33 @@ class Command(BaseCommand):
                 await job.in_progress()
         try:
             order = packing.result()
-        except Order.DoesNotExist:
+        except Order.DoesNotExist as error:
             _log.error("Job %r has no order, and becomes a dead letter", job.data)
-            await job.term()
-        except Exception:  # noqa: BLE001  the server retries the job
+            await _terminate(client, job, error)
+        except Exception as error:  # noqa: BLE001  the server retries the job
             _log.exception("Attempt %d of job %r has failed", job.metadata.num_delivered, job.data)
-            # Without a delay of its own, the job waits as long as nats.conf says.
-            await job.nak(delay=0.001 if burst else None)
+            if await _is_last_attempt(client, job):
+                await _terminate(client, job, error)
+            else:
+                # Without a delay of its own, the job waits as long as nats.conf says.
+                await job.nak(delay=0.001 if burst else None)
         else:
             await client.publish(f"customers.{order.customer_id}.packed", order.article.encode())
             await job.ack()
             self.stdout.write(f"Packed order {order.pk}")
+
+
+async def _is_last_attempt(client: Client, job: Msg) -> bool:
+    """Whether the job becomes a dead letter now. Without dead letters, TERM would lose it."""
+    config = (await client.jetstream().consumer_info("JOBS", "workers")).config
+    has_letters = "pubsub.dead_letter_subject" in (config.metadata or {})
+    return has_letters and 0 < (config.max_deliver or 0) <= job.metadata.num_delivered
+
+
+async def _terminate(client: Client, job: Msg, error: Exception) -> None:
+    """``job.term()`` cannot give the reason, by which dead letters are grouped and replayed."""
+    reason = " ".join(f"{type(error).__name__}: {error}"[:_MAX_REASON].split())
+    await client.publish(job.reply, b"+TERM " + reason.encode(errors="replace"))
 
 
 @sync_to_async
