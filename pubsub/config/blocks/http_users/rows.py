@@ -24,7 +24,7 @@ ROWS = (
     Option(
         "http_users",
         K.LIST,
-        "Users of the monitoring port and prof_port; without this list, anyone has access",
+        "Users of the monitoring port and prof_port; each request then needs credentials",
         own=True,
         reloadable=True,
     ),
