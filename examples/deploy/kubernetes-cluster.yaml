@@ -14,7 +14,7 @@ data:
       # Small messages take several times their size of the memory limit.
       max_memory_store: 128MB
     }
-    # Add tls and authorization, unless only these pods can reach the port.
+    # Without logins, anybody who reaches this port can join. With them, only the listed pods can.
     cluster {
       name: pubsub
       port: 6222

@@ -1,5 +1,5 @@
-# kubernetes-cluster.yaml with a system user, whose password is in the Secret pubsub-system:
-# see docs/howto/kubernetes.rst.
+# kubernetes-cluster.yaml with a system user and a password for the routes, from the Secrets
+# pubsub-system and pubsub-routes: see docs/howto/kubernetes.rst.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
@@ -30,3 +30,15 @@ patches:
                   # The server parses variables, so the quotes keep a password such as 1234 a string.
                   - name: SYSTEM_PASSWORD_QUOTED
                     value: "'$(SYSTEM_PASSWORD)'"
+                  - name: ROUTE_PASSWORD
+                    valueFrom:
+                      secretKeyRef:
+                        name: pubsub-routes
+                        key: password
+                  - name: ROUTE_PASSWORD_QUOTED
+                    value: "'$(ROUTE_PASSWORD)'"
+                  - name: ROUTE_URLS
+                    value: >-
+                      ['nats://route:$(ROUTE_PASSWORD)@pubsub-0.pubsub-routes:6222',
+                      'nats://route:$(ROUTE_PASSWORD)@pubsub-1.pubsub-routes:6222',
+                      'nats://route:$(ROUTE_PASSWORD)@pubsub-2.pubsub-routes:6222']

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 import sys
 from contextlib import ExitStack
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -162,7 +164,31 @@ def with_system_user(directory: Path, own: str, **environ: str) -> Any:
     """The options of the overlay, on top of the configuration ``own``."""
     (directory / "server.conf").write_text(own)
     (path := directory / "system-user.conf").write_text((DEPLOY / "system-user.conf").read_text())
+    environ |= {"ROUTE_PASSWORD_QUOTED": "'1'", "ROUTE_URLS": "['nats://route:1@a:6222']"}
     return configure(path=str(path), read_file=read_file, environ=environ).options
+
+
+@pytest.mark.parametrize("name", ["compose-system-user.yaml", "kustomization.yaml"])
+def test_overlay_adds_a_password_to_the_routes_and_changes_nothing_else_of_them(tmp_path, name):
+    yaml = pytest.importorskip("yaml")
+    overlay = yaml.safe_load((DEPLOY / name).read_text())
+    if name == "kustomization.yaml":
+        own = Manifest("kubernetes-cluster.yaml").config
+        [container] = yaml.safe_load(overlay["patches"][0]["patch"])["spec"]["template"]["spec"][
+            "containers"
+        ]
+        given = {each["name"]: each["value"] for each in container["env"] if "value" in each}
+    else:
+        own, given = (DEPLOY / "compose.conf").read_text(), overlay["x-server"]["environment"]
+    environ = {key: re.sub(r"\$[({].*?[)}]", "1234", value) for key, value in given.items()}
+    environ |= {"PASSWORD": "p", "POD_NAME": "pubsub-0"}
+    (tmp_path / "server.conf").write_text(own)
+    (path := tmp_path / "system-user.conf").write_text((DEPLOY / "system-user.conf").read_text())
+    before = configure(text=own, environ=environ).options.cluster
+    after = configure(path=str(path), read_file=read_file, environ=environ).options.cluster
+    login = {"user": "route", "password": "1234"}
+    routes = tuple(replace(url, **login) for url in before.routes)
+    assert after == replace(before, routes=routes, **login)
 
 
 @pytest.mark.parametrize(
