@@ -125,6 +125,8 @@ class ClientProtocol(RegisteredClient):
             options,
             in_process=self.connection_type is ConnectionType.IN_PROCESS,
             peer=self.address(),
+            # A NATS client waits for INFO, so it notices a port that expects a header.
+            needs_header=self.connection_type is ConnectionType.MQTT,
         )
 
     def read_connect(self, argument: bytes) -> ConnectOptions:

@@ -249,6 +249,9 @@ class Preamble:
             return
         if header is None:
             return
+        if not header.version and self._settings.needs_header:
+            self._fail_proxy("the header is missing")
+            return
         self._buffer = header.rest
         self._header_seen = header.version != 0
         if header.source is not None:

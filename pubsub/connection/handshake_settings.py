@@ -95,10 +95,17 @@ class PreambleSettings:
     peer: str = ""
     #: the source of these settings; the server's current options differ from it after a reload
     options: Options | None = field(default=None, compare=False, repr=False)
+    #: with ``proxy_protocol``, refuse a client that begins with anything else
+    needs_header: bool = False
 
     @classmethod
     def from_options(
-        cls, options: Options, *, in_process: bool = False, peer: str = ""
+        cls,
+        options: Options,
+        *,
+        in_process: bool = False,
+        peer: str = "",
+        needs_header: bool = False,
     ) -> PreambleSettings:
         """Return the settings from ``options`` for a connection from ``peer``."""
         tls = options.tls
@@ -108,6 +115,7 @@ class PreambleSettings:
                 in_process=in_process,
                 peer=peer,
                 options=options,
+                needs_header=needs_header,
             )
         return cls(
             tls=True,
@@ -119,6 +127,7 @@ class PreambleSettings:
             in_process=in_process,
             peer=peer,
             options=options,
+            needs_header=needs_header,
         )
 
     @property

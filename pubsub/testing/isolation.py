@@ -34,6 +34,7 @@ _REMOVED = {
     "ports_file_dir log_file syslog remote_syslog",
     "cluster": f"{_ADDRESS} name routes authorization tls",
     "leafnodes": "remotes",
+    "mqtt": "proxy_protocol",
     "jetstream": "store_dir backend_options archive key_source tpm unique_tag",
 }
 _LISTENERS = ("websocket", "mqtt", "http_gateway", "leafnodes")

@@ -230,9 +230,20 @@ def test_a_certificate_names_the_user_also_after_a_reload(start: Start, tmp_path
 
 
 def test_the_proxy_header_and_the_time_for_connect_apply(start: Start) -> None:
-    site = start("proxy_protocol: true", mqtt="authorization { timeout: 1 }")
+    site = start("proxy_protocol: true", mqtt="proxy_protocol: true, authorization { timeout: 1 }")
     silent, device = site.open(), site.open()
     for each in (silent, device):
         each.socket.sendall(b"PROXY TCP4 192.0.2.7 192.0.2.1 1234 1883\r\n")
     assert (device.connect("a").code, silent.end()) == (0, None)
     assert [each["ip"] for each in site.page("connz")["connections"]] == ["192.0.2.7"]
+
+
+@pytest.mark.parametrize("is_required", [True, False])
+def test_the_proxy_header_is_required_or_refused(start: Start, is_required: bool) -> None:
+    site = start("proxy_protocol: true", mqtt=f"proxy_protocol: {is_required}")
+    direct, proxied = site.open(), site.open()
+    proxied.socket.sendall(b"PROXY TCP4 192.0.2.7 192.0.2.1 1234 1883\r\n")
+    accepted, refused = (proxied, direct) if is_required else (direct, proxied)
+    with pytest.raises(ConnectionError):
+        refused.connect("a")
+    assert accepted.connect("b").code == 0

@@ -26,7 +26,8 @@ _IDLE = 300
 
 def mqtt_options(options: Options) -> Options:
     """Return the options as they apply to clients of the MQTT port."""
-    return listener_options(options, options.mqtt)
+    own = listener_options(options, options.mqtt)
+    return replace(own, proxy_protocol=bool(options.mqtt.proxy_protocol))
 
 
 def _websocket_options(options: Options) -> Options:

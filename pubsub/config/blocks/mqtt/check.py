@@ -28,6 +28,12 @@ def validate_mqtt(options: Options, places: Places) -> None:
     if not mqtt.port:
         return
     validate_credentials("mqtt", mqtt, options, places)
+    if options.proxy_protocol and mqtt.proxy_protocol is None:
+        raise places.error(
+            "mqtt: set proxy_protocol in this block, too: true if all devices come through the"
+            " proxy, or false if they connect directly and must not claim an address",
+            "mqtt",
+        )
     for name in _NOT_NEGATIVE:
         if getattr(mqtt, name) < 0:
             raise places.error(f"mqtt: {name} must not be negative", f"mqtt.{name}", "mqtt")

@@ -45,6 +45,8 @@ class MqttOptions:
     #: no option: for workers, whose options have no routes
     default_replicas: int = field(default=1, compare=False)
     max_sessions_per_user: int = 0
+    #: whether a PROXY header is required or refused; ``None`` if that is not written
+    proxy_protocol: bool | None = None
 
     @cached_property
     def longest_session(self) -> int:

@@ -22,6 +22,9 @@ def _own(name: str, kind: K, description: str, default: object = None) -> Option
 ROWS = (
     *listener_rows("mqtt", "Clients that speak MQTT 3.1, 3.1.1 or 5", since="2.2"),
     _row("no_auth_user", K.STRING, "The user of clients without credentials"),
+    _row("proxy_protocol", K.BOOL,
+         "Require a PROXY protocol header, or refuse it; needed if the top level has the option",
+         own=True),
     _row("ack_wait", K.DURATION,
          "Repeat an unacknowledged message to a client of MQTT 3 after this time; by "
          "default only when the session resumes", "ackwait", reloadable=True),
