@@ -316,8 +316,15 @@ LINK_UNTRUSTED = _row(
     "link_untrusted",
     (),
     "A route or gateway began with a certificate whose authority has left ca_file since.",
-    "After a CA rotation, this is harmless. To end the connection, restart one of its servers, or"
-    " list the keys that you still trust in pinned_certs and reload.",
+    "It is closed after 25 seconds, unless its server passes a new handshake. To keep it, renew"
+    " that server's certificate and reload it.",
+)
+STRANGER_REFUSED = _row(
+    "stranger_refused",
+    (),
+    "In the last minute, a route or gateway without a login came from an unlisted address.",
+    "If it is your server, list its address in routes or gateways, or give all servers"
+    " authorization or tls with ca_file in that block. allow_anonymous: true admits anybody.",
 )
 LOGINS_UNCHECKED = _row(
     "logins_unchecked",

@@ -1,4 +1,4 @@
-"""Authorizes other servers, by user and password or by their certificate.
+"""Authorizes other servers, by user and password, by their certificate or by their address.
 
 With ``verify_cert_and_check_known_urls`` or ``verify_and_map`` in ``tls``, only the certificate is
 checked (nats-server: isRouterAuthorized, isGatewayAuthorized).
@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import LogLevel
 
+from pubsub.config.access import checks_addresses
 from pubsub.errors import AuthenticationFailed, AuthorizationViolation, quoted
 
 if TYPE_CHECKING:
@@ -81,6 +82,9 @@ def admit(
     :param terms_now: returns the current terms: a reload may have changed them during the check.
     """
     connection.credentials = credentials
+    if refusal := _address_refusal(connection):
+        connection.fault(AuthorizationViolation(f"authentication error - {refusal}"))
+        return
     result = _check_credentials(connection, terms)
     if isinstance(result, bool):
         if result:
@@ -106,6 +110,14 @@ def admit(
         connection.table.flush_soon()
 
     result.addCallback(decided)
+
+
+def _address_refusal(connection: ServerConnection) -> str:
+    context = connection.context
+    if not checks_addresses(context.options, connection.port_options()):
+        return ""
+    own = getattr(connection.transport.getHost(), "host", "")
+    return context.strangers.refusal(connection.kind.noun, connection.host, own)
 
 
 def reconsider(connection: ServerConnection, terms: Terms) -> None:

@@ -13,16 +13,18 @@ connect to the other one again, the next attempt is planned.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from twisted.logger import LogLevel
 from twisted.python.failure import Failure
 
+from pubsub.cluster.authorization import Terms, reconsider
+from pubsub.cluster.probes import GRACE, Probes, ProbeTarget
 from pubsub.cluster.round_trips import SynchronizedConnection
 from pubsub.connection.handshake_settings import TlsDetails, loss_text
-from pubsub.connection.tls_refusal import tls_refusal
+from pubsub.connection.tls_refusal import ChainRefusal, tls_refusal
 from pubsub.errors import ClientFault, ClosedState, PublishPermissionViolation, SlowConsumer, quoted
-from pubsub.health import LINK_UNTRUSTED
 from pubsub.interfaces import GLOBAL_ACCOUNT, ILink, LinkOptions, ServerPeer
 from pubsub.router.restrictions import unlabelled
 
@@ -30,7 +32,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from pubsub.cluster.context import LinkContext
-    from pubsub.config.options import TlsOptions
+    from pubsub.config.options import ClusterOptions, GatewayOptions, TlsOptions
     from pubsub.connection.table import ConnectionTable
 
 __all__ = ["ServerConnection"]
@@ -76,11 +78,29 @@ class ServerConnection(SynchronizedConnection):
         self.credentials = ("", "")
         self.separates_domains = False
         self.distrust = ""
+        self.remote_id = ""
+        self._probes: Probes | None = None
 
     # methods that routes and gateways define
 
     def tls_options(self) -> TlsOptions | None:
         """The ``tls`` block for this connection."""
+        raise NotImplementedError
+
+    def port_options(self) -> ClusterOptions | GatewayOptions:
+        """The block of the port for such connections."""
+        raise NotImplementedError
+
+    def terms(self) -> Terms:
+        """The credentials that a server needs now to connect here."""
+        raise NotImplementedError
+
+    def peer_addresses(self) -> Iterable[tuple[str, int]]:
+        """The hosts and ports at which the other server may listen, the likeliest first."""
+        raise NotImplementedError
+
+    def certificate_names(self) -> tuple[str, ...]:
+        """The names that the certificate of a server that was dialled may have."""
         raise NotImplementedError
 
     def pinned_certs(self) -> frozenset[str]:
@@ -126,26 +146,59 @@ class ServerConnection(SynchronizedConnection):
     def tls_refusal(self) -> str:
         """Return why the current TLS options would refuse the other server, ``""`` if they accept
         it."""
-        return tls_refusal(
-            self.tls,
-            self.tls_options(),
-            self._chain_refusal,
-            dialled=self.dialled,
-            pinned=self.pinned_certs(),
-        )
+        return self._refusal_of(self.tls, self._chain_refusal)
+
+    def _refusal_of(self, details: TlsDetails, chain_refusal: ChainRefusal) -> str:
+        options, pinned = self.tls_options(), self.pinned_certs()
+        return tls_refusal(details, options, chain_refusal, dialled=self.dialled, pinned=pinned)
 
     def _chain_refusal(self, details: TlsDetails, remote: TlsOptions | None) -> str:
-        """Only warn of an open connection. At the end of a correct CA rotation, each still has the
-        old certificate of its handshake, and closing it would lose the messages in flight."""
+        """Give the server of an open connection time for a new handshake, see
+        :mod:`pubsub.cluster.probes`."""
         refusal = self.context.chain_refusal(details, remote)
         if self.link is None:
             return refusal
-        name = f"{self.kind.noun} to {quoted(self.peer_name())} at {self.host}"
-        distrust = refusal and f"the {name} stays open, although its CA was removed: {refusal}"
-        if distrust and not self.distrust:
-            self.log(LogLevel.warn, f"{distrust}. {LINK_UNTRUSTED.remedy}")
-        self.distrust = distrust
+        if not refusal:
+            self._stop_probes()
+        elif self._probes is None:
+            name = f"{self.kind.noun} to {quoted(self.peer_name())} at {self.host}"
+            self.distrust = f"the CA of the {name} was removed: {refusal}"
+            text = f"Closing in {GRACE:g} seconds, unless the server passes a new handshake"
+            self.log(LogLevel.info, f"{text}: {self.distrust}")
+            self._probes = Probes(self.context, self._probe_targets, self._probed, self._unproven)
         return ""
+
+    def _probe_targets(self) -> list[ProbeTarget]:
+        tls = self.tls_options()
+        if tls is None:
+            return []
+        # The certificate of a server that connects here needs no particular name.
+        tls = replace(tls, insecure=tls.insecure or not self.dialled)
+        names = self.certificate_names() if self.dialled else ()
+        own = [(self.host, self.port)] if self.dialled else []
+        addresses = dict.fromkeys([*own, *self.peer_addresses()])
+        return [ProbeTarget(host, port, tls, names or (host,)) for host, port in addresses]
+
+    def _probed(self, server_id: str, details: TlsDetails) -> str:
+        """Adopt a new handshake, or return why it does not count."""
+        if not server_id or server_id != self.remote_id:
+            return "another server has answered"
+        if refusal := self._refusal_of(details, self.context.chain_refusal):
+            return refusal
+        self._stop_probes()
+        self.tls = details
+        self.log(LogLevel.info, "The server has passed a new handshake")
+        if not self.dialled:
+            reconsider(self, self.terms())
+        return ""
+
+    def _unproven(self, failure: str) -> None:
+        self.fail_tls(f"{self.distrust}; a new handshake has failed: {failure}")
+
+    def _stop_probes(self) -> None:
+        probes, self._probes, self.distrust = self._probes, None, ""
+        if probes is not None:
+            probes.stop()
 
     def _be_ready(self) -> None:
         self.attach(GLOBAL_ACCOUNT, awaiting_connect=not self.dialled)
@@ -209,6 +262,7 @@ class ServerConnection(SynchronizedConnection):
     def leave(self, state: ClosedState) -> None:
         """Remove the connection from the table, which plans the next attempt to connect if
         necessary."""
+        self._stop_probes()
         name = self.kind.name
         self.log(LogLevel.info, f"{name} connection closed: {state.value}", once=True)
         self.table.remove(self)

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from random import Random
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from pubsub.config.options import Options
+from pubsub.cluster.strangers import Strangers
+from pubsub.config.options import Options, TlsOptions
 from pubsub.connection.handshake_settings import TlsDetails
 from pubsub.connection.rate_limited_log import SERVER_LINES_PER_SECOND, RateLimitedLog
 from pubsub.connection.tls_refusal import ChainRefusal, no_chain_refusal
@@ -61,6 +62,10 @@ class LinkContext:
     connect: Callable[[str, int, IProtocolFactory], Deferred[Any]]
     #: starts TLS as the server's side: ``(transport, protocol)``
     serve_tls: Callable[[Any, Any], None] = no_tls
+    #: starts TLS as the client's side of a probe: ``(transport, protocol, options, names)``
+    probe_tls: Callable[[Any, Any, TlsOptions, tuple[str, ...]], None] = no_tls
+    #: returns the hosts of the servers in the configuration, with the addresses of their names
+    listed_hosts: Callable[[], Iterable[str]] = tuple
     tls_details: Callable[[Any], TlsDetails] = _no_details
     chain_refusal: ChainRefusal = no_chain_refusal
     #: Twisted's ``deferToThread``
@@ -79,7 +84,9 @@ class LinkContext:
     faults: RateLimitedLog = field(init=False)
     #: reports what slows down publishers; the server assigns its own
     overloads: Overloads = field(init=False)
+    strangers: Strangers = field(init=False)
 
     def __post_init__(self) -> None:
         self.faults = RateLimitedLog(self.monotonic, self.KIND, SERVER_LINES_PER_SECOND)
         self.overloads = Overloads(self.monotonic)
+        self.strangers = Strangers(self.monotonic, lambda: self.listed_hosts())

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, cast
 
+from pubsub.config.access import with_default_host
 from pubsub.config.blocks.cluster.read import cluster_with_flags
 from pubsub.config.blocks.jetstream.read import jetstream_with_flags, with_flags
 from pubsub.config.complete import complete
@@ -74,8 +75,11 @@ def from_written(
         settings, warnings = written.settings, written.warnings
         digest, places = written.digest, written.places
     complete(settings, read_file, places)
-    options = _finished(with_flags(settings, flags), path, digest, places)
+    merged = with_flags(settings, flags)
+    options = _finished(merged, path, digest, places)
     _keep_logins(settings, flags, options)
+    if not merged.keys() & {"listen", "host", "port"}:
+        options = with_default_host(options)
     validate_system(options)
     validate(options, places)
     options, lowered = within_limits(options)

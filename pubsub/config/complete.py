@@ -11,7 +11,13 @@ from typing import TYPE_CHECKING, cast
 
 from pubsub.config.blocks.authorization.check import unknown_system_account
 from pubsub.config.blocks.gateway.check import LINKS_NEED_SYSTEM_ACCOUNT
-from pubsub.config.options import GatewayOptions, LeafNodeOptions, ResolverOptions, TlsOptions
+from pubsub.config.options import (
+    IMPLIED_USER,
+    GatewayOptions,
+    LeafNodeOptions,
+    ResolverOptions,
+    TlsOptions,
+)
 from pubsub.config.places import Places
 from pubsub.config.reading import Problems, Settings
 from pubsub.config.tokens import ReadFile, Token
@@ -26,10 +32,6 @@ if TYPE_CHECKING:
     from pubsub.credentials.claims import OperatorClaims
 
 __all__ = ["IMPLIED_USER", "complete"]
-
-#: The user of clients without credentials, if only the system account has users. The name is not a
-#: secret: a client that sends it gets the same rights as one without credentials.
-IMPLIED_USER = "nats-implied-user"
 
 _Placed = tuple[UserOptions, Token]
 

@@ -89,6 +89,9 @@ __all__ = [
 
 #: nats-server's ``port: -1``: let the kernel choose a free port.
 RANDOM_PORT = -1
+#: The user of clients without credentials, if only the system account has users. The name is not a
+#: secret: a client that sends it gets the same rights as one without credentials.
+IMPLIED_USER = "nats-implied-user"
 
 
 @dataclass(frozen=True)
@@ -266,6 +269,8 @@ class Options:
     stall_remote_publishers: bool = False
     #: bytes; 0 for the maximum of the cgroup, -1 for no limit
     memory_limit: int = 0
+    #: no option: ``host`` was not written, and is loopback because only other ports have logins
+    is_loopback_by_default: bool = field(default=False, repr=False, compare=False)
 
     @property
     def mqtt_replicas(self) -> int:
@@ -279,7 +284,8 @@ class Options:
         """Whether some client or leaf node has to log in. Such a server is closed to strangers on
         its other ports, too. The credentials with which it connects to others are no logins."""
         return (
-            self.has_credentials
+            any(user.user != IMPLIED_USER for user in self.users)
+            or self._has_other_credentials
             or self.has_port_credentials
             or self.requires_certificates
             or self.authorization.proxy_required
@@ -288,10 +294,13 @@ class Options:
     @property
     def has_credentials(self) -> bool:
         """Whether the server has users, a token, an operator or an authenticator for all ports."""
+        return bool(self.users) or self._has_other_credentials
+
+    @property
+    def _has_other_credentials(self) -> bool:
         block = self.authorization
         return bool(
-            self.users
-            or self.operator
+            self.operator
             or self.trusted_keys
             or block.user
             or block.token

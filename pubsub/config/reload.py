@@ -108,6 +108,7 @@ def diff(old: Options, new: Options) -> list[Change]:
         ("allowed_origins", "pass_headers", "token_cookie"),
     )
     _check_gateway(old, new)
+    _check_default_host(old, new)
     for row in TABLE:
         path = row.stored_as
         if path is None:
@@ -127,6 +128,19 @@ def diff(old: Options, new: Options) -> list[Change]:
     return changes
 
 
+def _check_default_host(old: Options, new: Options) -> None:
+    """Explain a change of ``host`` that the file does not show.
+
+    :raises ReloadRefused: the new logins imply another default.
+    """
+    if old.host != new.host and (old.is_loopback_by_default or new.is_loopback_by_default):
+        text = (
+            f"the client port would move from {old.host} to {new.host}, since it is on loopback by"
+            f" default while only other ports have logins: restart, or write host: {old.host}"
+        )
+        raise ReloadRefused("Host", old.host, new.host, text)
+
+
 #: Options of the cluster block that need a restart, with nats-server's names for them
 _FIXED = {"host": "cluster host", "port": "cluster port"}
 
@@ -143,14 +157,14 @@ def _check_cluster(old: Options, new: Options) -> None:
 
 
 def _check_gateway(old: Options, new: Options) -> None:
-    """Allow only changes of certificates in the gateway block.
+    """Allow only changes of certificates and of ``allow_anonymous`` in the gateway block.
 
     :raises ReloadRefused: for any other change.
     """
     before, after = _without_certificates(old.gateway), _without_certificates(new.gateway)
     for attribute in fields(GatewayOptions):
         name = attribute.name
-        if getattr(before, name) != getattr(after, name):
+        if name != "allow_anonymous" and getattr(before, name) != getattr(after, name):
             texts = (_worded(shown("gateway", each)[name]) for each in (before, after))
             raise ReloadRefused(f"Gateway.{name.title().replace('_', '')}", *texts)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pubsub.config.access import validate_certificates, validate_links
 from pubsub.config.blocks.authorization.check import validate_security
 from pubsub.config.blocks.gateway.check import validate_gateway
 from pubsub.config.blocks.jetstream.read import is_domain
@@ -44,6 +45,8 @@ def validate(options: Options, source: Places | None = None) -> None:
     validate_websocket(options, source)
     validate_mqtt(options, source)
     validate_ocsp(options, source)
+    validate_certificates(options, source)
+    validate_links(options, source)
 
 
 def _lame_duck(options: Options, source: Places) -> None:

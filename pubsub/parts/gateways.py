@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -13,7 +14,7 @@ from pubsub.cluster.gateways.context import GatewayContext
 from pubsub.cluster.gateways.protocol import GatewayFactory
 from pubsub.cluster.gateways.table import GatewayTable
 from pubsub.cluster.interfaces import IGatewayLinks
-from pubsub.parts.link_tls import LinkTls, details_of, join_server, with_status_checks
+from pubsub.parts.link_tls import LinkTls, details_of, join_probe, join_server, with_status_checks
 from pubsub.process import startup
 from pubsub.process.addresses import local_addresses
 from pubsub.transport.connect import connect_tcp
@@ -83,6 +84,8 @@ class Supercluster:
             addresses=local_addresses,
             serve_tls=self._tls.serve,
             join_tls=partial(join_server, clients, "Gateway"),
+            probe_tls=partial(join_probe, clients, "Gateway"),
+            listed_hosts=lambda: [url.host for each in gateway.gateways for url in each.urls],
             tls_details=details_of,
             chain_refusal=self._tls.chain_refusal,
             defer_to_thread=access.defer_to_thread,
@@ -121,7 +124,8 @@ class Supercluster:
         with concerning("gateway", "tls"):
             if gateway.tls is None:
                 return None
-            return ServerTls(with_status_checks(gateway.tls, options.ocsp), self._reactor)
+            tls = with_status_checks(replace(gateway.tls, verify=True), options.ocsp)
+            return ServerTls(tls, self._reactor)
 
     # start and end
 

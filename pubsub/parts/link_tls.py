@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from pubsub.transport.checked_handshake import PeerCheck
     from pubsub.transport.tls import ServerTls
 
-__all__ = ["LinkTls", "details_of", "join_server", "join_tls", "with_status_checks"]
+__all__ = ["LinkTls", "details_of", "join_probe", "join_server", "join_tls", "with_status_checks"]
 
 
 def details_of(transport: Any) -> TlsDetails:
@@ -80,6 +80,21 @@ def join_server(
     staples: list[bytes] = []
     check = partial(clients.check_server, kind, staples)
     ClientTls(options, *names).start_tls(transport, protocol, check, staples.append)
+
+
+def join_probe(
+    clients: ClientContext,
+    kind: str,
+    transport: Any,
+    protocol: Any,
+    options: TlsOptions,
+    names: tuple[str, ...],
+) -> None:
+    """The same for a probe. With ``insecure``, there is no chain whose status could be checked."""
+    if options.insecure:
+        join_tls(transport, protocol, options, names)
+    else:
+        join_server(clients, kind, transport, protocol, options, names)
 
 
 class LinkTls:

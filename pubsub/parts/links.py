@@ -9,6 +9,7 @@ from twisted.internet.defer import gatherResults
 from pubsub.cluster.deliveries import InterruptedDeliveries
 from pubsub.cluster.local_interest import LocalInterest
 from pubsub.cluster.relay import MarkerRelay
+from pubsub.config.access import validate_links
 from pubsub.errors import ClosedState
 from pubsub.health import LINK_UNTRUSTED, HealthProblem
 from pubsub.parts.gateways import Supercluster
@@ -62,6 +63,8 @@ class ServerLinks(ServerPart):
         clients: ClientContext,
         interest: LocalInterest | None = None,
     ) -> None:
+        # A program may have made its options without a check.
+        validate_links(options, options.places)
         shared = interest is not None
         if interest is None:
             routed = bool(options.gateway.port or options.leafnodes.present)
@@ -145,10 +148,12 @@ class ServerLinks(ServerPart):
         return others
 
     def warnings(self) -> list[HealthProblem]:
-        """Name the routes and gateways that have outlived the authority of their certificate."""
-        tables = self.cluster.members, self.gateways.table
-        texts = {each.distrust for it in tables if it is not None for each in it.open.values()}
-        return [LINK_UNTRUSTED.problem(text) for text in sorted(texts) if text]
+        """Name the refused addresses, and the routes and gateways that have outlived the authority
+        of their certificate."""
+        tables = [it for it in (self.cluster.members, self.gateways.table) if it is not None]
+        texts = {each.distrust for it in tables for each in it.open.values()}
+        found = [LINK_UNTRUSTED.problem(text) for text in sorted(texts) if text]
+        return found + [each for it in tables for each in it.context.strangers.warnings()]
 
     def close(self) -> Deferred[None]:
         """Close all links. The Deferred fires when nothing is left open.
@@ -167,6 +172,7 @@ class ServerLinks(ServerPart):
 
         :raises pubsub.errors.PubSubError: the TLS options or a password hash are invalid.
         """
+        validate_links(options, options.places)
         return PreparedLinks(
             self.cluster.prepare(options),
             self.gateways.prepare(options),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from random import SystemRandom
 from typing import TYPE_CHECKING, Any
 
@@ -15,11 +16,12 @@ from zope.interface import implementer
 from pubsub.client.control import announce_info
 from pubsub.cluster.interfaces import IRouteLinks
 from pubsub.cluster.names import ClusterName
+from pubsub.cluster.routes.addresses import ResolvedUrl
 from pubsub.cluster.routes.context import ClusterContext
 from pubsub.cluster.routes.members import ClusterMembers
 from pubsub.cluster.routes.protocol import RouteFactory
 from pubsub.cluster.urls import ClientUrls, certificate_names
-from pubsub.parts.link_tls import LinkTls, details_of, join_server, with_status_checks
+from pubsub.parts.link_tls import LinkTls, details_of, join_probe, join_server, with_status_checks
 from pubsub.process import startup
 from pubsub.process.addresses import local_addresses
 from pubsub.process.announcements import advertised
@@ -92,6 +94,8 @@ class Cluster:
             name=self.name,
             serve_tls=self._tls.serve,
             join_tls=self._join_tls,
+            probe_tls=partial(join_probe, clients, "Router"),
+            listed_hosts=self._listed_hosts,
             tls_details=details_of,
             chain_refusal=self._tls.chain_refusal,
             account_known=self._account_known,
@@ -164,6 +168,10 @@ class Cluster:
 
     def _leafnode_urls_changed(self) -> None:
         self._leafs.use_members(self.members.leafnode_urls.all())
+
+    def _listed_hosts(self) -> list[str]:
+        urls = self.members.configured()
+        return [url.ip if isinstance(url, ResolvedUrl) else url.host for url in urls]
 
     def _account_known(self, name: str) -> bool:
         # In operator mode, accounts are looked up when the first client needs them.

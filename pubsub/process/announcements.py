@@ -176,6 +176,12 @@ def opened_lines(options: Options, addresses: Iterable[object]) -> list[startup.
     lines = [
         startup.Line(f"Listening for client connections on {address}") for address in addresses
     ]
+    if options.is_loopback_by_default and "port" not in options.inherited:
+        text = (
+            "Only this machine can use the client port, since it has no logins and other ports"
+            " have; add authorization, or set host or port to open it"
+        )
+        lines.append(startup.Line(text))
     if options.proxy_protocol:
         lines.append(startup.Line("PROXY protocol enabled for client connections"))
     if options.tls is not None:

@@ -4,7 +4,14 @@ from __future__ import annotations
 
 import re
 
-__all__ = ["host_port", "is_address", "matches_host", "split_advertised", "split_host_port"]
+__all__ = [
+    "host_port",
+    "is_address",
+    "is_loopback",
+    "matches_host",
+    "split_advertised",
+    "split_host_port",
+]
 
 _MAX_PORT = 65535
 
@@ -38,6 +45,16 @@ def is_address(host: str) -> bool:
     except ValueError:
         return False
     return True
+
+
+def is_loopback(host: str) -> bool:
+    """Whether only this machine can reach a host."""
+    import ipaddress  # imported here, because a plain server does not need it
+
+    try:
+        return host.lower() == "localhost" or ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return False
 
 
 def matches_host(pattern: str, host: str) -> bool:

@@ -39,8 +39,11 @@ if TYPE_CHECKING:
 __all__ = ["WorkerRoute", "WorkerRoutes"]
 
 #: One connection to each worker carries all accounts: a pool would only help if other servers had
-#: threads to read it. All workers have the same configuration, so there are no permissions.
-_CLUSTER = ClusterOptions(name="workers", port=-1, no_advertise=True, pool_size=-1, timeout=30.0)
+#: threads to read it. All workers have the same configuration, so there are no permissions. No
+#: stranger can reach a socket pair.
+_CLUSTER = ClusterOptions(
+    name="workers", port=-1, no_advertise=True, pool_size=-1, timeout=30.0, allow_anonymous=True
+)
 #: has no meaning, since no worker ever connects by itself
 _NOWHERE = RouteUrl("worker", 0)
 _NEVER = 1e9

@@ -13,7 +13,7 @@ ISSUER, OPERATOR = (KeyPair.generate(kind).public_key for kind in "AO")
 ACCOUNTS = "system_account: SYS, accounts { SYS {}, AUTH {}, A {}, B {} }\n"
 RESTRICTED = "accounts { A { default_permissions { publish: x } }, B {} }\n"
 FILES = "cert_file: c, key_file: k"
-HTTPS = f"https_port: 8222, tls {{ {FILES}, verify: true, %s }}\n"
+HTTPS = f"https_port: 8222, tls {{ {FILES}, ca_file: a, verify: true, %s }}\n"
 PINS = f'pinned_certs: ["{"a" * 64}"]'
 REMOTE = 'leafnodes { remotes: [{ url: "%s", compression: s2_fast }] }'
 CLUSTER = f"cluster {{ port: 6222, tls {{ {FILES} }} }}\n"
@@ -68,7 +68,7 @@ def warnings(text: str, **environ: str) -> list[str]:
         (HTTPS % "ocsp_peer: true", HTTPS % "", "HTTPS monitoring port"),
         (
             HTTPS % ""
-            + f"websocket {{ port: 443, tls {{ {FILES}, verify: true, ocsp_peer: true }} }}",
+            + f"websocket {{ port: 443, tls {{ {FILES}, {PINS}, verify: on, ocsp_peer: on }} }}",
             HTTPS % "ocsp_peer: true" + "http_users: [{ certificate: operator }]",
             "HTTPS monitoring port",
         ),

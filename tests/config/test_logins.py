@@ -46,6 +46,7 @@ def test_server_has_logins(text: str) -> None:
         "",
         "authorization { timeout: 3 }",
         "accounts { A {} }",
+        "accounts { S {} }, system_account: S",
         f"tls {{ {TLS} }}",
         'leafnodes { remotes: [{ url: "nats://a:b@hub:7422" }] }',
         "cluster { name: c, port: 6222, authorization { user: a, password: b } }",

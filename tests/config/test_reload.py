@@ -46,7 +46,7 @@ def test_nested_options_are_named_by_their_path() -> None:
     assert changes("authorization { user: a }", "authorization { user: b }") == [
         ("authorization.user", "a", "b")
     ]
-    assert changes(TLS % "timeout: 1", TLS % "timeout: 3, verify: on") == [
+    assert changes(TLS % "ca_file: a, timeout: 1", TLS % "ca_file: a, timeout: 3, verify: on") == [
         ("authorization.timeout", 2.0, 4.0),
         ("tls.verify", False, True),
         ("tls.timeout", 1.0, 3.0),

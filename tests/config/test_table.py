@@ -158,6 +158,8 @@ def test_every_attribute_has_a_row_and_every_supported_row_an_attribute() -> Non
     # from systemd
     attributes.remove("inherited")
     attributes.remove("mapped_by_first_worker")
+    # explains a default
+    attributes.remove("is_loopback_by_default")
     attributes |= {f"tls.{field.name}" for field in fields(TlsOptions)}
     # set by a third value of verify
     attributes.remove("tls.verify_optional")

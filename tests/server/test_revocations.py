@@ -12,6 +12,7 @@ import ssl
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
+from unittest.mock import Mock
 
 import pytest
 import pytest_twisted
@@ -21,6 +22,7 @@ from twisted.internet.threads import deferToThread
 from twisted.logger import capturedLogs
 
 from pubsub.auth import discovery
+from pubsub.cluster import probes
 from pubsub.config.build import configure
 from pubsub.config.options import Options
 from pubsub.errors import AuthenticationFailed, ReloadRefused
@@ -241,7 +243,7 @@ async def check_leaf(before: str, after: str, remote: str, stays: bool) -> None:
 
     :param remote: the options of the remote; ``PORT`` is that for WebSocket if the hub has one.
     """
-    listener = 'leafnodes { listen: "127.0.0.1:-1" }\n'
+    listener = 'leafnodes { listen: "127.0.0.1:-1", allow_anonymous: true }\n'
     hub = Changing(listener + before)
     await hub.server.open()
     port = hub.server.websockets.port or hub.server.leafs.port
@@ -268,7 +270,9 @@ async def test_changed_tls_options_close_unverified_links(
     await check(KINDS[kind], dialled, near, far, stays)  # type: ignore[arg-type]
 
 
-@pytest.mark.parametrize("end", ["CA", "NOCA, pinned_certs: [ NOPIN ]", "restart", "exception"])
+@pytest.mark.parametrize(
+    "end", ["CA", "NOCA, pinned_certs: [ NOPIN ]", "restart", "exception", "time"]
+)
 @pytest.mark.parametrize("name", ["route", "gateway"])
 @pytest_twisted.ensureDeferred
 async def test_link_of_a_removed_authority_is_named_until_it_ends(name, end, words, monkeypatch):
@@ -279,6 +283,8 @@ async def test_link_of_a_removed_authority_is_named_until_it_ends(name, end, wor
         return finished(healthz(near.server, HealthzOptions())).page.get("warnings", [])
 
     kind = KINDS[name]
+    if end == "time":
+        monkeypatch.setattr(probes, "GRACE", 2.0)
     await (near := Changing(trusting("CA"))).server.open()
     dialler = kind.dialler.replace("PORT", str(kind.port(near.server)))
     dialler = dialler.replace("MORE", filled_in("tls { THEIRS, CA }", words))
@@ -291,15 +297,55 @@ async def test_link_of_a_removed_authority_is_named_until_it_ends(name, end, wor
     [warning] = warnings()
     assert warning["condition"] == "link_untrusted"
     assert f'{name} to "far"' in warning["warning"]
-    assert f"{warning['warning']}. {warning['remedy']}" in [each.get("text") for each in events]
+    assert any(warning["warning"] in each.get("text", "") for each in events)
     if end == "restart":
         await far.server.close()
+    elif end == "time":
+        await until(lambda: all(link.closed_state for link in links), "the end of the link")
     elif end == "exception":
         monkeypatch.setattr("pubsub.transport.verification.Authorities.refusal", None)
         await check_links(near, links, trusting("NOCA"), stays=False)
     else:
         await check_links(near, links, trusting(end), stays=end == "CA")
     await until(lambda: not warnings(), "the end of the warning")
+    await far.server.close()
+    await near.server.close()
+
+
+@pytest.mark.parametrize("answers", ["the same server", "another server"])
+@pytest.mark.parametrize("name", ["route", "gateway"])
+@pytest_twisted.ensureDeferred
+async def test_rotation_of_the_authority_keeps_each_link(name, answers, tmp_path, monkeypatch):
+    """At both ends. A handshake with another server at the address is the negative control."""
+    old, new = Authority(tmp_path, "old"), Authority(tmp_path, "new")
+    both = tmp_path / "both.pem"
+    both.write_bytes(Path(old.cert_file).read_bytes() + Path(new.cert_file).read_bytes())
+    first, second = (ca.issue(f"by-{n}", both=True) for n, ca in enumerate((old, new)))
+
+    def text(block, own, ca_file):
+        files = f'cert_file: "{own.cert_file}", key_file: "{own.key_file}", ca_file: "{ca_file}"'
+        return block.replace("MORE", f"tls {{ {files} }}")
+
+    kind = KINDS[name]
+    await (near := Changing(text(kind.listener, first, both.as_posix()))).server.open()
+    dialler = kind.dialler.replace("PORT", str(kind.port(near.server)))
+    await (far := Changing(text(dialler, first, both.as_posix()))).server.open()
+    blocks = {near: kind.listener, far: dialler}
+
+    def linked():
+        return [link for each in blocks for link in kind.links(each.server) if link.peer_name()]
+
+    await until(lambda: len(linked()) == (4 if name == "gateway" else 2), "the links")
+    links = linked()
+    if answers == "another server":
+        monkeypatch.setattr(probes, "GRACE", 2.0)
+        monkeypatch.setattr(probes, "RouteInfo", Mock(**{"parse.return_value.server_id": "NX"}))
+    for ca_file in both.as_posix(), new.cert_file:
+        for each, block in blocks.items():
+            each.reload(text(block, second, ca_file))
+    assert all(link.distrust for link in links)
+    await until(lambda: not any(link.distrust for link in links), "the end of the probes")
+    assert {link.closed_state is None for link in links} == {answers == "the same server"}
     await far.server.close()
     await near.server.close()
 

@@ -33,7 +33,7 @@ class Origins:
         domain = re.search(r"domain: (\w+)", config)[1]
         routes = re.search(r"routes: \[.*?\]", config)[0]
         # Those lack the first member. As in nats-server, a discovered one is tried only once.
-        routes += ", connect_retries: 1000"
+        routes += ", connect_retries: 1000, allow_anonymous: true"
         self.hub.config = f"leafnodes {{ host: {self.hub.address}, port: 7422 }}"
         self.plain.config = (
             f"cluster {{ name: C, host: {self.plain.address}, port: 6222, pool_size: 1, {routes} }}"

@@ -96,7 +96,6 @@ class GatewayProtocol(ServerConnection):
         self.url = url
         self.name = remote.name if remote is not None else ""
         self.info: GatewayInfo | None = None
-        self.remote_id = ""
         self.remote_name = ""
         self.interest = RemoteInterest(self)
         self.announced: dict[str, AnnouncedAccount | None] = {}
@@ -111,6 +110,26 @@ class GatewayProtocol(ServerConnection):
         """``gateway { tls }``, or ``tls`` of the cluster that this server connects to."""
         gateway = self.context.gateway
         return gateway.tls if self.remote is None else self.remote.tls(gateway)
+
+    def port_options(self) -> GatewayOptions:
+        """The ``gateway`` block."""
+        return self.context.gateway
+
+    def terms(self) -> Terms:
+        """Those of ``gateway``."""
+        return terms(self.port_options())
+
+    def peer_addresses(self) -> list[tuple[str, int]]:
+        """The servers of its cluster, first those at the address that it has connected from."""
+        known = self.gateways.remotes.get(self.name)
+        urls = known.urls.values() if known is not None else ()
+        return sorted(((url.host, url.port) for url in urls), key=lambda it: it[0] != self.host)
+
+    def certificate_names(self) -> tuple[str, ...]:
+        """The host of its URL; for an address, also a name of its cluster."""
+        assert self.remote is not None
+        assert self.url is not None
+        return self.remote.certificate_names(self.url)
 
     def pinned_certs(self) -> frozenset[str]:
         """The certificates that ``gateway { tls }`` allows, in both directions."""
@@ -170,11 +189,7 @@ class GatewayProtocol(ServerConnection):
                 self.fault(ConnectedToGatewayPort())
             return
         credentials = (connect.user, connect.password)
-
-        def terms_now() -> Terms:
-            return terms(self.context.gateway)
-
-        admit(self, terms_now(), credentials, lambda: self._authorized(connect), terms_now)
+        admit(self, self.terms(), credentials, lambda: self._authorized(connect), self.terms)
 
     def _authorized(self, connect: GatewayConnect) -> None:
         """After the credentials were accepted, refuse clients and clusters that are not allowed."""

@@ -20,6 +20,7 @@ the id of a third server, it announces that server.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
@@ -34,6 +35,7 @@ from pubsub.cluster.interest_lines import RemoteOrigins, parse_interest
 from pubsub.cluster.names import short_hash
 from pubsub.cluster.round_trips import SIGNAL
 from pubsub.cluster.routes.markers import MARKER
+from pubsub.cluster.urls import certificate_names
 from pubsub.config.options import RouteUrl
 from pubsub.connection import keepalive
 from pubsub.connection.kinds import ROUTE
@@ -113,7 +115,6 @@ class RouteProtocol(CompressibleConnection, ServerConnection):
         self.retry = False
         self.info: RouteInfo | None = None
         self.connect_seen = False
-        self.remote_id = ""
         self.remote_name = ""
         self.lnoc = True
         self.lnocu = True
@@ -134,6 +135,28 @@ class RouteProtocol(CompressibleConnection, ServerConnection):
     def tls_options(self) -> TlsOptions | None:
         """``cluster { tls }``."""
         return self.context.options.cluster.tls
+
+    def port_options(self) -> ClusterOptions:
+        """The ``cluster`` block."""
+        return self.context.options.cluster
+
+    def terms(self) -> Terms:
+        """Those of ``cluster``."""
+        return terms(self.port_options())
+
+    def peer_addresses(self) -> list[tuple[str, int]]:
+        """The server's port, the entries of ``routes`` that led to it, and what it announces."""
+        if self.info is None:
+            return []
+        urls = [url for url, server in self.members.reached.items() if server == self.remote_id]
+        with suppress(ValueError):
+            urls.append(RouteUrl.parse(self.info.ip))
+        return [(self.host, self.info.port), *((url.host, url.port) for url in urls)]
+
+    def certificate_names(self) -> tuple[str, ...]:
+        """The host of its URL; for an address, also a name of ``routes``."""
+        known = (url.host for url in self.port_options().routes)
+        return certificate_names(self.url.host if self.url is not None else self.host, known)
 
     def pinned_certs(self) -> frozenset[str]:
         """The certificates that the ``tls`` block allows."""
@@ -223,11 +246,7 @@ class RouteProtocol(CompressibleConnection, ServerConnection):
             self._authorized(connect)
             return
         credentials = (connect.user, connect.password)
-
-        def terms_now() -> Terms:
-            return terms(self.context.options.cluster)
-
-        admit(self, terms_now(), credentials, lambda: self._authorized(connect), terms_now)
+        admit(self, self.terms(), credentials, lambda: self._authorized(connect), self.terms)
 
     def _authorized(self, connect: RouteConnect) -> None:
         """After the credentials were accepted, refuse servers of other clusters."""

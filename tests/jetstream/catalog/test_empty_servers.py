@@ -143,6 +143,7 @@ def test_empty_servers_wait_for_each_gateway():
             route(machine, *routes)
             machine.config = machine.config.replace("name: C", f"name: {name}") + (
                 f"gateway {{ name: {name}, host: {machine.address}, port: 7222, "
+                "allow_anonymous: true, "
                 f"gateways: [{remotes}] }}"
             )
             machine.start()

@@ -322,6 +322,7 @@ def test_clusters_behind_gateways_form_one_group(seed: int) -> None:
             machine.config = machine.config.replace("name: C", f"name: {name}")
             machine.config += (
                 f"gateway {{ name: {name}, host: {machine.address}, port: 7222, "
+                "allow_anonymous: true, "
                 f"gateways: [{remotes}] }}"
             )
             machine.start()

@@ -73,7 +73,7 @@ def _link_by_gateways(cluster: Cluster, names: str) -> None:
 
     gateways = ", ".join(f"{{name: {name}, urls: [{urls(name, 7222)}]}}" for name in addresses)
     for each, name in zip(cluster, names, strict=True):
-        own = f"name: {name}, host: {each.address}"
+        own = f"name: {name}, host: {each.address}, allow_anonymous: true"
         _edit(
             each,
             r"cluster \{.*",

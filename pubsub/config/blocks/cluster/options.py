@@ -59,3 +59,5 @@ class ClusterOptions:
     write_timeout: str = "default"
     tls: TlsOptions | None = None
     compression: CompressionOptions = CompressionOptions(ACCEPT)
+    #: admit any server, although clients have to log in
+    allow_anonymous: bool = False

@@ -31,6 +31,8 @@ ROWS = (
     _row("authorization.token", K.STRING, "Not supported for routes", secret=True),
     _row("authorization.users", K.LIST, "Not supported for routes"),
     _row("authorization.permissions", K.ANY, "Deprecated: use permissions of cluster"),
+    _row("allow_anonymous", K.BOOL, "Admit any server without a login, although clients need one",
+         default=False, own=True, reloadable=True),
     *tls_rows("cluster.tls", "TLS for routes, inbound and outbound"),
     _row("name", K.STRING, "Name of the cluster", reloadable=True,
          flag=Flag(("cluster_name",), "<string>", "Cluster",

@@ -60,3 +60,5 @@ class GatewayOptions:
     ping_interval: float = 0.0
     #: PINGs without a PONG before a gateway is stale, 0 for the value of all connections
     ping_max: int = 0
+    #: admit any server, although clients have to log in
+    allow_anonymous: bool = False

@@ -44,6 +44,8 @@ ROWS = (
     _row("host", K.STRING, "Host to listen on", "net"),
     _row("port", K.PORT, "Port to listen on; usually 7222"),
     *_AUTHORIZATION,
+    _row("allow_anonymous", K.BOOL, "Admit any server without a login, although clients need one",
+         default=False, own=True, reloadable=True),
     *tls_rows("gateway.tls", "TLS for gateway connections, inbound and outbound"),
     _row("advertise", K.STRING, "host:port to advertise to other clusters"),
     _row("connect_retries", K.INTEGER,

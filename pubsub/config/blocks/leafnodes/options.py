@@ -193,6 +193,8 @@ class LeafNodeOptions:
     compression: CompressionOptions = DEFAULT_COMPRESSION
     #: seconds for which the other end may be unreachable, 0.0 for the default
     outage_timeout: float = 0.0
+    #: admit leaf nodes without a login, although clients need a certificate
+    allow_anonymous: bool = False
 
     @property
     def has_credentials(self) -> bool:

@@ -11,7 +11,7 @@ from pubsub.errors import ReloadRefused
 
 
 def options(text: str) -> Options:
-    return configure(text=text, path="f").options
+    return configure(text=text, path="f", flags={"port": 4222}).options
 
 
 @pytest.mark.parametrize(

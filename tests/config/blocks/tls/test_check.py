@@ -19,7 +19,7 @@ def test_checks_need_certificates(text: str, column: int) -> None:
     with pytest.raises(ConfigError) as caught:
         configure(text=text % (TLS % ""), path="f")
     assert str(caught.value) == f"f:1:{column}: {TEXT}"
-    configure(text=text % (TLS % ", verify: true"))
+    configure(text=text % (TLS % ", verify: true, ca_file: ca"))
 
 
 def test_remotes_always_have_certificates() -> None:

@@ -70,7 +70,7 @@ def test_cache(text: str, expected: OcspCacheOptions) -> None:
     ],
 )
 def test_checks(value: str, expected: OcspPeerOptions | None) -> None:
-    text = f"tls {{ cert_file: c, key_file: k, verify: true, ocsp_peer: {value} }}"
+    text = f"tls {{ cert_file: c, key_file: k, ca_file: ca, verify: true, ocsp_peer: {value} }}"
     tls = configure(text=text).options.tls
     assert tls is not None
     assert tls.ocsp_peer == expected

@@ -47,7 +47,7 @@ def test_all_options_are_read() -> None:
 
 
 def test_tls_is_read(tmp_path: Path) -> None:
-    options = websocket('port: 1, tls { cert_file: "c", key_file: "k", verify: true }')
+    options = websocket('port: 1, tls { cert_file: "c", key_file: "k", ca_file: a, verify: true }')
     assert options.tls is not None
     assert (options.tls.cert_file, options.tls.verify) == ("c", True)
 
