@@ -3,8 +3,8 @@
 x-server: &server
   environment:
     # The server parses variables, so the quotes keep a password such as 1234 a string.
-    SYSTEM_PASSWORD_QUOTED: "'${SYSTEM_PASSWORD:?set a password for the system user in .env}'"
-    ROUTE_PASSWORD_QUOTED: "'${ROUTE_PASSWORD:?set a password for the routes in .env}'"
+    SYSTEM_PASSWORD_QUOTED: "'${SYSTEM_PASSWORD:?set a password for the system user, and one for the routes, in .env}'"
+    ROUTE_PASSWORD_QUOTED: "'${ROUTE_PASSWORD:?set a password for the system user, and one for the routes, in .env}'"
     ROUTE_URLS: >-
       ['nats://route:${ROUTE_PASSWORD}@pubsub-1:6222',
       'nats://route:${ROUTE_PASSWORD}@pubsub-2:6222',

@@ -231,20 +231,25 @@ def test_devices_are_named_also_in_wills_and_retained_messages(lab):
 
 def test_routes_and_gateways_keep_the_stamps_and_a_leaf_node_has_its_own(lab):
     route, east, west, leaf = (free_port() for _ in range(4))
+    here = "host: 127.0.0.1"
 
     def member(cluster, port, more):
         remotes = ", ".join(
             f'{{ name: {name}, url: "nats://127.0.0.1:{at}" }}'
             for name, at in (("east", east), ("west", west))
         )
-        gateway = f"gateway {{ name: {cluster}, port: {port}, gateways: [{remotes}] }}"
+        gateway = f"gateway {{ name: {cluster}, {here}, port: {port}, gateways: [{remotes}] }}"
         return lab.start(f"{ACCOUNTS}\n{gateway}\n{more}".replace("jetstream: enabled,", ""))
 
     hub = member(
-        "east", east, f"cluster {{ name: east, port: {route} }}\nleafnodes {{ port: {leaf} }}"
+        "east",
+        east,
+        f"cluster {{ name: east, {here}, port: {route} }}\nleafnodes {{ port: {leaf} }}",
     )
     second = member(
-        "east", -1, f'cluster {{ name: east, port: -1, routes: ["nats://127.0.0.1:{route}"] }}'
+        "east",
+        -1,
+        f'cluster {{ name: east, {here}, port: -1, routes: ["nats://127.0.0.1:{route}"] }}',
     )
     edge = lab.start(f'leafnodes {{ remotes: [{{ url: "nats://bob:secret@127.0.0.1:{leaf}" }}] }}')
     senders = [
