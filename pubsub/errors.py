@@ -755,7 +755,8 @@ class TracePermissionViolation(PublishPermissionViolation):
 
 
 class ReplyPermissionViolation(_SubjectFault):
-    """The client used a reply subject that is reserved for servers."""
+    """The reply subject is reserved for servers, or a stream stores it and the client may not
+    publish there."""
 
     template = "Permissions Violation for Publish with Reply of %s"
 
@@ -797,7 +798,7 @@ class MessageRefused(_SubjectFault):
 
 
 class GrantViolation(PublishPermissionViolation):
-    """A user with grants may not publish this message.
+    """Grants deny this message, or it would take a user past its permissions through JetStream.
 
     :ivar reason: one line that names what is missing.
     """

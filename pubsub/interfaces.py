@@ -20,6 +20,8 @@ that all of them use in :mod:`pubsub.values`. Import both from here.
 
 Subjects, reply subjects, queue groups and subscription ids (sids) are ``bytes`` without spaces, as
 in the protocol. Times are seconds as ``float``; sizes are bytes.
+
+This is one file because plugins import these contracts from one place, and they have no code.
 """
 
 from __future__ import annotations
@@ -109,6 +111,7 @@ __all__ = [
     "IDeliverySteps",
     "IInputBacklog",
     "IEditingRouter",
+    "IGuardedLink",
     "IHeaderEditor",
     "IInterestListener",
     "ILink",
@@ -121,6 +124,7 @@ __all__ = [
     "IMessageTrace",
     "IMessageTracer",
     "IOutlet",
+    "IPublishGuard",
     "IRestrictableLink",
     "IRestriction",
     "IRouter",
@@ -324,6 +328,40 @@ class IRestrictableLink(Interface):
         begin with ``_INBOX.``, and removes it on delivery. Its other subscriptions receive neither
         JetStream's deliveries and answers nor ``pubsub.router.restrictions.HIDDEN``. Only those
         that begin with a literal token receive ``restriction.deliveries``, from their own account.
+        """
+
+
+class IPublishGuard(Interface):
+    """Keeps a user from going past its permissions by way of streams. The server provides it."""
+
+    stored: Any = Attribute(
+        "StoredSubjects: ``stored.includes(subject)`` tells whether a destination needs the"
+        " permission to publish. The result changes with the streams of the account."
+    )
+    requests: tuple[bytes, ...] = Attribute(
+        "tuple[bytes, ...]: prefixes of what follows ``$JS.API.``, in any domain"
+    )
+
+    def admit(sender: Any, subject: bytes, reply: bytes, headers: bytes, payload: bytes) -> bool:
+        """Return True to publish a message, or False if it was refused and reported.
+
+        A router may skip this unless ``pubsub.router.guards.api_request(subject)`` begins with one
+        of ``requests``, or the message has the header ``Nats-Schedule-Source``.
+
+        :param sender: the handler of the link.
+        """
+
+
+class IGuardedLink(Interface):
+    """A CLIENT link that applies a guard. This is optional; without it, permissions cover only the
+    subjects of messages, and the server logs a warning."""
+
+    def set_guard(guard: IPublishGuard | None) -> None:
+        """Check each message after its permissions, and before the hook; ``None`` ends that.
+
+        If ``guard.stored`` includes the reply subject, or the subject for a header
+        ``Nmqtt-Response``, the link must be allowed to publish there. Otherwise it reports
+        ``ReplyPermissionViolation``. Then ``guard.admit`` decides.
         """
 
 

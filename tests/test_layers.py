@@ -95,6 +95,7 @@ INNER_LAYERS = {
         ("advisories", "declarations", "service_writer", "usage"),
         ("lifecycle", "catalog"),
         ("shards", "replicas", "backups natsfiles", "disk_watch"),
+        ("outlines",),
         ("api",),
         ("routing",),
         ("service clustered",),

@@ -51,6 +51,7 @@ from pubsub.interfaces import (
 )
 from pubsub.plugin_values import checked
 from pubsub.router.mappings import AccountMapper
+from pubsub.router.stream_outlines import StreamOutlines
 from pubsub.router.subjects import matches
 from pubsub.values.accounts import AccountOptions, MappingEntry
 from pubsub.values.identity import SYSTEM_ACCOUNT, Identity
@@ -123,6 +124,7 @@ class Accounts:
         self.global_jetstream = True
         self.default_domains: dict[str, str] = {}
         self.passes_jetstream = False
+        self.outlines = StreamOutlines(clock)
         self._router = router
         self._clock = clock
         self._wall = wall

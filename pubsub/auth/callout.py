@@ -12,7 +12,8 @@ Theory of operation. This authenticator is the first in the chain and calls the 
 
 In operator mode, the JWT of the client's account names the service; otherwise the configuration
 does. Clients in the account of the service must not publish such requests, whatever their
-permissions, and those that the service has admitted must not read requests or answers.
+permissions. Only ``auth_users`` may read them, since they contain passwords; clients that the
+service has admitted must not read its answers either.
 (nats-server: ``processClientOrLeafAuthentication``, ``auth_callout.go``.)
 """
 
@@ -34,7 +35,7 @@ from pubsub.auth.callout_answer import Callout
 from pubsub.auth.callout_keys import CalloutKeys
 from pubsub.auth.callout_request import raw_user, request_claims
 from pubsub.auth.jwt.users import verified
-from pubsub.auth.permissions import predicates
+from pubsub.auth.permissions import AUTH_SUBJECT, predicates
 from pubsub.auth.proxies import require_proxy
 from pubsub.auth.users import UserList, has_credentials
 from pubsub.config.options import Options
@@ -71,8 +72,6 @@ from pubsub.wire.headers import build_headers
 
 __all__ = ["AUTH_SUBJECT", "CalloutAuthenticator", "CalloutPlugin"]
 
-#: the subject of requests to the service
-AUTH_SUBJECT = "$SYS.REQ.USER.AUTH"
 #: the header that names the curve key of the server that sealed a request
 XKEY_HEADER = b"Nats-Server-Xkey"
 
@@ -206,7 +205,12 @@ class CalloutAuthenticator:
             raise result
         if result is None:
             raise AuthenticationFailed("the credentials are unknown")
-        return self._protected(result, callout.account if callout is not None else "")
+        if callout is not None or self._configured is None:
+            return self._protected(result, callout.account if callout is not None else "")
+        # ``allowed_accounts`` lets the configured users of the service's account bypass it.
+        if _user_id(result, attempt, self._configured) in self._configured.auth_users:
+            return result
+        return self._protected(result, self._configured.account, (AUTH_SUBJECT,))
 
     def _has_no_room(self, user: Identity, callout: Callout, attempt: ConnectionAttempt) -> bool:
         """Whether this server's connections fill the account of a known client, so that the

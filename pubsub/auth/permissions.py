@@ -26,15 +26,26 @@ from typing import NamedTuple
 
 from pubsub.grants.rights import grants_of, is_restricted
 from pubsub.interfaces import Permissions, ResponsePermission
+from pubsub.router.reserved import COPIES
 from pubsub.router.restrictions import HIDDEN, INBOX, is_labelled, unlabelled
 from pubsub.router.subjects import has_empty_token, has_wildcard, is_valid
 from pubsub.values.accounts import LARGEST_LIMIT
 
-__all__ = ["Predicates", "client_predicates", "predicates", "subjects_of"]
+__all__ = [
+    "AUTH_SUBJECT",
+    "Predicates",
+    "client_predicates",
+    "hidden_from_streams",
+    "predicates",
+    "subjects_of",
+]
 
 #: Maximum number of cached predicates: enough for the users of a server, or for the roles from
 #: templates in JWTs. Predicates beyond this number still work, but are not shared.
 _KEPT = 4096
+
+#: the subject of requests to the service of an auth callout
+AUTH_SUBJECT = "$SYS.REQ.USER.AUTH"
 
 _ANY = b"*"
 _REST = b">"
@@ -85,6 +96,22 @@ def client_predicates(permissions: Permissions | None) -> Predicates:
 def subjects_of(entries: tuple[str, ...]) -> tuple[bytes, ...]:
     """Return the subjects of a list's valid entries, without their queue groups."""
     return tuple(subject for subject, _ in _pairs(entries))
+
+
+@lru_cache(maxsize=_KEPT)
+def hidden_from_streams(permissions: Permissions) -> tuple[bytes, ...]:
+    """Return the patterns that a user must not read through JetStream: its subscribe deny list, and
+    MQTT's copies of those messages.
+
+    A publish allow list that names the API has asked for that access, though not for the passwords
+    in the requests of an auth callout. Grants decide by themselves.
+    """
+    if is_restricted(permissions):
+        return ()
+    denied = [subject for subject, queue in _pairs(permissions.subscribe_deny) if not queue]
+    if any(entry.startswith("$JS.") for entry in permissions.publish_allow or ()):
+        denied = [each for each in denied if each == AUTH_SUBJECT.encode()]
+    return (*denied, *(prefix + each for prefix in COPIES for each in denied))
 
 
 _NOTHING_FORBIDDEN = Predicates(None, None, None)

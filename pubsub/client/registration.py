@@ -15,7 +15,7 @@ from twisted.internet.protocol import connectionDone
 from twisted.logger import LogLevel
 from zope.interface import implementer
 
-from pubsub.auth.permissions import Predicates, client_predicates
+from pubsub.auth.permissions import Predicates, client_predicates, hidden_from_streams
 from pubsub.client.context import ClientContext, link_options
 from pubsub.client.deny_filter import DenyFilter
 from pubsub.client.describe import (
@@ -56,6 +56,7 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
     from twisted.python.failure import Failure
 
+    from pubsub.client.guard import PublishGuard
     from pubsub.client.login_notices import LoginNotices
     from pubsub.client.restriction import Restriction
     from pubsub.interfaces import ILink, IRestrictableLink, SubscriptionInfo
@@ -83,6 +84,7 @@ class RegisteredClient(Connection):
 
     :ivar connect: the fields of CONNECT; the defaults before it.
     :ivar identity: the authenticated identity; an empty one before CONNECT.
+    :ivar guard: that of a user whose permissions streams could bypass, else ``None``.
     :ivar restriction: that of a user with grants, else ``None``.
     """
 
@@ -94,6 +96,7 @@ class RegisteredClient(Connection):
         "authenticating",
         "connect",
         "connection_type",
+        "guard",
         "identity",
         "last_connect",
         "listed",
@@ -119,6 +122,7 @@ class RegisteredClient(Connection):
         self._applied: Permissions | None = None
         self._deny_filter: DenyFilter | None = None
         self.restriction: Restriction | None = None
+        self.guard: PublishGuard | None = None
         self.login_notices: LoginNotices | None = None
         #: when a message that grants have withheld was last logged
         self._withheld_logged: float | None = None
@@ -257,6 +261,7 @@ class RegisteredClient(Connection):
         link.clear_subscriptions()
         link.set_permissions(None, None, None)
         self._restrict(None)
+        self._set_guard(link, None)
         self._stop_notices()
         self._deny_filter = self._applied = self.listed = None
         self.context.accounts.unregister(self)
@@ -349,6 +354,30 @@ class RegisteredClient(Connection):
             link.set_permissions(*predicates)
         else:
             self._deny_filter = DenyFilter(link, predicates, permissions.subscribe_deny)
+        is_needed = permissions and (predicates.publish or hidden_from_streams(permissions))
+        self._set_guard(link, permissions if is_needed else None)
+
+    def _set_guard(self, link: ILink, permissions: Permissions | None) -> None:
+        guard, table = None, self.table
+        if permissions is not None:
+            # imported here, because most servers have no user with permissions
+            from pubsub.client.guard import PublishGuard
+
+            key = permissions, self.identity.account
+            guard = table.guards.get(key) or PublishGuard(*key, self.context.accounts.outlines)
+            table.guards[key] = guard
+        before, self.guard = self.guard, guard
+        if guard is before:
+            return
+        if hasattr(link, "set_guard"):
+            link.set_guard(guard)
+        elif not table.warned_of_guards:
+            table.warned_of_guards = True
+            self.log(
+                LogLevel.warn,
+                "The router has no set_guard: users can bypass their permissions with reply"
+                " subjects and through JetStream",
+            )
 
     def message_withheld(self, pattern: bytes, reply: bytes) -> None:
         """Count and log a message that grants keep from a permitted subscription."""

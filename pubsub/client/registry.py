@@ -11,6 +11,7 @@ from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
+from weakref import WeakValueDictionary
 
 from pubsub.client.user_connections import UserConnections
 from pubsub.connection.limit_rejections import LimitRejections
@@ -22,12 +23,13 @@ from pubsub.transport.admission import AdmissionTotals
 
 if TYPE_CHECKING:
     from pubsub.client.context import ClientContext
+    from pubsub.client.guard import PublishGuard
     from pubsub.client.interfaces import ClosedConnection
     from pubsub.client.protocol import ClientProtocol  # noqa: F401  the base class names it
     from pubsub.connection.backpressure import Pause
     from pubsub.connection.info import ConnectionInfo
     from pubsub.errors import ClientFault, ClosedState
-    from pubsub.interfaces import SubscriptionInfo
+    from pubsub.interfaces import Permissions, SubscriptionInfo
 
 __all__ = ["ConnectionTotals", "Registry"]
 
@@ -79,6 +81,12 @@ class Registry(ConnectionTable["ClientProtocol"]):
         super().__init__(context)
         #: the accounts for which the log has named a restricted user's wide subscribe permission
         self.warned_accounts: set[str] = set()
+        #: by permissions and account, while a connection uses them
+        self.guards: WeakValueDictionary[tuple[Permissions, str], PublishGuard] = (
+            WeakValueDictionary()
+        )
+        #: whether the log has said that the router applies no guards
+        self.warned_of_guards = False
         #: stored without subscriptions; see :meth:`closed_connections`
         self.closed: deque[ClosedConnection] = deque(maxlen=max(0, max_closed))
         #: subscriptions and their size in bytes by connection id, the earliest closed first

@@ -6,4 +6,6 @@ headers can decide (``publishing``), and attaches the user's grants to all other
 (``labels``). The second checks the decoded request (``requests``, ``consumers``).
 
 Whatever has no row in a table is denied. Nothing here does I/O. Begin reading at ``rights``.
+
+``guarded`` has the few rules for users with subject permissions, but no grants.
 """

@@ -18,6 +18,7 @@ from pubsub.router.restrictions import namespace_of
 
 __all__ = [
     "CHECKED",
+    "DEAD_LETTERS",
     "FORBIDDEN",
     "FREE",
     "METADATA",
@@ -58,10 +59,10 @@ CHECKED = frozenset(
 )
 #: Denied, like any field without a row. The first two escape limits; the third publishes metrics.
 FORBIDDEN = frozenset(("direct", "sourcing", "sample_freq"))
-_DEAD_LETTERS = "pubsub.dead_letter_subject"
+DEAD_LETTERS = "pubsub.dead_letter_subject"
 #: The keys in metadata that configure the server, and whether it publishes to their values.
 METADATA: Mapping[str, bool] = {
-    _DEAD_LETTERS: True,
+    DEAD_LETTERS: True,
     # This acknowledges a message, which the user could do itself.
     "pubsub.dead_letter_move": False,
     "pubsub.retry_delays": False,
@@ -104,7 +105,7 @@ def check_use(grants: Grants, rule: Rule, stream: StreamFacts, consumer: Existin
         # An update narrows the filters, and drops the pending messages that they do not select.
         if rule not in (Rule.DELETE, Rule.CREATE) and not consumer.is_adapted:
             _check_filters(grants, stream, consumer)
-        if rule in (Rule.PULL, Rule.ACK) and (target := consumer.metadata.get(_DEAD_LETTERS)):
+        if rule in (Rule.PULL, Rule.ACK) and (target := consumer.metadata.get(DEAD_LETTERS)):
             grants.require_target(target.encode())
     elif owner is not None:
         raise NotGranted(f"consumer {consumer.name} belongs to another user")
@@ -214,11 +215,11 @@ def shown(grants: Grants, info: Mapping[str, Any]) -> dict[str, Any]:
 def _check_dead_letters(config: Mapping[str, Any], existing: Existing | None, is_own: bool) -> None:
     """Allow only the dead letters that end with the user's rights: those that follow a labelled
     ``+TERM``. Others would go on copying messages to a subject of its choice."""
-    target = config.get("metadata", {}).get(_DEAD_LETTERS)
+    target = config.get("metadata", {}).get(DEAD_LETTERS)
     if is_own and target and config.get("max_deliver", 0) > 0:
-        raise NotGranted(f"no grant allows {_DEAD_LETTERS} with max_deliver on an own consumer")
-    if not is_own and target != (existing.metadata.get(_DEAD_LETTERS) if existing else None):
-        raise NotGranted(f"no grant allows changing {_DEAD_LETTERS} of a shared consumer")
+        raise NotGranted(f"no grant allows {DEAD_LETTERS} with max_deliver on an own consumer")
+    if not is_own and target != (existing.metadata.get(DEAD_LETTERS) if existing else None):
+        raise NotGranted(f"no grant allows changing {DEAD_LETTERS} of a shared consumer")
 
 
 def _check_retention(stream: StreamFacts, name: bytes) -> None:

@@ -18,7 +18,13 @@ from hashlib import sha256
 from typing import TYPE_CHECKING
 
 from pubsub.grants.patterns import PatternSet
-from pubsub.router.subjects import has_wildcard, is_publishable, is_valid_pattern, overlaps
+from pubsub.router.subjects import (
+    has_wildcard,
+    intersection,
+    is_publishable,
+    is_valid_pattern,
+    overlaps,
+)
 
 if TYPE_CHECKING:
     from pubsub.values.identity import Permissions
@@ -114,7 +120,7 @@ def parse_grant(entry: str) -> tuple[bytes, bytes, bytes] | None:
         if not (keys := bucket_subjects(stream)):
             return None
         if not rest.startswith(keys[:-1]):
-            rest = _intersection(rest, keys)
+            rest = intersection(rest, keys)
     elif kind == CONSUME and (b"." in rest or has_wildcard(rest)):
         return None
     return (kind, stream, rest) if rest else None
@@ -282,7 +288,7 @@ def _intersections(wanted: list[bytes], granted: PatternSet) -> list[bytes]:
             others = sorted(granted.candidates(one))
             # Each part can be as long as the filter.
             _check_steps(steps := steps + len(others) * (2 + len(one) // 64))
-            parts += [_intersection(other, one) for other in others]
+            parts += [intersection(other, one) for other in others]
     return [*filter(None, dict.fromkeys(parts))]
 
 
@@ -293,21 +299,6 @@ def _widest(parts: list[bytes]) -> list[bytes]:
         return parts
     _check_steps(len(parts) * len(index.shapes) // 4)
     return [part for part in parts if not index.has_wider(part)]
-
-
-def _intersection(one: bytes, other: bytes) -> bytes:
-    """Return the pattern for the subjects that match two valid ones; ``b""`` if there are none."""
-    if other[-2:] in (b">", b".>") and one.startswith(other[:-1]):
-        return one
-    left, right = one.split(b"."), other.split(b".")
-    common: list[bytes] = []
-    for at, (mine, yours) in enumerate(zip(left, right, strict=False)):
-        if b">" in (mine, yours):
-            return b".".join(common + (right if mine == b">" else left)[at:])
-        if mine != yours and b"*" not in (mine, yours):
-            return b""
-        common.append(yours if mine == b"*" else mine)
-    return b".".join(common) if len(left) == len(right) else b""
 
 
 def _digest(texts: list[str]) -> str:

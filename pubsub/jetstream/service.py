@@ -33,6 +33,7 @@ from pubsub.jetstream.lifecycle.owners import StreamOwners
 from pubsub.jetstream.lifecycle.singles import SingleStreams, problems_of
 from pubsub.jetstream.lifecycle.unserved import UnservedStream
 from pubsub.jetstream.limits import API_LEVEL
+from pubsub.jetstream.outlines import OutlineUpdates
 from pubsub.jetstream.streams.config import FILE
 from pubsub.jetstream.streams.memory_watch import MemoryWatch
 from pubsub.jetstream.subscribers import Subscribers
@@ -137,8 +138,7 @@ class JetStream:
         self.disk = DiskWatch(stores.get(FILE), self.accounts)
         self._server_limits = server_limits
         self._limits = limits
-        self._now = now
-        self._strict = strict
+        self._now, self._strict = now, strict
         self._hook = hook
         self._slices = Slices(server.clock)
         self._clock_watch = ClockWatch(server.clock, now, self._slices)
@@ -146,6 +146,7 @@ class JetStream:
         self.rejections = LimitRejections(server.clock.seconds)
         self._is_open = False
         self._shards = shards
+        self._outlines = OutlineUpdates(server, self.accounts, self._slices, shards)
         self._members: CatalogMembers | None = None
         self._homes_of: Callable[[JetStreamAccount], IStreamHomes] = LocalHomes
         if shards is not None:
@@ -194,6 +195,7 @@ class JetStream:
             self, self._server, meta, self._dispatchers, self._owners, self._slices, self._now
         )
         self._homes_of = self.cluster.homes_of
+        self._outlines.follow(meta)
         for name in names:
             self._disable(self.accounts[name], errors.CLUSTER_NOT_AVAIL)
             self.account_changed(name)
@@ -451,6 +453,7 @@ class JetStream:
         account.overloads = overloads_of(self._server)
         account.rejections = self.rejections
         account.reserved = self.reserved
+        account.stream_changed = partial(self._outlines.changed, name)
         account.create_service = self.create_service
         self.accounts[name] = account
         self._dispatchers[name] = Dispatcher(
@@ -563,6 +566,7 @@ class JetStream:
             self._is_open = False
             self._server.accounts.stop_listening(self.account_changed)
         self._owners.close()
+        self._outlines.close()
         self.subscribers.close()
         if self._purge is not None:
             self._purge.close()

@@ -12,6 +12,7 @@ __all__ = [
     "has_empty_token",
     "has_line_break",
     "has_wildcard",
+    "intersection",
     "is_publishable",
     "is_subset",
     "is_read_request",
@@ -163,3 +164,18 @@ def overlaps(one: bytes, other: bytes) -> bool:
         if _ANY not in (mine, yours) and mine != yours:
             return False
     return len(left) == len(right)
+
+
+def intersection(one: bytes, other: bytes) -> bytes:
+    """Return the pattern for the subjects that match two valid ones; ``b""`` if there are none."""
+    if other[-2:] in (b">", b".>") and one.startswith(other[:-1]):
+        return one
+    left, right = one.split(b"."), other.split(b".")
+    common: list[bytes] = []
+    for at, (mine, yours) in enumerate(zip(left, right, strict=False)):
+        if b">" in (mine, yours):
+            return b".".join(common + (right if mine == b">" else left)[at:])
+        if mine != yours and b"*" not in (mine, yours):
+            return b""
+        common.append(yours if mine == b"*" else mine)
+    return b".".join(common) if len(left) == len(right) else b""

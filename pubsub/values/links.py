@@ -70,6 +70,8 @@ SUPERCLUSTER = 64
 MQTT = 128
 #: Reserved: the compiled router sets this for the links of restricted users.
 RESTRICTED = 256
+#: Reserved: likewise for links with a guard.
+GUARDED = 1024
 
 #: The longest subject in caches, which count only entries. An MQTT topic can be 50 times as long.
 LONGEST_CACHED = 4096

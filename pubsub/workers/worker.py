@@ -32,6 +32,7 @@ from pubsub.server_interfaces import IWorker
 from pubsub.workers.accounts import AccountReports
 from pubsub.workers.check import check_workers
 from pubsub.workers.links import WorkerLinks
+from pubsub.workers.outlines import SharedOutlines
 from pubsub.workers.pages import WorkerPages
 from pubsub.workers.place import ACCOUNT, WorkerStage
 from pubsub.workers.registry import WorkerRegistry
@@ -81,6 +82,7 @@ class Worker:
         self._signals: Signals | None = None
         self._pages: WorkerPages | None = None
         self._reports: AccountReports | None = None
+        self._outlines: SharedOutlines | None = None
         self._server: PubSubServer | None = None
         self._read_options: Callable[[], Options] = lambda: place.options
         self._prepared: PreparedReload | None = None
@@ -230,6 +232,7 @@ class Worker:
         done: Deferred[Any] = Deferred()
         self._complete.chainDeferred(done)
         done.addCallback(lambda _: self._synchronize())
+        done.addCallback(lambda _: self._share_outlines())
         return done.addCallback(lambda _: self._arrive(WorkerStage.READY))
 
     def _synchronize(self) -> Deferred[Any]:
@@ -237,6 +240,13 @@ class Worker:
         assert self._reports is not None
         self._reports.start()
         return self._links.synchronize()
+
+    def _share_outlines(self) -> Deferred[Any]:
+        """Wait until the permissions of this worker's clients cover the streams that exist."""
+        assert self._links is not None
+        assert self._outlines is not None
+        self._outlines.start()
+        return self._links.routes.synchronize()
 
     def _arrive(self, stage: WorkerStage) -> Deferred[None]:
         """Return a Deferred that fires when all workers have arrived at this stage."""
@@ -266,6 +276,8 @@ class Worker:
             server.context.observer,
         )
         server.context.observer = self._reports
+        client = server.security.access.internal_client(ACCOUNT)
+        self._outlines = SharedOutlines(self.first, client, server.accounts.outlines)
         reactor.addReader(_Reader(self._channel, self._received, self._abandoned))
         if self._place.pulse:
             # If this worker hangs, its supervisor ends it, and the log shows where it hung.

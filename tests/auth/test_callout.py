@@ -145,6 +145,14 @@ def test_users_outside_the_delegated_accounts_are_authenticated_without_it() -> 
     assert case.authenticate(user="ann", **{"pass": "wrong"}).account == "A"
 
 
+def test_only_auth_users_may_read_the_requests() -> None:
+    case = Case(allowed_accounts=("A",))
+    case.others.known["bob"] = Identity(user="bob", account="AUTH")
+    bob, auth = (case.authenticate(user=each, **{"pass": "right"}) for each in ("bob", "auth"))
+    assert bob.denials == replace(DENIED, subscribe_deny=DENIED.publish_deny)
+    assert (auth.denials, auth.permissions, case.service.requests) == (None, None, [])
+
+
 def test_users_of_the_global_account_and_leaf_nodes_are_always_delegated() -> None:
     case = Case(allowed_accounts=("A",))
     case.others.known["bob"] = Identity(user="bob")

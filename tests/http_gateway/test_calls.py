@@ -19,6 +19,8 @@ authorization { users: [
   { user: kim, password: secret
     permissions { publish: ["$KV.b.kim", "$JS.API.DIRECT.GET.KV_b.$KV.b.kim"] } }
   { user: sam, password: secret, permissions { subscribe { deny: "H.secret" } } }
+  { user: api, password: secret
+    permissions { publish: "$JS.API.>", subscribe { deny: "H.secret" } } }
   { user: web, password: secret, allowed_connection_types: [WEBSOCKET] }
 ] }
 streams {
@@ -265,7 +267,8 @@ def test_events_name_what_is_gone_and_what_is_forbidden(lab, monkeypatch):
     assert ids(lab.caller("sam").follow("H/events?subject=H.a"), 2) == [1, 3]
     monkeypatch.setattr("pubsub.http_gateway.events._SILENCE", 0.2)
     monkeypatch.setattr("pubsub.http_gateway.events._PAUSE", 0)
-    (only,) = lab.caller("sam").follow("H/events", Last_Event_ID="1")
+    assert lab.caller("sam")("GET streams/H/events").status == 403
+    (only,) = lab.caller("api").follow("H/events", Last_Event_ID="1")
     assert (only["event"], only["data"]["error"]["code"]) == ("failure", 403)
 
 

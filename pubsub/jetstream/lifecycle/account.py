@@ -130,12 +130,11 @@ class JetStreamAccount:
         self.failed_handovers = RecentProblems(clock.seconds)
         #: the number of restores that are under way
         self.restores = 0
-        self.domain = domain
-        self.scope = scope_of(domain, name)
+        self.domain, self.scope = domain, scope_of(domain, name)
         self.namesakes = Namesakes(domain)
         self.subscribers = Subscribers(router, clock)
         self.limits, self.server_limits = limits, server_limits
-        self.client, self.now = client, now
+        self.client, self.now, self.stores = client, now, stores
         self._hook, self._router = hook, router
         self.slices, self.faults = slices, faults
         self.clock, self.clock_watch = clock, clock_watch
@@ -159,11 +158,12 @@ class JetStreamAccount:
         #: Returns the fence for an unreplicated stream that starts, if JetStream is clustered.
         self.fence: Callable[[str], Fence | None] = lambda stream: None
         self.reserved: FindReserved = lambda account, stream, is_protected: {}
+        #: called with the name of a stream that has begun or ceased to run here, or was updated
+        self.stream_changed: Callable[[str], object] = len
         #: the streams that have had a service
         self.serviced: set[str] = set()
         self.failed: set[str] = set()
         self.in_handover: set[str] = set()
-        self.stores = stores
         #: A full disk has to refuse messages before they are stored: they would fail the commit of
         #: the purge or the acknowledgements that make room.
         self._is_full: dict[str, Callable[[], bool]] = {
@@ -358,10 +358,12 @@ class JetStreamAccount:
             self.serviced.add(config.name)
         self.streams[config.name] = hosted
         insort(self.names, config.name)
+        self.stream_changed(config.name)
         return hosted
 
     def _remove(self, name: str) -> HostedStream:
         hosted = self.streams.pop(name)
+        self.stream_changed(name)
         self.failed.discard(name)
         del self.names[bisect_left(self.names, name)]
         listed = len(hosted.listed_consumers)

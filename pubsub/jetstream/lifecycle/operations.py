@@ -161,6 +161,7 @@ def update_stream(
     account.stored(config.storage, -counted, before.num_replicas)
     account.stored(config.storage, counted, config.num_replicas)
     hosted.stream.configure(config)
+    account.stream_changed(name)
     account.apply_compression(config, hosted.stream.store)
     yield from awaited(account.release_subjects(name, gone))
     yield from hosted.listen()

@@ -28,6 +28,8 @@ __all__ = ["SUBJECT", "KnownStreams", "Shards"]
 SUBJECT = b"$JS.SHARDS"
 #: Seconds between two attempts to correct the catalog.
 _PAUSE = 1.0
+#: The changes that are reported in one step, which takes a few milliseconds.
+_REPORTED = 128
 
 
 class KnownStreams:
@@ -63,12 +65,14 @@ class Shards:
     :param shards: all of them, in the order of their numbers.
     :ivar store: contains the streams of the shards that this server has.
     :ivar database: identifies the database, after :meth:`refresh`.
+    :ivar changed: called with account and name when the record of a stream may have changed.
     """
 
     def __init__(self, shards: Sequence[IShard], clock: IReactorTime) -> None:
         self.store = ShardedStore(self.shard_of)
         self.database = ""
         self.count = len(shards)
+        self.changed: Callable[[str, str], object] = lambda account, stream: None
         self._shards = shards
         self._clock = clock
         self._version = -1
@@ -161,8 +165,15 @@ class Shards:
         for record in page.records:
             known = accounts.setdefault(record.account, KnownStreams())
             yield from known.replace(record.stream, record.config)
+        replaced = self._accounts if page.complete else {}
         self._accounts, self._version = accounts, page.version
         self._is_in_doubt |= page.complete
+        earlier = [(account, name) for account, each in replaced.items() for name in each.records]
+        changed = {*earlier, *((record.account, record.stream) for record in page.records)}
+        for number, key in enumerate(changed, 1):
+            self.changed(*key)
+            if number % _REPORTED == 0:
+                yield
 
     def write(
         self, record: CatalogRecord, check: Callable[[], Steps[None]] | None = None

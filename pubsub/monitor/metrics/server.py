@@ -133,7 +133,7 @@ GENERAL = MetricGroup(
         ),
         Metric(
             "pubsub_grant_denials_total",
-            "Messages and requests of users with grants that this server has denied.",
+            "Messages and requests that this server has denied by grants or rules for streams.",
             lambda values: values.get("grant_denials", 0),
             COUNTER,
         ),

@@ -6,6 +6,8 @@ It is a client like any other, so TLS, authenticators, accounts, limits, hooks, 
     new ─ CONNECT ─▶ (challenged ─ AUTH ─▶) authenticating ─▶ attaching ─ CONNACK ─▶ accepted
 
 Input waits while a client is authenticating or attaching, and during SUBSCRIBE and UNSUBSCRIBE.
+
+This is one file because each step of the login reads the state that the last one has left.
 """
 
 from __future__ import annotations
@@ -410,6 +412,8 @@ class MqttProtocol(ClientProtocol):
         if 0 <= link.options.max_payload < len(headers or will.headers) + len(will.payload):
             return Reason.PACKET_TOO_LARGE
         if headers is None or not self.may_publish(will.subject):
+            return Reason.NOT_AUTHORIZED
+        if self.guard and not self.guard.allows_will(subject, will.headers, will.payload):
             return Reason.NOT_AUTHORIZED
         if hook is not None and not hook.publishing(link, subject, b"", will.headers, will.payload):
             return Reason.NOT_AUTHORIZED

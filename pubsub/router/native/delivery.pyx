@@ -30,6 +30,7 @@ from pubsub.router.native.batches cimport MessageBatch
 from pubsub.router.native.deferred_free cimport enter_delivery, exit_delivery
 from pubsub.router.native.faults cimport log_failure, report_fault, report_slow_consumer
 from pubsub.router.native.gateway_matching cimport count_groups, gateway_matches_of
+from pubsub.router.native.guards cimport concerns_guard, violates_guard
 from pubsub.router.native.hashing cimport hash_bytes
 from pubsub.router.native.headers cimport concerns_editors, edit_headers, set_headers
 from pubsub.router.native.imports cimport AccountMapping
@@ -58,9 +59,9 @@ from pubsub.router.native.restrictions cimport (
 from pubsub.router.native.text cimport starts_with, write_field, write_number
 from pubsub.router.native.turns cimport UNLIMITED, end_slice, slice_over, spend, spend_all, unlikely
 from pubsub.router.native.types cimport (
-    ANSWERS, BATCHED, CALLED_BACK, COUNTED, ENCODED_ACK, LEAF_KIND, LIMITED, MQTT, ON_BEHALF,
-    ORDINARY, PARSED, PREFIXED_REPLY, RESTRICTED, SERVER, SERVICE, SHARED_PAYLOAD, SUPERCLUSTER,
-    Account, Block, Conn, Core, Message, Result, Sub,
+    ANSWERS, BATCHED, CALLED_BACK, COUNTED, ENCODED_ACK, GUARDED, LEAF_KIND, LIMITED, MQTT,
+    ON_BEHALF, ORDINARY, PARSED, PREFIXED_REPLY, RESTRICTED, SERVER, SERVICE, SHARED_PAYLOAD,
+    SUPERCLUSTER, Account, Block, Conn, Core, Message, Result, Sub,
 )
 
 cdef enum:
@@ -521,7 +522,7 @@ cdef inline bint is_gateway_reply(const char* p, int n) noexcept nogil:
 
 
 cdef int is_refused(Conn* conn, Message* m, uint64_t h) except -1:
-    """Whether the message is not accepted: reserved subjects, permissions, hook.
+    """Whether the message is not accepted: reserved subjects, permissions, guard, hook.
 
     The caller has asked the restriction of a restricted link.
     """
@@ -552,6 +553,8 @@ cdef int is_refused(Conn* conn, Message* m, uint64_t h) except -1:
         or is_for_mqtt(m.reply, m.rlen) or starts_with(m.reply, m.rlen, b"$SYS.REQ.", 9)
     ):
         report_fault(conn, errors.ReplyPermissionViolation(m.reply[:m.rlen]))
+        return 1
+    if conn.capabilities & GUARDED and concerns_guard(conn, m) and violates_guard(conn, m):
         return 1
     if client and conn.core.hook != NULL:
         result = (<object>conn.core.hook).publishing(
@@ -600,10 +603,11 @@ cdef inline bint may_be_reserved(char first) noexcept nogil:
 
 
 cdef inline bint may_be_refused(Conn* conn, Message* m) noexcept nogil:
-    """Whether a message needs :c:func:`is_refused`."""
+    """Whether a message of a link without a restriction needs :c:func:`is_refused`."""
     return (
         may_be_reserved(m.subject[0]) or (m.rlen and may_be_reserved(m.reply[0]))
-        or conn.publish_check != NULL or conn.core.hook != NULL or conn.capabilities & RESTRICTED
+        or conn.publish_check != NULL or conn.core.hook != NULL
+        or (conn.capabilities & GUARDED and m.hdr > 0)
     )
 
 

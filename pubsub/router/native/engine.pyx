@@ -18,6 +18,7 @@ from pubsub.deprecation import deprecated
 from pubsub.interfaces import IDeliverySteps, IEditingRouter, ILink, ILinkExtras, IRouter
 from pubsub.interfaces import IRouterExtras, ISenderReports, LinkCounters, LinkOptions, PeerKind
 from pubsub.interfaces import IInputBacklog, IRestrictableLink, ISenderFilter, ServerPeer
+from pubsub.interfaces import IGuardedLink
 from pubsub.router.adapters import complete_handler
 from pubsub.router.native.accounts import link_order
 from pubsub.router.native.backlog cimport advance_interrupted, deliver_long, drop_backlog, postpone
@@ -29,6 +30,7 @@ from pubsub.router.native.delivery import requester
 from pubsub.router.native.descriptions cimport describe
 from pubsub.router.native.gateway_delivery cimport send_gateway_reply, send_to_gateways
 from pubsub.router.native.gateways cimport NativeGateways
+from pubsub.router.native.guards cimport NativeGuard
 from pubsub.router.native.hashing cimport secret_key
 from pubsub.router.native.headers cimport starts_of
 from pubsub.router.native.index cimport remove_all
@@ -53,8 +55,8 @@ from pubsub.router.native.subscribing cimport subscribe, unsubscribe
 from pubsub.router.native.text cimport write_number
 from pubsub.router.native.turns cimport begin_slice
 from pubsub.router.native.types cimport (
-    BATCHED, GATEWAY_KIND, NO_VERB, PAUSED_BY_HANDLER, READ_SIZE, RESTRICTED, SERVER, Account, Conn,
-    Core, Message, Sub,
+    BATCHED, GATEWAY_KIND, GUARDED, NO_VERB, PAUSED_BY_HANDLER, READ_SIZE, RESTRICTED, SERVER,
+    Account, Conn, Core, Message, Sub,
 )
 from pubsub.router.native.unsubscribe_all cimport drop_ending, unsubscribe_all
 
@@ -127,6 +129,7 @@ cdef class NativeLink:
         assign_object(&conn.deliver_check, None)
         assign_object(&conn.allowed_replies, None)
         assign_object(&conn.restriction, None)
+        assign_object(&conn.guard, None)
         assign_object(&conn.request_info, None)
         assign_object(&conn.detailed_request_info, None)
         assign_object(&conn.forwarded_request_info, None)
@@ -478,6 +481,15 @@ cdef class NativeLink:
             assign_object(&conn.restriction, NativeRestriction(restriction))
             conn.capabilities |= RESTRICTED
 
+    def set_guard(self, guard):
+        cdef Conn* conn = &self.conn
+        if guard is None:
+            conn.capabilities &= ~GUARDED
+            assign_object(&conn.guard, None)
+        else:
+            assign_object(&conn.guard, NativeGuard(guard))
+            conn.capabilities |= GUARDED
+
     def forget_request_info(self):
         assign_object(&self.conn.request_info, None)
         assign_object(&self.conn.detailed_request_info, None)
@@ -649,4 +661,5 @@ cdef class NativeRouter(NativeGateways):
 DEFAULT_OPTIONS = LinkOptions()
 DEFAULT_PEER = ServerPeer()
 classImplements(NativeLink, ILink, ILinkExtras, IRestrictableLink, ISenderFilter, ISenderReports)
+classImplements(NativeLink, IGuardedLink)
 classImplements(NativeRouter, IRouter, IRouterExtras, IEditingRouter, IDeliverySteps, IInputBacklog)

@@ -9,8 +9,9 @@ result is still valid. Changes of options, account, trace or permissions clear t
 from libc.string cimport memcmp, memcpy
 
 from pubsub.router.native.delivery cimport is_ordinary
+from pubsub.router.native.guards cimport NativeGuard, has_free_reply
 from pubsub.router.native.message cimport init_message
-from pubsub.router.native.types cimport COUNTED, LEAF_KIND, LINE, Conn, Message
+from pubsub.router.native.types cimport COUNTED, GUARDED, LEAF_KIND, LINE, Conn, Message
 
 
 cdef inline void remember_line(Conn* conn, const char* line, size_t n, Message* m) noexcept:
@@ -24,6 +25,8 @@ cdef inline void remember_line(Conn* conn, const char* line, size_t n, Message* 
         return
     if not is_ordinary(conn, m):
         return
+    if conn.capabilities & GUARDED:
+        (<NativeGuard>conn.guard).is_line_free = False
     memcpy(conn.line, line, n)
     conn.line_subject = <int>(m.subject - line)
     conn.line_slen = m.slen
@@ -44,6 +47,10 @@ cdef inline bint recall_line(Conn* conn, const char* at, size_t n, Message* m) n
     if conn.capabilities & COUNTED:
         if conn.account.mapper != NULL or conn.core.hook != NULL:
             return False
+        # A new stream may store the reply subject.
+        if conn.line_rlen and conn.capabilities & GUARDED and conn.publish_check != NULL:
+            if not has_free_reply(conn, at):
+                return False
     elif conn.kind == LEAF_KIND and conn.account.mapper != NULL:
         return False
     init_message(m, conn.line_account)

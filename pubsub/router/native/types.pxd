@@ -139,6 +139,8 @@ cdef enum Capability:
     MQTT = 128
     # only in this router: the link has a ``restriction``
     RESTRICTED = 256
+    # likewise a ``guard``; 512 is backpressure.REPORTS_ALL
+    GUARDED = 1024
 
 cdef enum Where:
     IN_NODE = 0
@@ -504,6 +506,8 @@ cdef struct Conn:
     PyObject* restriction
     # ``out_msgs`` at the last flush, which tells deliveries from other output such as a PING
     uint64_t flushed_msgs
+    # with the capability GUARDED: a NativeGuard
+    PyObject* guard
 
 cdef struct Core:
     # Steps of a delivery in the units above ``delivery``, which does not depend on them.

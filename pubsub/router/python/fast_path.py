@@ -14,12 +14,15 @@ while a chunk is processed. Between chunks, ``Account.version`` shows whether it
 
 from __future__ import annotations
 
+import re
 import sys
 from collections import Counter
 from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple
 
+from pubsub.router.guards import SCHEDULE_SOURCE
 from pubsub.router.python.delivery import stall_limit
+from pubsub.router.python.guards import needs_admission
 from pubsub.router.python.index import Entry, LongMatching
 from pubsub.router.python.latency_tracking import is_tracked
 from pubsub.router.python.message import parse_size
@@ -65,8 +68,7 @@ class Route:
     :ivar frames: the maximum number of frames that one link receives for one message.
     :ivar work: the share of ``_WORK`` that one message takes.
     :ivar longest: the length of the longest prefix.
-    :ivar odd_with: bytes that make a message odd when they are in its body: ``b""`` makes every
-        message odd, ``None`` none.
+    :ivar odd_with: makes a message odd when it is found in its headers; ``None`` if nothing does.
     :ivar missed: 1 until the first message, if the match result was not cached.
     :ivar count: the number of delivered messages that are not in the counters yet.
     :ivar sizes: the bytes of their payloads.
@@ -83,7 +85,7 @@ class Route:
         readers: list[Reader],
         groups: list[list[Reader]],
         missed: int,
-        odd_with: bytes | None = None,
+        odd_with: re.Pattern[bytes] | None = None,
     ) -> None:
         self.odd_with = odd_with
         self.readers = readers
@@ -111,13 +113,16 @@ class Route:
         return limit - max(pending, default=0)
 
 
-#: The prepared delivery for one control line: its route, the bytes of the payload, the rest of the
-#: frame's head (reply and sizes), and the whole heads for the plain readers.
-Plan = tuple[Route, int, bytes, list[tuple[Callable[[bytes], None], bytes]]]
+#: The prepared delivery for one control line: its route, the bytes of the body and of its headers,
+#: the rest of the frame's head (reply and sizes), and the whole heads for the plain readers.
+Plan = tuple[Route, int, int, bytes, list[tuple[Callable[[bytes], None], bytes]]]
 
 #: The route of all messages that the parser must handle.
-_ODD_ROUTE = Route([], [], 0, b"")
-_ODD: Plan = (_ODD_ROUTE, 0, b"", [])
+_ODD_ROUTE = Route([], [], 0, re.compile(b""))
+_ODD: Plan = (_ODD_ROUTE, 0, 0, b"", [])
+#: The headers that the parser must see: of any link, and of one with a guard.
+_TRACED = re.compile(DEST.encode())
+_GUARDED = re.compile(rb"N(?:%b|mqtt-Response|%b)" % (DEST.encode()[1:], SCHEDULE_SOURCE[1:]))
 
 
 def publish_ordinary(link: PythonLink, data: bytes, pos: int) -> int:
@@ -140,12 +145,12 @@ def publish_ordinary(link: PythonLink, data: bytes, pos: int) -> int:
         begin = find(b"\n", pos) + 1
         while begin:
             line = data[pos:begin]
-            route, size, tail, heads = plans.get(line) or _prepare(link, line)
+            route, size, header_size, tail, heads = plans.get(line) or _prepare(link, line)
             stop = begin + size + 2
             body = data[begin:stop]
             if stop > end or body[-2:] != b"\r\n":
                 break
-            if route.odd_with is not None and route.odd_with in body:
+            if route.odd_with is not None and route.odd_with.search(body, 0, header_size):
                 break
             rest = len(tail) + size + 2
             if not route.count:
@@ -243,15 +248,16 @@ def _prepare(link: PythonLink, line: bytes) -> Plan:
     verb, subject, digits = fields[0], fields[1] if number > 1 else b"", fields[-1]
     if verb == b"PUB" and 3 <= number <= 4:
         reply = fields[2] if number == 4 else b""
-        key, tail = subject, digits + b"\r\n"
+        key, tail, header_size = subject, digits + b"\r\n", 0
     elif verb == b"HPUB" and 4 <= number <= 5:
         reply = fields[2] if number == 5 else b""
         # A subject contains no space: with one in front it is the key for the HMSG route.
         key, tail = b" " + subject, fields[-2] + b" " + digits + b"\r\n"
+        header_size = parse_size(fields[-2])
     else:
         return _ODD
     size = parse_size(digits)
-    if not _is_plain(link, line, fields, size) or reply.startswith(RESERVED_REPLIES):
+    if not _is_plain(link, line, fields, size, header_size) or reply.startswith(RESERVED_REPLIES):
         return _ODD
     route = link.routes.get(key) or _find_route(link, key, subject)
     if route is None:
@@ -260,9 +266,12 @@ def _prepare(link: PythonLink, line: bytes) -> Plan:
         unanswered = link.options.no_responders and not (route.readers or route.groups)
         if route.stores_replies or unanswered:
             return _ODD
+        stored = None if link.guard is None else link.guard.stored
+        if stored is not None and not reply.startswith(stored.free) and stored.includes(reply):
+            return _ODD
         tail = reply + b" " + tail
     heads = [(append, prefix + tail) for append, prefix, _ in route.readers]
-    plan = (route, size, tail, heads)
+    plan = (route, size, header_size, tail, heads)
     if not reply:
         if len(link.plans) >= MAX_PLANS:
             link.plans.clear()
@@ -270,11 +279,14 @@ def _prepare(link: PythonLink, line: bytes) -> Plan:
     return plan
 
 
-def _is_plain(link: PythonLink, line: bytes, fields: list[bytes], size: int) -> bool:
+def _is_plain(
+    link: PythonLink, line: bytes, fields: list[bytes], size: int, header_size: int
+) -> bool:
     """Whether the parser would accept this line without any error."""
-    if size < 0 or b"" in fields or b"\t" in line or line[-2:] != b"\r\n" or 13 in line[:-2]:
+    # A tab and CR as numbers, which are found much faster than as bytes.
+    if size < 0 or b"" in fields or 9 in line or line[-2:] != b"\r\n" or 13 in line[:-2]:
         return False
-    if fields[0] == b"HPUB" and not (link.options.headers and 0 < parse_size(fields[-2]) <= size):
+    if fields[0] == b"HPUB" and not (link.options.headers and 0 < header_size <= size):
         return False
     limit = link.options.max_payload
     return (limit == -1 or size <= limit) and len(line) <= link.router.settings.max_control_line
@@ -307,6 +319,7 @@ def _compute_route(link: PythonLink, subject: bytes, with_headers: bool) -> Rout
         or (link.options.pedantic and not is_valid_literal(subject))
         or (with_headers and link.home.traceparent)
         or (editors is not None and (with_headers or editors.concern(subject, b"")))
+        or (link.guard is not None and needs_admission(link.guard, subject, b""))
         or _may_concern_gateways(link, subject)
     ):
         return _ODD_ROUTE
@@ -341,7 +354,8 @@ def _compute_route(link: PythonLink, subject: bytes, with_headers: bool) -> Rout
                 return _ODD_ROUTE
             group.append(_reader(sub, name, with_headers))
         groups.append(group)
-    return Route(readers, groups, missed, DEST.encode() if with_headers else None)
+    odd_with = _TRACED if link.guard is None else _GUARDED
+    return Route(readers, groups, missed, odd_with if with_headers else None)
 
 
 def _may_concern_gateways(link: PythonLink, subject: bytes) -> bool:

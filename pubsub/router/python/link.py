@@ -14,9 +14,11 @@ from zope.interface import implementer
 from pubsub.deprecation import deprecated
 from pubsub.errors import UnknownProtocolOperation
 from pubsub.interfaces import (
+    IGuardedLink,
     ILink,
     ILinkExtras,
     ILinkHandler,
+    IPublishGuard,
     IRestrictableLink,
     IRestriction,
     ISenderFilter,
@@ -61,7 +63,7 @@ _NEVER = (0, 0)
 _PIECE = 1 << 20
 
 
-@implementer(ILink, ILinkExtras, IRestrictableLink, ISenderFilter, ISenderReports)
+@implementer(ILink, ILinkExtras, IGuardedLink, IRestrictableLink, ISenderFilter, ISenderReports)
 class PythonLink(Link):
     """See :class:`~pubsub.interfaces.ILink`.
 
@@ -117,7 +119,7 @@ class PythonLink(Link):
         self.subscribe_check: Callable[[bytes, bytes], bool] | None = None
         self.deliver_check: Decisions | None = None
         self.allowed_replies: AllowedReplies | None = None
-        self.restriction = None
+        self.restriction = self.guard = None
         self._request_infos: dict[tuple[bool, bool, str], bytes] = {}
         self.subs: dict[bytes, Subscription] = {}
         self.remote_subs: dict[RemoteKey, RemoteSubscription] = {}
@@ -236,6 +238,11 @@ class PythonLink(Link):
     def restrict(self, restriction: IRestriction | None) -> None:
         """See :meth:`pubsub.interfaces.IRestrictableLink.restrict`."""
         self.restriction = restriction
+        self._changed()
+
+    def set_guard(self, guard: IPublishGuard | None) -> None:
+        """See :meth:`pubsub.interfaces.IGuardedLink.set_guard`."""
+        self.guard = guard
         self._changed()
 
     def expect_answer(self, reply: bytes) -> None:

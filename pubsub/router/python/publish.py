@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from pubsub.errors import ClientFault, PublishPermissionViolation, ReplyPermissionViolation
-from pubsub.interfaces import ILink, PeerKind
+from pubsub.interfaces import ILink, IPublishGuard, PeerKind
 from pubsub.plugin_objects import is_accepted
 from pubsub.router.python.backlog import deliver_long, match_and_deliver
 from pubsub.router.python.delivery import deliver_at_once, traced_payload
@@ -16,6 +16,7 @@ from pubsub.router.python.gateway_replies import (
     lacks_interest,
     send_gateway_reply,
 )
+from pubsub.router.python.guards import forbidden_destination, needs_admission
 from pubsub.router.python.index import CONSENSUS, UNLIMITED, LongMatching
 from pubsub.router.python.latency_tracking import is_tracked, track_answer
 from pubsub.router.python.mapping import Mapping
@@ -182,6 +183,8 @@ def admit(link: Link, message: Message, payload: bytes) -> bytes | None:
     verdict = restriction is None or judge(link, restriction, written, message, payload)
     if not verdict or not _permitted(link, message):
         return None
+    if link.guard is not None and not _passes_guard(link, link.guard, message, payload):
+        return None
     hook = link.router.hook
     if hook is not None and link.capabilities & LIMITED:
         cut = message.header_size
@@ -301,6 +304,17 @@ def _permitted(link: Link, message: Message) -> bool:
         _refuse(link, ReplyPermissionViolation(reply))
         return False
     return True
+
+
+def _passes_guard(link: Link, guard: IPublishGuard, message: Message, payload: bytes) -> bool:
+    subject, reply, cut = message.subject, message.reply, message.header_size
+    headers = payload[:cut]
+    if (reply or headers) and (forbidden := forbidden_destination(link, guard, reply, headers)):
+        _refuse(link, ReplyPermissionViolation(forbidden))
+        return False
+    if not needs_admission(guard, subject, headers):
+        return True
+    return guard.admit(link.handler, subject, reply, headers, payload[cut:])
 
 
 def _refuse(link: Link, fault: ClientFault) -> None:

@@ -19,6 +19,7 @@ from pubsub.interfaces import (
     IMessageHook,
     IMessageTrace,
     IMessageTracer,
+    IPublishGuard,
     IRestriction,
     IServiceTracker,
     ISubjectMapper,
@@ -72,7 +73,7 @@ class Link(ABC):
 
     __slots__ = (
         "allowed_replies", "announce_first_ping", "batch", "capabilities", "cid", "closed",
-        "deliver_check", "flushed_msgs", "handler", "home", "in_bytes", "in_msgs", "kind",
+        "deliver_check", "flushed_msgs", "guard", "handler", "home", "in_bytes", "in_msgs", "kind",
         "last_activity", "last_input", "mapped_replies", "message", "message_account", "mqtt",
         "no_deliveries", "out", "out_bytes", "out_msgs", "output_paused", "peer_account",
         "pending_bytes", "publish_check", "remote_subs", "reports_all", "restriction", "router",
@@ -101,6 +102,7 @@ class Link(ABC):
     deliver_check: Decisions | None
     allowed_replies: AllowedReplies | None
     restriction: IRestriction | None
+    guard: IPublishGuard | None
     mapped_replies: MappedReplies | None
     subs: dict[bytes, Subscription]
     remote_subs: dict[RemoteKey, RemoteSubscription]

@@ -14,7 +14,7 @@ from tests.simulation.cluster import Cluster
 pytestmark = needs_engine
 
 USERS = """
-{user: worker, password: secret, permissions {subscribe {deny: S.secret}}}
+{user: worker, password: secret, permissions {subscribe {deny: S.secret}, publish: [">", "$JS.>"]}}
 {user: watcher, password: secret, permissions {subscribe {deny: S.secret}, publish: none}}
 {user: A,"""
 

@@ -105,3 +105,14 @@ def _without_waiting(steps: Steps[None]) -> Steps[None]:
     """The same steps, if everything that they wait for has happened already."""
     for _ in steps:
         yield
+
+
+def test_permissions_cover_the_streams_of_other_servers() -> None:
+    database = Database()
+    one, two = ShardedWorld(database, "one", 0), ShardedWorld(database, "two", 1)
+    stored = [each.jetstream._outlines._outlines.stored("A") for each in (one, two)]
+    for change, expected in ((one.stream, True), (lambda: one.request("STREAM.DELETE.S"), False)):
+        change()
+        for world in (one, two):
+            complete(_without_waiting(world.shards.refresh()))
+        assert [each.includes(b"S.a") for each in stored] == [expected] * 2

@@ -43,6 +43,7 @@ COVERS = {
     "group_names": "router/test_gateway_sending.py",
     "permissions": "router/test_response_permissions.py",
     "restrictions": "client/test_restriction.py",
+    "guards": "client/test_guard.py",
     "on_behalf": "router/test_on_behalf.py",
     "latency_tracking": "router/test_tracking.py",
     "gateway_matching": "router/native/test_gateway_memory.py",
