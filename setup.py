@@ -576,7 +576,7 @@ OPENTELEMETRY = ["opentelemetry-sdk>=1.40", "opentelemetry-exporter-otlp-proto-h
 # an archive of streams in S3
 S3 = ["botocore>=1.36"]
 # the tokens of OpenID Connect providers; earlier versions ignore critical headers
-OIDC = ["PyJWT>=2.12"]
+OIDC = ["PyJWT>=2.12,<3"]
 ALL = [*ARGON2, *OIDC, *OPENTELEMETRY, *POSTGRESQL, *S3]
 # `make` runs this file in the environment of the server; pyproject.toml has the same
 COMPILE = ["setuptools>=78.1.1", "Cython>=3.1"]

@@ -157,7 +157,7 @@ def _verified(token: str, issuer: OidcOptions, key: IssuerKey) -> dict[str, Any]
     try:
         claims = jwt.decode(
             token,
-            key.public_key,
+            key.bound_to(jwt.get_unverified_header(token).get("alg")),
             algorithms=key.algorithms,
             issuer=issuer.issuer,
             leeway=_SKEW,

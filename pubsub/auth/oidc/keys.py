@@ -46,8 +46,14 @@ class IssuerKey(NamedTuple):
     """A public key, and the algorithms that a token may use with it."""
 
     key_id: object
-    public_key: Any
+    #: the entry of the key set
+    entry: dict[str, Any]
     algorithms: list[str]
+
+    def bound_to(self, algorithm: object) -> PyJWK:
+        """The key for the algorithm of a token; for another one if that is not allowed."""
+        allowed = (each for each in self.algorithms if each == algorithm)
+        return PyJWK(self.entry, next(allowed, self.algorithms[0]))
 
 
 def _load(entry: Any) -> IssuerKey | None:
@@ -63,7 +69,7 @@ def _load(entry: Any) -> IssuerKey | None:
         return None
     if kind == "RSA" and key.key_size < _SHORTEST_RSA:
         return None
-    return IssuerKey(entry.get("kid"), key, algorithms)
+    return IssuerKey(entry.get("kid"), entry, algorithms)
 
 
 def signing_keys(entries: list[Any]) -> list[IssuerKey]:
