@@ -33,6 +33,8 @@ _ENCRYPTED = _RECORD + 128
 _bio_write, _recv = Connection.bio_write, Connection.recv
 _send, _bio_read = Connection.send, Connection.bio_read
 
+_BLOCKED = "output is due, but the peer has sent only a part of a handshake message"
+
 
 class TlsRecords:
     """The records of one connection.
@@ -134,7 +136,10 @@ class TlsRecords:
 
 def note_failure(records: TlsRecords, *, is_reading: bool) -> None:
     """Let TLS end because of the exception that is being handled. The first error is kept."""
-    if is_reading and isinstance(sys.exc_info()[1], ZeroReturnError):
+    error = sys.exc_info()[1]
+    if is_reading and isinstance(error, ZeroReturnError):
         records.ended = connectionDone
     elif is_reading or records.ended in (None, connectionDone):
-        records.ended = Failure()
+        # Twisted expects OpenSSL's error queue, which a write that waits for input lacks.
+        is_blocked = isinstance(error, WantReadError)
+        records.ended = Failure(Error([("SSL routines", "", _BLOCKED)]) if is_blocked else error)

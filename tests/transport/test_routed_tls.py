@@ -323,6 +323,20 @@ async def test_keys_are_updated(site: Site, tmp_path: Path, mutual: bool) -> Non
 
 
 @pytest_twisted.ensureDeferred
+async def test_output_amid_a_key_update_closes_without_an_exception(
+    site: Site, tmp_path: Path
+) -> None:
+    """OpenSSL encrypts nothing until the update is complete."""
+    client = await site.join("1.3", tmp_path / "keys")
+    keys = Keys(tmp_path / "keys", "CLIENT", client.connection.tls.cipher_suite, 2)
+    await client.send_alone(keys.record(bytes([24, 0, 0, 1]), b"\x16"))
+    other = await site.join()
+    await other.send(other.records(pub(b"next")))
+    await other.read(b"next\r\n")
+    assert await client.read(b"next\r\n") == b""
+
+
+@pytest_twisted.ensureDeferred
 @pytest.mark.parametrize("closes", [False, True])
 async def test_output_waits_for_a_client_that_does_not_read(site: Site, closes: bool) -> None:
     """If the server closes meanwhile, close_notify follows all of it."""
