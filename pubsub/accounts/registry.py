@@ -151,6 +151,8 @@ class Accounts:
         self._importers: dict[str, dict[str, None]] = {}
         #: missing accounts, and those that are being fetched
         self._unknown: set[str] = set()
+        #: by account that is being fetched: the warnings to log if it is not found
+        self._unconfirmed: dict[str, list[str]] = {}
         self._requested: set[str] = set()
         self.remote_latency = RemoteLatency(
             clock, self.find, lambda link: self.client_of(link), wall, monotonic
@@ -546,10 +548,23 @@ class Accounts:
             self._router.set_service_imports(name, routes)
         for reason in plan.refused:
             if before is None or reason not in before.refused:
-                self._log.warn("{reason}", reason=reason)
+                self._warn_of_import(reason, plan)
         self._unknown |= plan.unknown
         self._timers.at(("activation", name), plan.until, lambda: self._plan_again(name))
         self._notify(name)
+
+    def _warn_of_import(self, reason: str, plan: Plan) -> None:
+        """Log why an import is skipped. An unknown exporter may only have to be fetched."""
+        name = reason.split('"')[1] if reason.startswith('"') else ""
+        if self.missing is not None and name in plan.unknown:
+            self._unconfirmed.setdefault(name, []).append(reason)
+        else:
+            self._log.warn("{reason}", reason=reason)
+
+    def _confirm_unknown(self, name: str) -> None:
+        for reason in self._unconfirmed.pop(name, ()):
+            if name not in self._options:
+                self._log.warn("{reason}", reason=reason)
 
     def _notify(self, name: str) -> None:
         for changed in list(self._watchers):
@@ -638,10 +653,13 @@ class Accounts:
             if answer is not None:
                 answer.addErrback(self._not_found, name)
                 answer.addCallback(self._answered, name)
+            else:
+                self._confirm_unknown(name)
 
     def _answered(self, result: object, name: str) -> None:
         """Allow another request for the account after the look-up has ended."""
         self._requested.discard(name)
+        self._confirm_unknown(name)
 
     def _not_found(self, failure: Failure, name: str) -> None:
         self._log.debug(

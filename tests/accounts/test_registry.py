@@ -361,6 +361,17 @@ class TestMissing:
         assert world.router.requests("I") == world.router.requests("J") == {"q": "E"}
         assert requested == ["E"]
 
+    @pytest.mark.parametrize("exists", [True, False])
+    def test_warning_waits_for_the_lookup(self, log: list[str], exists: bool) -> None:
+        world = World()
+        answer: Deferred[Any] = Deferred()
+        world.accounts.missing = lambda name: answer
+        world.accounts.update(self.IMPORTER)
+        if exists:
+            world.accounts.update(E)
+        answer.callback(None)
+        assert any("account not defined" in line for line in log) != exists
+
     def test_account_may_be_found_at_once(self) -> None:
         world = World()
         world.accounts.missing = lambda name: succeed(world.accounts.update(E))
