@@ -238,7 +238,7 @@ else:
         stat=lambda path: os.stat(_long(path)),
         listdir=lambda path: os.listdir(_long(path)),
         mkdir=lambda path, mode: os.mkdir(_long(path), mode),
-        rmdir=lambda path: os.rmdir(_long(path)),
+        rmdir=lambda path: _patiently(os.rmdir, _long(path)),
         path=SimpleNamespace(isdir=lambda path: os.path.isdir(_long(path))),
     )
 
