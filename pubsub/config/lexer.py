@@ -93,6 +93,8 @@ _BARE = re.compile(r"[^\r\n;,\]} \t'\\]*")
 _QUOTED = re.compile(r'[^"\\]*')
 _BLOCK_END = re.compile(r"\n\)(?=\r?\n|\Z)")
 _DATETIME = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}Z")
+#: The unit of a size, but not the ``m`` of a duration, which needs quotes.
+_SIZE_UNIT = re.compile(r"(?:[kKMgGtT]|[kKmMgGtT][iI]?[bB]|[kKmMgGtT][iI])\b")
 _NUMBER = re.compile(
     r"(?P<digits>-?[0-9]+)"
     r"(?:(?P<fraction>\.[0-9]+)(?P<address>\.[0-9.:-]*)?|(?P<suffix>[kKmMgGtTpPeE][bBiI]*))?"
@@ -445,6 +447,8 @@ class Lexer:
         negative = match["digits"].startswith("-")
         if match["fraction"] is not None:
             kind = Kind.STRING if match["address"] is not None else Kind.FLOAT
+            if kind is Kind.FLOAT and _SIZE_UNIT.match(self._text, self._at):
+                self._fail("a size is a whole number; use a smaller unit, such as 1536MB for 1.5GB")
             return self._item(kind, match[0], start)
         if match["suffix"] is None:
             if char == ".":
