@@ -98,6 +98,7 @@ OUT_OF_REACH = {
     "cluster.leafnodes.protocol: OUTAGE_TIMEOUT": _FAULT,
     "consensus.requests: _IN_FLIGHT _MAX_QUEUED _PATIENCE": _FAULT,
     "workers.requests: _TIMEOUT": _FAULT,
+    "jetstream.store.files.commit: _COMPACTION": "It applies only just before a disk is full.",
     "jetstream.replicas.handover: _STEP_TIMEOUT _BACKLOG _MAX_PULLS": _OPERATION,
     "jetstream.replicas.handover_buffer: _BACKLOG_TIMEOUT": _OPERATION,
     "cluster.relay: _SILENCE _REQUESTS _TOKENS": _OPERATION,

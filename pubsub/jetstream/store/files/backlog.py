@@ -19,12 +19,14 @@ class WriteBacklog:
     """Counts the pending bytes.
 
     :ivar is_congested: whether messages have to wait.
+    :ivar compacting: the logs whose compaction they wait for, and until when at most.
     """
 
     def __init__(self) -> None:
         self.size = 0
         self.limit = BUDGET
         self.is_congested = False
+        self.compacting: dict[object, float] = {}
         self._waiting: list[Deferred[None]] = []
 
     def drained(self) -> Steps[None]:
@@ -35,7 +37,7 @@ class WriteBacklog:
 
     def review(self) -> None:
         """End the congestion if enough was written, and let the streams look at their queues."""
-        self.is_congested = self.size > self.limit
+        self.is_congested = self.size > self.limit or bool(self.compacting)
         waiting, self._waiting = self._waiting, []
         for done in waiting:
             done.callback(None)

@@ -65,6 +65,8 @@ _MOST_JOINED = 1024 * 1024
 SETTLED = 1.0
 #: Seconds after which streams look at their queues while the disk is behind.
 _REVIEW = 0.1
+#: The most seconds that publishers wait for one compaction, which may itself wait for a quorum.
+_COMPACTION = 2.0
 #: The seconds between the attempts of :meth:`GroupCommit.insist`, and their number. Clients wait
 #: five seconds for an answer.
 _PAUSE, _ATTEMPTS = 0.25, 16
@@ -268,10 +270,24 @@ class GroupCommit:
         for stream in due:
             self.sync_unawaited(stream)
 
+    def hold_publishers(self, log: object) -> None:
+        """Let publishers wait for the compaction of a log, as they would fill the disk first."""
+        self.backlog.compacting[log] = self.clock.seconds() + _COMPACTION
+        self.backlog.is_congested = True
+        if self._review is None:
+            self._review = self.clock.callLater(_REVIEW, self._review_backlog)
+
+    def release_publishers(self, log: object) -> None:
+        """End :meth:`hold_publishers`, in a turn of its own."""
+        if self.backlog.compacting.pop(log, None) is not None and self._review is not None:
+            self._review.reset(0)
+
     def _review_backlog(self) -> None:
+        self._review, now, ends = None, self.clock.seconds(), self.backlog.compacting
+        self.backlog.compacting = {log: end for log, end in ends.items() if end > now}
         self.backlog.review()
-        is_over = not self.backlog.is_congested
-        self._review = None if is_over else self.clock.callLater(_REVIEW, self._review_backlog)
+        if self.backlog.is_congested and self._review is None:
+            self._review = self.clock.callLater(_REVIEW, self._review_backlog)
 
     def _settle(self, streams: dict[Committed, None]) -> None:
         """Notify the streams that have not committed since the last call."""

@@ -3,7 +3,7 @@
 The oldest segments are deleted when they have no messages any more. Later segments may contain
 entries that remove older messages, so they are never simply deleted: segments with few remaining
 messages are joined into a new one, which replaces them. "Few" is less than half, so that the copies
-cost no more than the removed messages did. On a full disk, smaller gains are worth a copy, too.
+cost no more than the removed messages did. As the disk fills, smaller gains are worth a copy.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from itertools import groupby, islice, takewhile
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple
 
-from twisted.internet.defer import CancelledError, inlineCallbacks
+from twisted.internet.defer import CancelledError, Deferred, inlineCallbacks
 from twisted.logger import Logger
 
 from pubsub.jetstream.store.files import records
@@ -27,7 +27,8 @@ from pubsub.jetstream.store.files.hints import hint_path
 from pubsub.jetstream.store.files.log import Segment, SegmentDamaged, remove_segments
 from pubsub.jetstream.store.files.pack import is_archived
 from pubsub.jetstream.store.files.placed import Liveness, place_at
-from pubsub.jetstream.store.files.rollover import MOST_SEQUENCES
+from pubsub.jetstream.store.files.reserve import LEAST_GAIN
+from pubsub.jetstream.store.files.rollover import MOST_SEQUENCES, largest_segment
 from pubsub.jetstream.store.files.upkeep import Job
 from pubsub.store_interfaces import StoreProblem
 from pubsub.values.links import TURN
@@ -53,6 +54,8 @@ _LITTLE = 4096
 _MOST = 64 * 1024 * 1024
 #: The number of segments of similar size that are joined.
 _MANY = 8
+#: Publishers wait for joins when the disk has room for fewer segments.
+_LAST_SEGMENTS = 4
 #: The most messages whose places are updated in one reactor turn, and between two looks at the
 #: clock. A message takes much longer if its block of the index is frozen.
 _SLICE, _TOGETHER = 2000, 50
@@ -231,6 +234,15 @@ def _remove_replaced(disk: Disk, directory: str, paths: Sequence[str]) -> None:
     remove_segments(disk, directory, paths)
 
 
+def _gain(segment: Segment, live: dict[int, int], least: float) -> int:
+    """About the bytes that a copy of a segment would free; 0 unless that is worth it.
+
+    :param least: see ``Reserve.least_gain``.
+    """
+    gain = segment.size - segment.fixed - live[segment.key]
+    return gain if gain > live[segment.key] * least + _LITTLE else 0
+
+
 def _copied(segment: Segment, live: dict[int, int]) -> int:
     """About the bytes that a segment adds to a joined one. Some of each message are not counted."""
     return min(live[segment.key] + live[segment.key] // 15 + segment.fixed, segment.size)
@@ -275,6 +287,10 @@ class Reclaimer:
         """Look for segments to join, also when the active one has been closed."""
         self._due = self._log.active.number
 
+    def _look_again(self) -> None:
+        self.removed()
+        self._upkeep.wake()
+
     def choose_removal(self) -> Job | None:
         """The job that deletes the oldest segments, if they have no messages."""
         dead = self._dead(self._log.closed())
@@ -292,12 +308,29 @@ class Reclaimer:
 
     def choose_join(self) -> Job | None:
         """The job that joins segments, if that is worth the effort."""
+        job = self._next_join()
+        if job is None or not self._is_urgent:
+            self._group.release_publishers(self._log)
+        return job
+
+    @property
+    def _is_urgent(self) -> bool:
+        """Whether removed messages have left room for only a few more segments."""
+        reserve = self._group.reserve
+        room = _LAST_SEGMENTS * largest_segment(self._index().size, reserve.free)
+        return reserve.free < min(room, reserve.waste)
+
+    def _next_join(self) -> Job | None:
         older, live = self._log.closed(), self._index().live
         if self._dropped or self._dead(older[:1]):
             return None
+        reserve = self._group.reserve
+        # segments in an archive take no space here
+        if getattr(self._log.files.disk, "archive", None) is None:
+            waste = sum(_gain(each, live, LEAST_GAIN) for each in older)
+            reserve.wasted(self._log, waste, self._look_again)
         if not self._due and not self._eraser.stuck:
             return None
-        reserve = self._group.reserve
         # also with a whole reserve: a join that does not fit would be chosen again and again
         is_known = reserve.is_short or reserve.available
         most = min(_MOST, reserve.available - _LITTLE) if is_known else _MOST
@@ -305,7 +338,7 @@ class Reclaimer:
         for damaged, adjacent in groupby(older, lambda each: each.key in unfit):
             if not damaged and (run := self._choose([*adjacent], live, most)):
                 space = _LITTLE + sum(_copied(each, live) for each in run)
-                return Job("reclaim space", run, partial(self._join, run), space)
+                return Job("reclaim space", run, partial(self._begin_join, run), space)
         # with more space, there may be more to do
         if self._due < self._log.checkpoint and not reserve.is_short and not self._eraser.torn:
             self._due = 0
@@ -319,15 +352,19 @@ class Reclaimer:
         # a copy without an erased message is the other way to get rid of it
         if stuck := [each for each in older if each.key in self._eraser.stuck]:
             return stuck[:1]
-        is_short = self._group.reserve.is_short
+        reserve = self._group.reserve
+        least, fitting = reserve.least_gain, most
+        if reserve.free:
+            most = min(most, largest_segment(self._index().size, reserve.free))
 
         def is_thin(each: Segment) -> bool:
-            gain = each.size - each.fixed - live[each.key]
-            if is_short:
-                return gain > live[each.key] // 7 + _LITTLE and _copied(each, live) <= most
-            return gain > live[each.key] + _LITTLE
+            return _gain(each, live, least) > 0 and (least == 1 or _copied(each, live) <= fitting)
 
-        first = next((at for at, each in enumerate(older) if is_thin(each)), None)
+        thin = [at for at, each in enumerate(older) if is_thin(each)]
+        if least < 1:
+            # the oldest may have been copied a moment ago, and gain little
+            thin.sort(key=lambda at: _copied(older[at], live) / older[at].size)
+        first = next(iter(thin), None)
         if first is None:
             return self._choose_small(older, most)
         last, total = first, _copied(older[first], live)
@@ -366,6 +403,11 @@ class Reclaimer:
             if total + total // 15 <= most and 4 * max(each.size for each in run) <= total:
                 return run
         return []
+
+    def _begin_join(self, run: list[Segment]) -> Deferred[None]:
+        if self._is_urgent:
+            self._group.hold_publishers(self._log)
+        return self._join(run)
 
     @inlineCallbacks
     def _remove(self, dead: list[Segment]) -> Generator[Any, Any, None]:

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from pubsub.jetstream.store.files.disk import Disk
 
-__all__ = ["Reserve"]
+__all__ = ["LEAST_GAIN", "Reserve"]
 
 #: The bytes for entries and new segments. The least that the largest stream adds is the same, so
 #: that the file keeps its size while streams are small.
@@ -47,6 +47,9 @@ _LAST = 64 * 1024
 _SLACK = 8 * 1024
 #: The most bytes that replicas apply between two looks at the free space.
 _BETWEEN_LOOKS = 8 * 1024 * 1024
+#: Compaction gets tighter when the disk has less than so many free bytes for each one that it could
+#: free, and at most so tight that it copies seven bytes to free one.
+_HEADROOM, LEAST_GAIN = 3, 1 / 7
 #: Seconds between two looks for free space while the disk is full.
 _AGAIN = 1.0
 
@@ -175,6 +178,9 @@ class Reserve:
         #: the bytes that each stream needs to reclaim space, and those above ``BASE`` once more
         self._needs: dict[object, int] = {}
         self._large: dict[object, int] = {}
+        #: the arguments of :meth:`wasted` for each stream, and the sum of the sizes
+        self._wastes: dict[object, tuple[int, Callable[[], object]]] = {}
+        self.waste = 0
         #: the size of the last write of messages that did not fit: so much has to be free again
         self._refused = 0
         #: the number of jobs that have borrowed space; it is not taken back before they have ended
@@ -211,7 +217,9 @@ class Reserve:
         shrinks = need is None or need < self._large.get(stream, 0)
         self._needs.pop(stream, None)
         self._large.pop(stream, None)
-        if need is not None:
+        if need is None:
+            self.wasted(stream, 0, tuple)
+        else:
             self._needs[stream] = need
             if need > BASE:
                 self._large[stream] = need
@@ -247,6 +255,38 @@ class Reserve:
     def _wanted(self) -> int:
         streams = min(len(self._needs), _MOST_STREAMS) * _EACH // BASE * BASE
         return BASE + streams + self._wanted_held + max(self._large.values(), default=BASE)
+
+    # the rest of the disk
+
+    @property
+    def free(self) -> int:
+        """The free bytes of the disk at the last look; 0 before the first."""
+        return self._file.free
+
+    def look(self) -> None:
+        """Begin to update :attr:`free`."""
+        if self._directory and not self._changing.waiting:
+            self._changing.run(self._in_thread, self._file.look)
+
+    def wasted(self, stream: object, size: int, compact: Callable[[], object]) -> None:
+        """Set the bytes of a stream that compaction could free.
+
+        :param compact: called when the disk has become full, as the stream may be idle.
+        """
+        if stream in self._wastes:
+            self.waste -= self._wastes.pop(stream)[0]
+        if size and stream in self._needs:
+            self.waste += size
+            self._wastes[stream] = size, compact
+
+    @property
+    def least_gain(self) -> float:
+        """The bytes that compaction has to free for each one that it copies. That falls as removed
+        messages take the free space, so that it need not begin with a full disk."""
+        if self.is_short:
+            return LEAST_GAIN
+        share = self.free / (_HEADROOM * self.waste) if self.waste and self.free else 1
+        return min(max(share, LEAST_GAIN), 1)
 
     # using it
 
@@ -380,6 +420,7 @@ class Reserve:
             self._timer = self._clock.callLater(_AGAIN, self._look_again)
         if not self.is_short:
             self.is_short = True
+            self.waiting.update((compact, None) for _, compact in self._wastes.values())
             # a disk that is almost full can change its state with each message
             if not self._is_logged:
                 self._is_logged = True

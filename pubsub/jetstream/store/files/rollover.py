@@ -7,13 +7,16 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from pubsub.jetstream.store.files.log import StreamLog
 
-__all__ = ["is_churning", "is_rollover_due", "is_wasteful"]
+__all__ = ["is_churning", "is_rollover_due", "is_wasteful", "largest_segment"]
 
 #: A segment is closed when it is as large as the stream, but within these bounds: so a small stream
 #: wastes little space, and a large one has few files. A segment with a large checkpoint becomes
 #: several times as large as that.
 SMALLEST_SEGMENT, LARGEST_SEGMENT = 256 * 1024, 64 * 1024 * 1024
 _STATES = 4
+#: A stream and the free space have room for so many segments: only a whole closed segment gives
+#: space back, and its copy needs space first.
+_LEAST_SEGMENTS = 32
 #: The smallest segment of a queue is so many times larger. A busy one would begin a hundred
 #: segments in a second, and copy messages that are about to be removed.
 _QUEUE = 32
@@ -32,18 +35,25 @@ _CHURNED, _CHURNING_SEGMENT, _CHURNING_SECONDS = 128 * 1024, 4 * 1024 * 1024, 1.
 _ROOMY = 512 * 1024 * 1024
 
 
-def is_rollover_due(log: StreamLog, size: int, last_seq: int) -> bool:
-    """Whether to begin a new segment now.
+def largest_segment(size: int, free: int) -> int:
+    """The most bytes that a segment should have.
 
     :param size: the bytes of the stream's messages.
+    :param free: the free bytes of the disk; 0 if unknown.
     """
+    share = max((size + free) // _LEAST_SEGMENTS, SMALLEST_SEGMENT)
+    return min(share, LARGEST_SEGMENT) if free else LARGEST_SEGMENT
+
+
+def is_rollover_due(log: StreamLog, size: int, last_seq: int, free: int = 0) -> bool:
+    """Whether to begin a new segment now; see :func:`largest_segment` for the arguments."""
     segment = log.active
     if segment.size <= SMALLEST_SEGMENT and last_seq - segment.base <= MOST_SEQUENCES:
         return False
     if segment.size > HUGE_SEGMENT:
         return True
     smallest = SMALLEST_SEGMENT * (_QUEUE if log.is_queue else 1)
-    largest = max(min(max(size, smallest), LARGEST_SEGMENT), _STATES * segment.state)
+    largest = max(min(max(size, smallest), largest_segment(size, free)), _STATES * segment.state)
     most = MOST_SEQUENCES + segment.state // _RUN
     is_full = segment.size > largest or last_seq - segment.base > most
     return is_full and log.checkpoint == segment.number

@@ -346,7 +346,7 @@ class FileStream(ReadableStream):
             if is_short and is_wasteful(self.log, 0, _SHORT_SEGMENT):
                 self._reclaimer.removed()
                 self.renew()
-            elif is_rollover_due(self.log, self._index.size, self._index.last_seq):
+            elif is_rollover_due(log, self._index.size, self._index.last_seq, self._reserve.free):
                 self._roll_over()
         if self._upkeep.waits:
             self._upkeep.written()
@@ -357,6 +357,7 @@ class FileStream(ReadableStream):
         now, free = self._group.clock.seconds(), self._reserve.available
         if not is_churning(self.log, self._index.size, now - self._rolled_over, free):
             self._rolled_over = now
+            self._reserve.look()
             if self._index.freed:
                 self._reclaimer.removed()
             self.renew()

@@ -137,11 +137,11 @@ class SegmentUpkeep:
         self.wake()
 
     def cover(self) -> None:
-        """Let the reserve of the store suffice to copy any segment that is half empty."""
+        """Let the reserve of the store suffice to copy any segment that is an eighth empty."""
         log = self._stream.log
         largest = max((each.size for each in log.segments.values()), default=0)
         self.covered = max(largest + largest // 8, BASE)
-        need = self.covered * 9 // 16 + _CHECKPOINTS * log.active.state
+        need = self.covered * 7 // 8 + _CHECKPOINTS * log.active.state
         self._group.reserve.cover(log, need)
 
     def written(self) -> None:

@@ -289,7 +289,7 @@ def test_store_closes_although_it_cannot_note_that() -> None:
 
 
 def test_reserve_shrinks_with_the_streams() -> None:
-    files = small(capacity=20 * MEGABYTE)
+    files = small(capacity=200 * MEGABYTE)
     stream = files.create()
     for _ in range(40):
         stream.append(1, b"a", b"", bytes(100_000))
