@@ -20,6 +20,7 @@ from tests.certs import Authority
 from tests.cluster.exchange import exchange_messages, until_delivered
 from tests.cluster.processes import Cluster, until
 from tests.interop.conftest import program, version_of
+from tests.patience import PATIENCE, wait_for
 
 pytestmark = pytest.mark.compared
 
@@ -145,6 +146,50 @@ def test_routes_with_tls_and_passwords_connect(
         await two.close()
 
     asyncio.run(play())
+
+
+@pytest.mark.parametrize(
+    ("first", "second"), [("native", "native"), ("native", "newer"), ("newer", "native")]
+)
+def test_rotation_of_the_authority_loses_no_message(
+    cluster: Cluster, first: str, second: str, tmp_path: Path
+) -> None:
+    old, new = Authority(tmp_path, "old"), Authority(tmp_path, "new")
+    both = tmp_path / "both.pem"
+    both.write_bytes(Path(old.cert_file).read_bytes() + Path(new.cert_file).read_bytes())
+    issued = old.issue("before", both=True), new.issue("after", both=True)
+    before, after = (f'cert_file: "{it.cert_file}", key_file: "{it.key_file}"' for it in issued)
+    extra = f'tls {{ {before}, ca_file: "{both}" }}'
+    cluster.join("a", first, extra=extra)
+    cluster.join("b", second, "a", extra=extra)
+    ours = [name for name, kind in zip("ab", (first, second), strict=True) if kind == "native"]
+
+    def rotate() -> None:
+        for change in (before, after), (str(both), new.cert_file):
+            for name in "ab":
+                cluster.reload(name, *change)
+        wait_for(
+            lambda: not any("warnings" in cluster.page(name, "healthz") for name in ours),
+            "the new handshakes",
+        )
+
+    async def play() -> None:
+        await until(lambda: all(cluster.page(name, "routez")["num_routes"] == 4 for name in "ab"))
+        one, two = [await nats.connect(cluster.servers[name].url) for name in "ab"]
+        subscription = await two.subscribe("numbers")
+        await until_delivered(one, two, "ready")
+        rotation, sent = asyncio.ensure_future(asyncio.to_thread(rotate)), 0
+        while not rotation.done():
+            await one.publish("numbers", b"%d" % sent)
+            assert int((await subscription.next_msg(PATIENCE)).data) == sent
+            sent += 1
+        await rotation
+        await one.close()
+        await two.close()
+
+    asyncio.run(play())
+    for name in ours:
+        assert cluster.servers[name].log.count("has passed a new handshake") == 4
 
 
 @pytest.mark.parametrize("kind", ["native", "newer"])

@@ -71,6 +71,7 @@ LISTENERS = {
     "websocket": 'websocket { listen: "ALL:PORT", no_tls: true }',
     "mqtt": 'STREAMS, mqtt { listen: "ALL:PORT" }',
     "http": 'http_gateway { listen: "ALL:PORT", no_tls: true }',
+    "monitoring": 'http: "ALL:PORT"',
     "leaf": 'leafnodes { listen: "ALL:PORT" }',
     "leaf verify": 'leafnodes { listen: "ALL:PORT", tls { CERT, CA, verify: true } }',
     "leaf public": 'leafnodes { listen: "ALL:PORT", tls { CERT, verify: true } }',
@@ -100,6 +101,7 @@ client             !  -  -  -  -  -  -  -  -  !  -  -  L  L  L
 websocket          !  -  -  -  -  -  -  -  -  !  !  -  -  !  !
 mqtt               !  -  -  -  -  -  -  -  -  !  !  -  !  -  !
 http               !  -  -  -  -  -  -  -  -  !  !  -  !  !  !
+monitoring         !  -  -  -  -  -  -  -  -  -  -  -  -  -  -
 leaf               !  -  -  -  -  -  -  -  -  !  S  -  !  !  -
 leaf verify        -  -  -  -  -  -  -  -  -  -  -  -  -  -  -
 leaf public        S  -  -  -  -  -  -  -  -  S  S  -  S  S  -
@@ -141,6 +143,7 @@ RULES = {
     ),
     "leaf nodes": ("pubsub.config.validate.validate_links", "leaf", "certificates"),
     "public authorities": ("pubsub.config.validate.validate_certificates", "leaf public", "none"),
+    "monitoring": ("pubsub.monitor.pages.Caller.sees_only_figures", "monitoring", "only mqtt"),
     "client port": ("pubsub.config.build.with_default_host", "client", "only mqtt"),
 }
 
@@ -205,6 +208,12 @@ class Stranger(ExitStack):
         body += bytes([0, len(user)]) + user if user else b""
         self._socket.sendall(bytes([0x10, len(body)]) + body)
         return self._input.read(4) == b"\x20\2\0\0"
+
+    def monitoring(self) -> bool:
+        """Figures are for everybody, so this asks for more. All of 127.0.0.0/8 is local here,
+        so it comes as a page whose name leads to the server."""
+        self._socket.sendall(b"GET /stacksz HTTP/1.0\r\nHost: stranger.example\r\n\r\n")
+        return b"test_strangers.py" in self._input.read()
 
     def http(self) -> bool:
         lines = ["POST /v1/publish/orders HTTP/1.0", "Host: 127.0.0.1", "Content-Length: 0"]
@@ -298,7 +307,7 @@ async def test_table_fails_without_each_rule(site, rule, tmp_path, monkeypatch):
     function, listener, login = RULES[rule]
     assert EXPECTED[listener, login] != "!"
     is_default = function.endswith("with_default_host")
-    monkeypatch.setattr(function, lambda options, *rest: options if is_default else None)
+    monkeypatch.setattr(function, lambda options, *rest: options if is_default else False)
     if function.endswith("validate_links"):
         # The server repeats the check, and its ports on loopback would check addresses.
         monkeypatch.setattr("pubsub.parts.links.validate_links", lambda *all: None)
