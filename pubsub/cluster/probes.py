@@ -78,7 +78,7 @@ class Probes(Attempts):
             self.wait(ATTEMPT_DELAY)
 
     def _probe(self, target: ProbeTarget) -> Deferred[Any]:
-        factory = Factory.forProtocol(lambda: _Probe(self.context, target))  # type: ignore[no-untyped-call]
+        factory = Factory.forProtocol(lambda: _Probe(self.context, target))
         factory.noisy = False
         connected = self.context.connect(target.host, target.port, factory)
         return connected.addCallback(lambda probe: probe.done).addCallback(self._keep)

@@ -30,6 +30,7 @@ NOT_CHANGED = {
     "authorization.password": "excludes a list of users",
     "authorization.token": "excludes a list of users",
     "authorization.oidc*": "needs a provider; tests/auth/oidc reloads it under connected clients",
+    "*.allow_anonymous": "has no effect beside a login; tests/server/test_strangers.py reloads it",
     "cluster.name": "must be the name of the gateway, which needs a restart",
     "cluster.permissions.allow_responses*": "is refused for routes",
     "resolver_tls.*": "serves only a URL resolver, to which no JWT can be pushed",
