@@ -175,6 +175,8 @@ class Progress:
         #: A heap of deadlines, each with a stream sequence and the messages that have the deadline,
         #: the first message last. Entries that no longer agree with ``pending`` are ignored.
         self._deadlines: LazyHeap[tuple[float, int, list[int]]] = LazyHeap()
+        #: the deadlines have at most about ``consumer_seq - _thinned`` sequences
+        self._thinned = 0
         #: the seconds to add to each of these deadlines, and to those in ``pending``
         self._shift = 0.0
         if first_seq:
@@ -216,6 +218,7 @@ class Progress:
         self.retrying, self._due_retries = SequenceDict(), _Redeliveries()
         self.pending, self.counts, self._again = SequenceDict(), SequenceDict(), _Redeliveries()
         self._deadlines, self.marks, self.withheld, self._shift = LazyHeap(), {}, {}, 0.0
+        self._thinned = 0
 
     def free(self, slices: Slices) -> None:
         """Free the state in steps, before the consumer starts again or is deleted."""
@@ -480,7 +483,23 @@ class Progress:
 
     def prune(self, slices: Slices) -> None:
         """Free the deadlines that have ended behind an earlier one that has not."""
-        self._deadlines.prune(len(self.pending), self._is_awaited, slices)
+        pending, last = len(self.pending), self.consumer_seq
+        self._deadlines.prune(pending, self._is_awaited, slices)
+        # A message that is never acknowledged keeps the sequences of all that came with it.
+        if last - max(self.floor[0], self._thinned) > 2 * pending + _TOGETHER:
+            self._thinned = last - pending
+            slices.start(self._thin_out(self._deadlines))
+
+    def _thin_out(self, deadlines: Iterable[tuple[float, int, list[int]]]) -> Steps[None]:
+        """Leave only pending messages in the deadlines. One that moves in the heap meanwhile may
+        have to wait for the next time."""
+        work = 0
+        for _, _, seqs in deadlines:
+            work += len(seqs) + 1
+            seqs[:] = filter(self.pending.__contains__, seqs)
+            if work > _TOGETHER:
+                work = 0
+                yield
 
     def _is_awaited(self, entry: tuple[float, int, list[int]]) -> bool:
         return skip_done(entry[2], self.pending, self._again.numbers, entry[0])

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from unittest.mock import Mock
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -43,6 +45,22 @@ def test_deadlines_pass_in_the_order_of_the_stream() -> None:
     assert progress.next_deadline() == 5.0
     assert progress.overdue(6.0, 9) == [1, 2]
     assert progress.next_deadline() == 7.0
+
+
+@pytest.mark.parametrize("ahead", [1, 40])
+def test_a_stuck_message_keeps_no_sequences_of_its_batch(ahead: int) -> None:
+    """:param ahead: the batches that are delivered before their acknowledgements."""
+    (progress, _), slices = _progress(), Mock(start=finished)
+    batches = [range(first, first + 250) for first in range(1, 10_000, 250)]
+    for at in range(0, len(batches), ahead):
+        for batch in batches[at : at + ahead]:
+            progress.next_seq = batch.stop
+            progress.delivered_all(batch, 0, float(batch.start))
+        for batch in batches[at : at + ahead]:
+            progress.acknowledge_all([*batch[1:]])
+            progress.prune(slices)
+    assert sum(len(seqs) for _, _, seqs in progress._deadlines) < 1500
+    assert progress.overdue(10_000.0, 100) == [batch.start for batch in batches]
 
 
 def test_progress_survives_a_restart() -> None:
