@@ -157,6 +157,7 @@ class RequestPolicy:
         while waiting:
             name, wanted = waiting.pop()
             outline = self._find(name)
+            self._spend(2)
             if any(self._common(wanted, each) for each in _own_subjects(name, outline)):
                 return True
             for origin in outline.origins if outline is not None else ():
@@ -194,8 +195,9 @@ def _filters(body: Mapping[str, Any], several: list[str] | None, *single: str) -
 
 def _read(payload: bytes) -> Any:
     """Decode a request, with the names of its fields in lower case."""
-    if payload.count(b",") + payload.count(b"{") + payload.count(b"[") > _MAX_VALUES:
-        raise NotGranted(f"the request cannot be checked: it has more than {_MAX_VALUES} values")
+    # An object, such as a source, takes as long as several plain values.
+    if payload.count(b",") + payload.count(b"[") + 5 * payload.count(b"{") > _MAX_VALUES:
+        raise NotGranted("the request cannot be checked: it has too many values")
     try:
         return _folded(decode(payload.strip() or b"{}"), _DEPTH) or {}
     except InvalidJson as error:
@@ -208,7 +210,10 @@ def _folded(value: Any, depth: int) -> Any:
     if not (depth and isinstance(value, JsonObject)):
         return value
     fields = {fold(name): each for name, each in value.members}
-    if len(fields) < len(value.members):
+    metadata = fields.get("metadata")
+    if len(fields) < len(value.members) or (
+        isinstance(metadata, JsonObject) and len(metadata) < len(metadata.members)
+    ):
         # Servers differ in which one applies.
         raise InvalidJson("it repeats a field")
     return {

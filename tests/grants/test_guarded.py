@@ -121,6 +121,21 @@ def test_allow_list_that_names_the_api_opens_all_but_passwords(entry, may_read):
     assert not allows(permissions, "STREAM.CREATE.N", {"subjects": [AUTH_SUBJECT]})
 
 
+@pytest.mark.parametrize(
+    "body",
+    [
+        b'{"config":{"metadata":{"%b":"S.a","%b":null}}}' % ((DEAD_LETTERS.encode(),) * 2),
+        b'{"sources":[%b]}' % b",".join([b"{}"] * 4000),
+        b'{"config":[1]}',
+        b"\xff",
+    ],
+    ids=["repeated", "huge", "type", "bytes"],
+)
+def test_request_that_cannot_be_checked_is_refused(body):
+    assert not allows(DENIED, "CONSUMER.CREATE.OPEN", body)
+    assert allows(DENIED, "CONSUMER.CREATE.OPEN", b"{}")
+
+
 def test_no_combination_of_fields_gets_a_denied_message():
     world = World()
     world.stream("S", allow_direct=True)
