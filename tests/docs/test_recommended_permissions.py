@@ -241,11 +241,10 @@ def test_reader_gets_only_its_part_of_the_stream(server: Server) -> None:
         user.request(message.reply)
         assert user.ask("$JS.API.CONSUMER.INFO.ORDERS.eu")["num_ack_pending"] == 0
 
-        # the page warns of this
         admin.ask("$JS.API.STREAM.CREATE.KV_b", {"name": "KV_b", "subjects": ["$KV.b.>"]})
         user.publish("$JS.API.CONSUMER.INFO.ORDERS.eu", "$KV.b.key", b"")
-        user.ping()
-        wait_for(lambda: admin.ask("$JS.API.STREAM.INFO.KV_b")["state"]["messages"], "the key")
+        assert b"Publish with Reply" in user.take("errors").payload
+        assert admin.ask("$JS.API.STREAM.INFO.KV_b")["state"]["messages"] == 0
 
 
 @pytest.mark.parametrize("flags", ["", "feature_flags { js_ack_fc_v2: true }"])

@@ -91,7 +91,7 @@ def test_reload_changes_who_is_restricted(lab):  # noqa: F811
     for customer, trusted, restricted in ("", False, False), (OWN, False, True), (OWN, True, False):
         lab.reload(rules(customer=customer, staff=f"trusted: {trusted}"))
         wait_for(lambda old=peer: old is None or is_closed(old))
-        (peer := hub.connect(CLIENT, login)).publish("tickets", reply="$KV.b.bob.1")
+        (peer := hub.connect(CLIENT, login)).publish("tickets", reply="commands.bob")
         assert bool(peer.errors) == restricted
         assert all(hub.admits(WAY[way], login) for way in ("websocket", "mqtt", "http"))
         assert not hub.admits(WAY["leaf"], login)
