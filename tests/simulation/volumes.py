@@ -1,7 +1,7 @@
 """One random history in which servers come back without their volumes. Besides 1 to 9:
 
 31. Empty servers bootstrap a cluster if, and only if, they have reached all their routes, and none
-    of those servers has data.
+    of those servers has data, nor one that has shown them data since their start.
 32. Volumes that return, and a member that was absent, bring every acknowledged message back. No
     stream of either cluster is deleted or set aside.
 """
@@ -53,10 +53,12 @@ class VolumeSimulation(Simulation):
         configs = {each: each.config for each in cluster}
         last, *others = chance.sample(cluster.machines, len(cluster.machines))
         empty = self._unmount(last, others)
-        if self.absence in ("down", "frozen"):
+        if self.absence != "none":
             self.run(_PATIENCE)
             require(not logged(cluster, _ANEW), 31, f"a cluster begins while {last} has data")
-        else:
+        if self.absence == "unlisted":
+            self._forget(empty)
+        if self.absence in ("none", "unlisted"):
             self._bootstrap(empty)
         self._return(configs)
 
@@ -84,6 +86,12 @@ class VolumeSimulation(Simulation):
         last.unmount()
         self.faults.start(last)
         return [*others, last]
+
+    def _forget(self, empty):
+        """The remedy for a server that is gone for good."""
+        for machine in empty:
+            machine.crash()
+            self.faults.start(machine)
 
     def _bootstrap(self, empty):
         def is_formed():
@@ -143,7 +151,9 @@ def bootstrap_a_later_generation(simulation):
 
 def take_a_frozen_server_for_an_empty_one(simulation):
     simulation.absence = "frozen"
-    only(simulation, "kill").around(Replication, "silent", lambda *_: [])
+    hooks = only(simulation, "kill")
+    hooks.around(Replication, "silent", lambda *_: [])
+    hooks.around(Founding, "_note_holders", lambda *_: None)
 
 
 VOLUME_CONTROLS = {
