@@ -32,6 +32,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from zope.interface import Attribute, Interface
 
 from pubsub.router_interfaces import (
+    IAccountRemoval,
     IDeliverySteps,
     IInputBacklog,
     IInterestListener,
@@ -102,6 +103,7 @@ __all__ = [
     "IAccountBook",
     "IAccountMember",
     "IAccountResolver",
+    "IAccountRemoval",
     "IAccounts",
     "IAuthenticator",
     "IAuthenticatorPlugin",

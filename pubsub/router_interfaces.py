@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from pubsub.steps import Steps
 
 __all__ = [
+    "IAccountRemoval",
     "IDeliverySteps",
     "IInputBacklog",
     "IInterestListener",
@@ -191,6 +192,19 @@ class IInputBacklog(Interface):
         """Whether a link is not read, since its last input has left work for a later turn."""
 
 
+class IAccountRemoval(Interface):
+    """A router that can free an account. This is optional; without it, deleted accounts take memory
+    until the server stops."""
+
+    def remove_account(name: str) -> bool:
+        """Free an account, unless it is in use; return whether it was freed.
+
+        Links, subscriptions, settings, imports from it, requests without an answer and unfinished
+        deliveries keep it. Its figures stay in the totals of the router. The server calls this once
+        a second for each account that only the router has, never during a delivery.
+        """
+
+
 class ISenderReports(Interface):
     """A ROUTE or LEAF link that tells where its messages come from. This is optional; without it, a
     handover of a stream behind the link can store equal messages twice."""
@@ -296,7 +310,8 @@ class IRouter(IRouterExtras):
         changes. With ``names``, replies to recent subscriptions are mapped (``_GR_.``)."""
 
     def accounts() -> Sequence[str]:
-        """The names of all accounts that ever had a link, a message or a mapper."""
+        """The names of all accounts that have had a link, a message or a mapper, and that
+        :class:`IAccountRemoval` has not removed."""
 
     def account_counters(account: str) -> TrafficCounters:
         """The traffic of the clients of ``account``."""

@@ -28,6 +28,7 @@ from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from pubsub.accounts.removal import remove_unknown_accounts
 from pubsub.client.registry import Registry
 from pubsub.client.senders import describe_sender
 from pubsub.config.operating_system import validate_system
@@ -158,7 +159,7 @@ class PubSubServer:
         self._notifier = notifier
         self._reloads = DeferredLock()
         self._stopping: Deferred[None] | None = None
-        self._expiring: Deferred[int] | None = None
+        self._expiring: Deferred[None] | None = None
         self._clock = LoopingCall(self._tick)
         self._clock.clock = reactor
         self._server_log = ReloadedLog(log)
@@ -472,8 +473,12 @@ class PubSubServer:
         # A reload, or a plugin's first call, may have imported something.
         self._global_reactor.keep()
         if self._expiring is None or self._expiring.called:
-            self._expiring = self.context.slices.begin(self.router.expire_responses())
+            self._expiring = self.context.slices.begin(self._tidy_router())
         self._parts.each("tick")
+
+    def _tidy_router(self) -> Steps[None]:
+        yield from self.router.expire_responses()
+        yield from remove_unknown_accounts(self.router, self.accounts)
 
     def close(self) -> Deferred[None]:
         """Close all ports and connections. The Deferred fires when everything is closed."""

@@ -613,6 +613,8 @@ class Accounts:
         for import_ in before.imports if before is not None else ():
             assert before is not None
             self._importers.get(import_.account, {}).pop(before.name, None)
+            if not self._importers.get(import_.account):
+                self._importers.pop(import_.account, None)
         for import_ in after.imports if after is not None else ():
             assert after is not None
             self._importers.setdefault(import_.account, {})[after.name] = None

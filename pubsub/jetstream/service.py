@@ -363,7 +363,7 @@ class JetStream:
         exists = options is not None
         if exists:
             self._owners.forget(name)
-        elif self._has_streams(name) or known is not None:
+        elif self._has_streams(name) or (known is not None and known.streams):
             self._owners.ended.add(name)
         refuses = exists and limits is None and self._may_refuse(name)
         if name == self._server.system_account and options and options.jetstream is not None:

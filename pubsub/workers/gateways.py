@@ -220,7 +220,7 @@ class RelayedGateway(InternalClient):
         #: the calls of :meth:`reads_sent` that the first worker has yet to learn of
         self._reads = 0
         self._full = RemoteQueues(clock.seconds, lambda: f"the gateway to {self._server!r}")
-        self.interest = RemoteInterest(self)
+        self.interest = RemoteInterest(self, router.accounts)
         self.interest.interest_only = description["interest_only"]
         self.link.peer = ServerPeer(
             headers=description["headers"],

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import enum
 
-__all__ = ["InterestMode", "RemoteAccount", "AnnouncedAccount"]
+__all__ = ["SPARE_ACCOUNTS", "AnnouncedAccount", "InterestMode", "RemoteAccount"]
+
+#: A gateway forgets the accounts that are gone when it has twice as many as after the last time,
+#: and so many more. No line of the protocol says that an account was deleted.
+SPARE_ACCOUNTS = 100
 
 
 class InterestMode(enum.Enum):

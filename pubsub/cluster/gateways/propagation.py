@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 from twisted.logger import LogLevel
 
 from pubsub.cluster.gateways.info_lines import ALL_SUBS_COMPLETE, ALL_SUBS_START, command_line
-from pubsub.cluster.gateways.modes import AnnouncedAccount, InterestMode
+from pubsub.cluster.gateways.modes import SPARE_ACCOUNTS, AnnouncedAccount, InterestMode
 from pubsub.cluster.interest_lines import interest_line
 from pubsub.interfaces import PeerKind
 from pubsub.router.subjects import has_wildcard, is_subset
@@ -44,6 +44,7 @@ class GatewayPropagation:
         self._context = context
         self._inbound = inbound
         self._interest = context.interest
+        self._most_accounts = SPARE_ACCOUNTS
 
     # the view
 
@@ -130,6 +131,8 @@ class GatewayPropagation:
         """
         announced = gateway.announced.get(account)
         if announced is None:
+            if self._context.interest_only and len(gateway.announced) >= self._most_accounts:
+                self._forget_accounts()
             announced = gateway.announced[account] = AnnouncedAccount()
         if announced.mode is not InterestMode.OPTIMISTIC:
             return
@@ -147,6 +150,16 @@ class GatewayPropagation:
             announced.mode = InterestMode.INTEREST_ONLY
 
         self._send(gateway, account, lambda each: not each.queue and each != change, complete)
+
+    def _forget_accounts(self) -> None:
+        """Forget the accounts that are gone. One that returns is switched again."""
+        present = {*self._context.account_names(), *self._context.router.accounts()}
+        for gateway in self._inbound.values():
+            for account in gateway.announced.keys() - present:
+                if not self._has_interest(account):
+                    del gateway.announced[account]
+        most = max((len(gateway.announced) for gateway in self._inbound.values()), default=0)
+        self._most_accounts = 2 * most + SPARE_ACCOUNTS
 
     # messages without interest
 

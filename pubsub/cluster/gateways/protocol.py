@@ -97,7 +97,7 @@ class GatewayProtocol(ServerConnection):
         self.name = remote.name if remote is not None else ""
         self.info: GatewayInfo | None = None
         self.remote_name = ""
-        self.interest = RemoteInterest(self)
+        self.interest = RemoteInterest(self, gateways.context.router.accounts)
         self.announced: dict[str, AnnouncedAccount | None] = {}
 
     # methods of ServerConnection for gateways

@@ -16,6 +16,9 @@ interest-only: all interest was sent    it is not sent
 Interest in queue groups is always announced. Announced interest is in the router. For other
 messages the router calls :meth:`RemoteInterest.presumed`, and caches the result until ``link.peer``
 is assigned.
+
+With ``gateway_iom``, an unknown account equals one in interest-only mode without subscribers. So
+such accounts can be forgotten, although the other server does not switch them again.
 """
 
 from __future__ import annotations
@@ -26,13 +29,13 @@ from typing import TYPE_CHECKING
 from twisted.logger import LogLevel
 
 from pubsub.cluster.gateways.info_lines import ALL_SUBS_COMPLETE, ALL_SUBS_START, command_line
-from pubsub.cluster.gateways.modes import InterestMode, RemoteAccount
+from pubsub.cluster.gateways.modes import SPARE_ACCOUNTS, InterestMode, RemoteAccount
 from pubsub.cluster.interest_lines import InterestLine, parse_interest
 from pubsub.errors import ClosedState, LinkRefused
 from pubsub.router.subjects import has_wildcard, is_subset
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
     from pubsub.cluster.gateways.interfaces import OutboundGateway
     from pubsub.wire.server_lines import GatewayInfo
@@ -43,11 +46,14 @@ __all__ = ["RemoteInterest"]
 class RemoteInterest:
     """The interest that the other server of one gateway has announced.
 
+    :param present: returns the accounts of the router, which include all with announced interest.
     :ivar accounts: the accounts by name; ``None``: the account has no subscribers there (A-).
     """
 
-    def __init__(self, gateway: OutboundGateway) -> None:
+    def __init__(self, gateway: OutboundGateway, present: Callable[[], Iterable[str]]) -> None:
         self._gateway = gateway
+        self._present = present
+        self._most_accounts = SPARE_ACCOUNTS
         self.accounts: dict[str, RemoteAccount | None] = {}
         #: the other server announces all interest (``gateway_iom``)
         self.interest_only = False
@@ -79,6 +85,8 @@ class RemoteInterest:
                 self._account_unsubscribed(account)
             return
         interest = parse_interest(verb, argument, "", origins=False)
+        if self.interest_only and interest.account not in self.accounts:
+            self._add_account(interest.account, InterestMode.INTEREST_ONLY)
         if verb == b"RS+":
             self._add_interest(interest)
         else:
@@ -109,6 +117,17 @@ class RemoteInterest:
         for account, entry in self.accounts.items():
             if entry is not None and entry.mode is InterestMode.INTEREST_ONLY:
                 yield command_line(name, ALL_SUBS_COMPLETE, account)
+
+    def _add_account(self, account: str, mode: InterestMode) -> None:
+        """Add an account for which the other server announces all interest."""
+        if self.interest_only and len(self.accounts) >= self._most_accounts:
+            for name in self.accounts.keys() - self._present():
+                known = self.accounts[name]
+                if known is not None and known.mode is InterestMode.INTEREST_ONLY:
+                    del self.accounts[name]
+            self._most_accounts = 2 * len(self.accounts) + SPARE_ACCOUNTS
+        entry = self.accounts[account] = RemoteAccount(None)
+        entry.mode = mode
 
     # A+, A-
 
@@ -209,9 +228,10 @@ class RemoteInterest:
             return
         entry = self.accounts.get(account)
         if entry is None:
-            entry = self.accounts[account] = RemoteAccount(None)
+            self._add_account(account, InterestMode.TRANSITIONING)
             self._renew_presumption()
-        entry.mode = InterestMode.TRANSITIONING
+        else:
+            entry.mode = InterestMode.TRANSITIONING
 
     def all_subs_completed(self, info: GatewayInfo) -> None:
         """Process the INFO that follows all interest of an account

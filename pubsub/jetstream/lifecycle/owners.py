@@ -36,7 +36,7 @@ class StreamOwners:
 
     :param wanted: returns the accounts that have streams, and are unknown or have expired.
     :param has_streams: whether an account has any.
-    :ivar ended: the accounts that are known to have expired, or to be deleted.
+    :ivar ended: the accounts with streams that are known to have expired, or to be deleted.
     :ivar errors: why the last attempt has failed, by account.
     """
 
@@ -96,12 +96,15 @@ class StreamOwners:
             self._go_on()
 
     def forget(self, name: str) -> None:
-        """The account is there."""
+        """The account is there, or has no streams."""
         self.ended.discard(name)
         self.errors.pop(name, None)
 
     def _round(self) -> None:
         self._cancel()
+        for name in [*self.ended, *self.errors]:
+            if not self._has_streams(name):
+                self.forget(name)
         names = dict.fromkeys([*self._wanted(), *self._queue])
         self._queue = [name for name in names if name not in self._fetching]
         self._go_on()

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
+from weakref import WeakValueDictionary
 
 from twisted.logger import Logger
 from twisted.python.failure import Failure
@@ -63,19 +64,24 @@ class SingleStreams:
     def __init__(self, accounts: Mapping[str, JetStreamAccount], usage: Usage) -> None:
         self.may_run: Callable[[str, str], bool] = lambda account, name: True
         self.unserved: dict[str, UnservedStreams] = {}
+        #: also the empty ones that are in use, since their users may add streams
+        self._in_use: WeakValueDictionary[str, UnservedStreams] = WeakValueDictionary()
         self._accounts = accounts
         self._usage = usage
 
     def __iter__(self) -> Iterator[tuple[str, UnservedStream]]:
         """The streams that do not run, with their accounts."""
-        return ((account, each) for account, streams in self.unserved.items() for each in streams)
+        accounts = [*self.unserved.items()]
+        return ((account, each) for account, streams in accounts for each in streams)
 
     def of(self, account: str) -> UnservedStreams:
         """The streams of an account that do not run."""
-        if account not in self.unserved:
+        streams = self._in_use.get(account)
+        if streams is None:
             serve = partial(self._reloaded, account)
-            self.unserved[account] = UnservedStreams(self._usage, serve, account)
-        return self.unserved[account]
+            streams = UnservedStreams(self._usage, serve, account, self.unserved)
+            self._in_use[account] = streams
+        return streams
 
     def find(self, account: str, name: str) -> UnservedStream | None:
         """Describe a stream, also one that runs."""

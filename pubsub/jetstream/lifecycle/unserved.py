@@ -78,12 +78,18 @@ class UnservedStreams:
 
     :param server: the storage that all accounts use together.
     :param serve: gets the name of a stream that is not stale any more.
+    :param accounts: has this object under the name of the account, as long as it has streams.
     """
 
     def __init__(
-        self, server: Usage, serve: Callable[[str], object] = len, account: str = ""
+        self,
+        server: Usage,
+        serve: Callable[[str], object] = len,
+        account: str = "",
+        accounts: dict[str, UnservedStreams] | None = None,
     ) -> None:
         self._server, self._serve, self._account = server, serve, account
+        self._accounts = {} if accounts is None else accounts
         self._streams: dict[str, UnservedStream] = {}
 
     def __len__(self) -> int:
@@ -102,6 +108,7 @@ class UnservedStreams:
     def add(self, stream: UnservedStream) -> None:
         """Add a stream whose store is not in use."""
         self._streams[stream.name] = stream
+        self._accounts[self._account] = self
         self._count(stream)
         self._watch(stream)
 
@@ -142,6 +149,7 @@ class UnservedStreams:
         subjects = config.subjects if reason else ()
         added = UnservedStream(config.name, config.storage, stream.store, reason, subjects, stream)
         self._streams[added.name] = added
+        self._accounts[self._account] = self
         self._watch(added)
 
         def stopped(_: None) -> None:
@@ -165,6 +173,8 @@ class UnservedStreams:
     def pop(self, name: str) -> UnservedStream:
         """Remove a stream, whose store belongs to the caller then."""
         stream = self._streams.pop(name)
+        if not self._streams:
+            del self._accounts[self._account]
         self._release(stream)
         return stream
 

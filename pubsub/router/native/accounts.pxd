@@ -9,6 +9,8 @@ cdef class NativeAccounts:
     cdef object _decisions
     cdef dict _account_mappings
     cdef str _system
+    # has the figures of the accounts that were removed
+    cdef Account* _removed
     cdef list _retired
     cdef object _scheduler
     cdef object __weakref__

@@ -5,7 +5,7 @@ from weakref import WeakValueDictionary
 
 cimport cython
 from cpython.ref cimport Py_INCREF, PyObject
-from libc.stdint cimport uint64_t
+from libc.stdint cimport uint32_t, uint64_t
 from libc.stdlib cimport free
 
 from pubsub.interfaces import PeerKind, TrafficCounters
@@ -20,9 +20,9 @@ from pubsub.router.native.descriptions cimport describe_matching
 from pubsub.router.native.hashing cimport hash_bytes
 from pubsub.router.native.imports cimport AccountMapping, ServiceImport
 from pubsub.router.native.index cimport (
-    convert_to_service, free_account, insert, new_account, remove, subject_of,
+    convert_to_service, find_sid, free_account, insert, new_account, remove, subject_of,
 )
-from pubsub.router.native.interest cimport end_shadows, subscriptions_by_age
+from pubsub.router.native.interest cimport end_shadows, end_subscription, subscriptions_by_age
 from pubsub.router.native.large_dicts cimport HashParts
 from pubsub.router.native.output cimport monotonic
 from pubsub.router.native.pending_requests cimport abandon_if_outdated, pending_answers
@@ -35,6 +35,9 @@ from pubsub.router.native.turns cimport UNITS, plan_turn, set_units
 from pubsub.router.native.types cimport (
     ROUTE_KIND, SERVER, SERVICE, Account, Conn, Node, Sub, Traffic,
 )
+
+cdef extern from "Python.h":
+    Py_ssize_t references "Py_REFCNT"(PyObject*)
 
 cdef enum:
     # Places of the tables that are looked into for the fan-out: a random sample where there are
@@ -57,6 +60,7 @@ cdef class NativeAccounts:
         set_units(&self.core, UNITS)
         self._accounts = {}
         self.core.empty_account = new_account(&self.core, "")
+        self._removed = new_account(&self.core, "")
         self._decisions = WeakValueDictionary()
         self._account_mappings = {}
         self._system = "$SYS"
@@ -68,6 +72,8 @@ cdef class NativeAccounts:
             free_account(<Account*><size_t>address)
         if self.core.empty_account != NULL:
             free_account(self.core.empty_account)
+        if self._removed != NULL:
+            free_account(self._removed)
 
     cdef Conn* conn_of(self, object link) except NULL:
         raise NotImplementedError("the router knows its links")
@@ -104,6 +110,36 @@ cdef class NativeAccounts:
     def accounts(self):
         return list(self._accounts)
 
+    def remove_account(self, str name):
+        cdef Account* at
+        cdef Sub* inbox
+        address = self._accounts.get(name)
+        # Deliveries borrow the accounts that they pass through.
+        if address is None or self.core.depth or self.core.long_deliveries:
+            return False
+        at = <Account*><size_t>address
+        if has_contents(at):
+            return False
+        self._account_mappings.pop((name, None, False), None)
+        if references(at.token) > 1:
+            return False
+        if at.reply_prefix != NULL:
+            inbox = find_sid(
+                self.conn_of(<object>at.agent), b"_R_", 3,
+                <uint32_t>hash_bytes(b"_R_", 3, &self.core.hash_key),
+            )
+            assign_object(&at.reply_prefix, None)
+            if inbox != NULL:
+                end_subscription(inbox)
+            # A listener may have used the account.
+            return self.remove_account(name)
+        if at.agent != NULL and references(at.agent) > 1:
+            return False
+        del self._accounts[name]
+        add_figures(self._removed, at)
+        free_account(at)
+        return True
+
     def account_counters(self, str account):
         cdef Account* at
         address = self._accounts.get(account)
@@ -131,10 +167,10 @@ cdef class NativeAccounts:
         return [] if address is None else pending_answers(<Account*><size_t>address, limit)
 
     def counters(self):
+        cdef Account* at = self._removed
         total = [self.account_counters(name) for name in self._accounts]
-        return TrafficCounters(*(sum(column) for column in zip(*total))) if total else (
-            TrafficCounters(0, 0, 0, 0)
-        )
+        total.append((at.in_msgs, at.in_bytes, at.out_msgs, at.out_bytes))
+        return TrafficCounters(*(sum(column) for column in zip(*total)))
 
     def stats(self):
         cdef Account* at
@@ -147,7 +183,7 @@ cdef class NativeAccounts:
         cdef size_t seen = 0
         cdef size_t left = SAMPLE
         cdef uint64_t subs = 0, inserts = 0, removes = 0, matches = 0, hits = 0
-        for address in self._accounts.values():
+        for address in [<size_t>self._removed, *self._accounts.values()]:
             at = <Account*><size_t>address
             subs += at.subscriptions
             inserts += at.inserts
@@ -244,7 +280,7 @@ cdef class NativeAccounts:
         cdef Account* at = self.account_for(account)
         if at.agent == NULL:
             link = self.attach(None, PeerKind.INTERNAL, 0, account)
-            # An internal link: it is in no list, and does not keep the router alive.
+            # An internal link: it is in no list, and keeps neither router nor account alive.
             self._links.discard(link)
             self.release_router(link)
             assign_object(&at.agent, link)
@@ -277,10 +313,12 @@ cdef class NativeAccounts:
         cdef Account* at
         cdef int count = 0
         cdef int checked = 0
-        for address in list(self._accounts.values()):
-            at = <Account*><size_t>address
-            if at.expected_answers == NULL:
+        # by name, since accounts may be removed between two steps
+        for name in list(self._accounts):
+            at = <Account*><size_t>self._accounts.get(name, 0)
+            if at == NULL or at.expected_answers == NULL:
                 continue
+            token = <object>at.token
             parts = (<HashParts>at.expected_answers).parts
             for number in list(parts):
                 for reply in list(parts.get(number, ())):
@@ -288,6 +326,7 @@ cdef class NativeAccounts:
                     checked += 1
                     if checked % CHECKED_AT_ONCE == 0:
                         yield
+            del token
         return count
 
     def waiting_messages(self, str account):
@@ -317,6 +356,30 @@ def link_order(link):
     return link.cid
 
 
+cdef bint has_contents(Account* at) noexcept:
+    """Whether an account has settings, requests, or subscriptions besides that for answers.
+
+    Those of gateways are not counted, but have a mapping, which has the token of the account.
+    """
+    return (
+        at.subscriptions > (at.reply_prefix != NULL)
+        or at.mapper != NULL or at.imports != NULL or at.imports_services or at.traceparent
+        or (at.expected_answers != NULL and (<HashParts>at.expected_answers).size != 0)
+        or (at.requests != NULL and (<HashParts>at.requests).size != 0)
+    )
+
+
+cdef void add_figures(Account* total, Account* at) noexcept:
+    total.in_msgs += at.in_msgs
+    total.in_bytes += at.in_bytes
+    total.out_msgs += at.out_msgs
+    total.out_bytes += at.out_bytes
+    total.inserts += at.inserts
+    total.removes += at.removes
+    total.matches += at.matches
+    total.hits += at.hits
+
+
 cdef int renew_shadows(Conn* conn) except -1:
     """Replace the shadows of all subscriptions of a link, after a change of imports."""
     cdef size_t count = conn.sid_count
@@ -339,6 +402,7 @@ cdef int renew_shadows(Conn* conn) except -1:
 
 cdef void prepare(AccountMapping mapping, Account* account, object mapper, bint allow_trace):
     mapping.account = account
+    mapping.account_token = <object>account.token
     mapping.mapper = mapper
     mapping.known = {}
     mapping.allow_trace = allow_trace

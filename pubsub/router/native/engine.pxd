@@ -1,6 +1,6 @@
 # cython: language_level=3
 from pubsub.router.native.gateways cimport NativeGateways
-from pubsub.router.native.types cimport Conn
+from pubsub.router.native.types cimport Account, Conn
 
 cdef class NativeRouter(NativeGateways):
     cdef object _settings
@@ -20,5 +20,8 @@ cdef class NativeLink:
     cdef object _options
     cdef object _peer
     cdef object _mqtt
+    # Account.token of each account that it has had: input and subscriptions can outlast a move
+    cdef tuple account_tokens
     cdef object __weakref__
+    cdef Account* use_account(self, str name) except NULL
     cdef list subscriptions_at(self, size_t place)

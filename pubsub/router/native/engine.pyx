@@ -17,6 +17,7 @@ from zope.interface import classImplements
 from pubsub.deprecation import deprecated
 from pubsub.interfaces import IDeliverySteps, IEditingRouter, ILink, ILinkExtras, IRouter
 from pubsub.interfaces import IRouterExtras, ISenderReports, LinkCounters, LinkOptions, PeerKind
+from pubsub.interfaces import IAccountRemoval
 from pubsub.interfaces import IInputBacklog, IRestrictableLink, ISenderFilter, ServerPeer
 from pubsub.interfaces import IGuardedLink
 from pubsub.router.adapters import complete_handler
@@ -137,6 +138,14 @@ cdef class NativeLink:
         assign_object(&conn.mapped_replies, None)
         assign_object(&conn.batch, None)
         assign_object(&conn.fed_while_parsing, None)
+        assign_object(&conn.line_token, None)
+
+    cdef Account* use_account(self, str name) except NULL:
+        """Return an account, which is kept as long as this link."""
+        cdef Account* account = self.router.account_for(name)
+        if <object>account.token not in self.account_tokens:
+            self.account_tokens += (<object>account.token,)
+        return account
 
     @property
     def cid(self):
@@ -152,7 +161,7 @@ cdef class NativeLink:
 
     @account.setter
     def account(self, name):
-        cdef Account* account = self.router.account_for(name)
+        cdef Account* account = self.use_account(name)
         # The index of the old account has the subscriptions: remove them all.
         if account != self.conn.account:
             unsubscribe_all(&self.conn)
@@ -186,7 +195,7 @@ cdef class NativeLink:
     def peer(self, peer):
         cdef Conn* conn = &self.conn
         self._peer = peer
-        conn.peer_account = self.router.account_for(peer.account) if peer.account else NULL
+        conn.peer_account = self.use_account(peer.account) if peer.account else NULL
         conn.headers = peer.headers
         conn.spoke, conn.isolated, conn.worker = peer.spoke, peer.isolated, peer.worker
         conn.solicited = peer.solicited
@@ -558,6 +567,7 @@ cdef class NativeRouter(NativeGateways):
 
     cdef int release_router(self, object link) except -1:
         (<NativeLink>link).router = None
+        (<NativeLink>link).account_tokens = ()
         return 0
 
     def attach(self, handler, kind, cid, str account):
@@ -565,6 +575,7 @@ cdef class NativeRouter(NativeGateways):
         cdef Conn* conn = &link.conn
         handler = complete_handler(handler)
         conn.account = self.account_for(account)
+        link.account_tokens = (<object>conn.account.token,)
         conn.core = &self.core
         conn.cid = cid
         conn.kind = int(kind)
@@ -663,3 +674,4 @@ DEFAULT_PEER = ServerPeer()
 classImplements(NativeLink, ILink, ILinkExtras, IRestrictableLink, ISenderFilter, ISenderReports)
 classImplements(NativeLink, IGuardedLink)
 classImplements(NativeRouter, IRouter, IRouterExtras, IEditingRouter, IDeliverySteps, IInputBacklog)
+classImplements(NativeRouter, IAccountRemoval)

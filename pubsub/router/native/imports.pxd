@@ -4,6 +4,8 @@ from pubsub.router.native.types cimport Account
 
 cdef class AccountMapping:
     cdef Account* account
+    # see Account.token
+    cdef object account_token
     cdef object mapper
     cdef dict known
     cdef bytes last_from

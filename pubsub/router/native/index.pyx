@@ -57,6 +57,9 @@ cdef Account* new_account(Core* core, object name) except NULL:
     encoded = name.encode("utf-8", "surrogateescape")
     Py_INCREF(encoded)
     account.encoded = <PyObject*>encoded
+    token = object()
+    Py_INCREF(token)
+    account.token = <PyObject*>token
     account.is_system = name == "$SYS"
     return account
 
@@ -77,6 +80,7 @@ cdef void free_account(Account* account) noexcept:
     forget_object(&account.reply_prefix)
     forget_object(&account.mapped_replies)
     forget_object(&account.members)
+    forget_object(&account.token)
     free(account)
 
 

@@ -28,6 +28,7 @@ cdef LongDelivery* new_delivery(Account* account, Conn* origin, Message* m) exce
     if delivery == NULL:
         raise MemoryError("no memory for a delivery")
     delivery.account = account
+    core.long_deliveries += 1
     delivery.origin = origin
     delivery.message = m[0]
     if core.trace != NULL:
@@ -98,6 +99,7 @@ cdef void free_delivery(LongDelivery* delivery) noexcept:
     cdef object trace = None if delivery.trace == NULL else <object>delivery.trace
     # This reference keeps destructors from running before the delivery is freed.
     cdef object borrowed = None if delivery.borrowed == NULL else <object>delivery.borrowed
+    delivery.account.core.long_deliveries -= 1
     if delivery.begun:
         end_unfinished(delivery.account.core, &delivery.unfinished)
     free_matching(delivery.matching)

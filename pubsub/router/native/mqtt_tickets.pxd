@@ -23,6 +23,8 @@ cdef class NativeTickets:
     cdef Decisions streams
     # part of ``router``
     cdef Account* account
+    # see Account.token
+    cdef object account_token
     cdef object router
     cdef object link
     cdef bytes prefix

@@ -101,6 +101,7 @@ cdef class NativeTickets:
         self.sessions = self.retained = self.domain = b""
         self.router = router
         self.account = <Account*>account
+        self.account_token = <object>self.account.token
         self.prefix = prefix + b"."
         self.open, self.kept, self.waiting = {}, {}, {}
         self.room_for_copies = KEPT_BYTES

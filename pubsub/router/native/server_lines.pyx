@@ -17,6 +17,7 @@ from libc.string cimport memcmp
 from pubsub import errors
 from pubsub.values.links import HEADER_ROOM
 
+from pubsub.router.native.deferred_free cimport assign_object
 from pubsub.router.native.faults cimport report_fault
 from pubsub.router.native.message cimport init_message
 from pubsub.router.native.prefixes cimport monotonic_of
@@ -177,10 +178,13 @@ cdef Account* find_account(Conn* conn, const char* name, int length) except NULL
     An account without clients is not created for this.
     """
     cdef bytes last
+    cdef Account* account
     if conn.line_account != NULL:
         last = <bytes>conn.line_account.encoded
         if len(last) == length and memcmp(<char*>last, name, length) == 0:
             return conn.line_account
-    return <Account*><size_t>(<object>conn.core.router).known_address(
+    account = <Account*><size_t>(<object>conn.core.router).known_address(
         name[:length].decode("utf-8", "surrogateescape"), conn.optimistic
     )
+    assign_object(&conn.line_token, <object>account.token)
+    return account

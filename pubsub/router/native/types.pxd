@@ -312,6 +312,9 @@ cdef struct Account:
     bint behind
     # time of the last subscription, monotonic
     double last_subscribed
+    # An object without contents. Whatever points to the account between two turns has a reference
+    # to it, so that ``remove_account`` does not free the account.
+    PyObject* token
 
 cdef enum Verb:
     NO_VERB = 0
@@ -508,6 +511,8 @@ cdef struct Conn:
     uint64_t flushed_msgs
     # with the capability GUARDED: a NativeGuard
     PyObject* guard
+    # Account.token of the account that the last line of a server has named
+    PyObject* line_token
 
 cdef struct Core:
     # Steps of a delivery in the units above ``delivery``, which does not depend on them.
@@ -619,6 +624,8 @@ cdef struct Core:
     # the unfinished deliveries
     Unfinished* oldest
     Unfinished* newest
+    # the number of all long deliveries, also of those that have not begun
+    size_t long_deliveries
     # the first block of ``deferred`` that was not freed yet, and the number of all ever listed there
     size_t deferred_at
     uint64_t deferred_total

@@ -90,14 +90,40 @@ class Account:
         ``last_subscribed``.
     :ivar mapped_replies: reply subjects that the server itself received without their prefix.
     :ivar undelivered: the messages of the server itself that later turns deliver here.
+    :ivar users: the accounts that import its services, and the links with it as ``peer_account``.
     """
 
     __slots__ = (
-        "_monotonic", "_notify_change", "_notify_interest", "cache", "caching", "gateway_index",
-        "gateway_matches", "gateway_matches_version", "gateways_used", "hits", "imports", "index",
-        "last_subscribed", "links", "mapped_replies", "mapping", "matches", "name",
-        "past", "reply_prefix", "requests", "server_traffic", "services", "traceparent",
-        "undelivered", "version", "waiting", "wire_name",
+        "_monotonic",
+        "_notify_change",
+        "_notify_interest",
+        "cache",
+        "caching",
+        "gateway_index",
+        "gateway_matches",
+        "gateway_matches_version",
+        "gateways_used",
+        "hits",
+        "imports",
+        "inbox",
+        "index",
+        "last_subscribed",
+        "links",
+        "mapped_replies",
+        "mapping",
+        "matches",
+        "name",
+        "past",
+        "reply_prefix",
+        "requests",
+        "server_traffic",
+        "services",
+        "traceparent",
+        "undelivered",
+        "users",
+        "version",
+        "waiting",
+        "wire_name",
     )  # fmt: skip
 
     def __init__(
@@ -123,6 +149,7 @@ class Account:
         self.last_subscribed = -math.inf
         self.mapped_replies: MappedReplies | None = None
         self.undelivered: Undelivered | None = None
+        self.users: set[Account | Link] = set()
         self.caching = caching
         self.matches = 0
         self.hits = 0
@@ -130,6 +157,8 @@ class Account:
         self.imports: IStreamImports | None = None
         self.services: list[Forwarder] = []
         self.reply_prefix = b""
+        #: the subscription for the subjects with that prefix
+        self.inbox: Forwarder | None = None
         self.waiting: dict[bytes, PendingRequest] = {}
         self.requests: dict[bytes, PendingRequest] = {}
         self._notify_interest = notify_interest
@@ -151,6 +180,22 @@ class Account:
     @is_system.setter
     def is_system(self, value: bool) -> None:
         self.index.is_system = self.gateway_index.is_system = value
+
+    @property
+    def is_used(self) -> bool:
+        """Whether it has anything besides figures, caches and its subscription for answers."""
+        return bool(
+            self.links
+            or self.users
+            or self.index.count > (self.inbox is not None)
+            or self.gateway_index.count
+            or self.mapping is not None
+            or self.imports is not None
+            or self.traceparent
+            or self.waiting
+            or self.requests
+            or self.undelivered is not None
+        )
 
     # --- subscriptions ------------------------------------------------------------------
 
@@ -271,6 +316,14 @@ class Account:
         for done in self._traffic():
             total = _sum(total, done)
         return total
+
+    def add_figures(self, other: Account) -> None:
+        """Add the totals of an account that is removed."""
+        self.past = _sum(self.past, other.past)
+        self.matches += other.matches
+        self.hits += other.hits
+        self.index.inserts += other.index.inserts
+        self.index.removes += other.index.removes
 
     def _traffic(self) -> Iterator[TrafficCounters]:
         for link, before in self.links.items():

@@ -14,6 +14,7 @@ from zope.interface import implementer
 
 from pubsub.interfaces import (
     GatewayNames,
+    IAccountRemoval,
     IDeliverySteps,
     IEditingRouter,
     IHeaderEditor,
@@ -73,7 +74,7 @@ _NOTHING = TrafficCounters(0, 0, 0, 0)
 _PROMPT = 64
 
 
-@implementer(IRouter, IDeliverySteps, IRouterExtras, IEditingRouter, IInputBacklog)
+@implementer(IRouter, IAccountRemoval, IDeliverySteps, IRouterExtras, IEditingRouter, IInputBacklog)
 class PythonRouter(Router):
     """See :class:`~pubsub.interfaces.IRouter`.
 
@@ -113,6 +114,10 @@ class PythonRouter(Router):
         #: those of them that the flush of an earlier turn had no time for
         self._unflushed: deque[Link] = deque()
         self._accounts: dict[str, Account] = {}
+        #: by account: those whose services it imports
+        self._exporters: dict[str, set[Account]] = {}
+        #: has the figures of the accounts that were removed
+        self._removed = Account("", False, self._notify_interest, self.notify_change, monotonic)
         #: receives messages for accounts without clients
         self.empty_account = Account(
             "", settings.cache, self._notify_interest, self.notify_change, self.monotonic
@@ -178,6 +183,12 @@ class PythonRouter(Router):
                 raise ValueError(f"{route.subject!r} is no subject a service can be imported on")
         for old in home.services:
             home.remove(old)
+        for exporter in self._exporters.pop(account, ()):
+            exporter.users.discard(home)
+        for route in routes:
+            exporter = self.account_for(route.account)
+            exporter.users.add(home)
+            self._exporters.setdefault(account, set()).add(exporter)
         home.services = [
             ImportedService(home, self.account_for(route.account), route, self.next_serial())
             for route in routes
@@ -292,6 +303,8 @@ class PythonRouter(Router):
         """Remove a closed link."""
         for links in (self._links, self.routes, self.hubs):
             links.pop(link, None)
+        if link.peer_account is not None:
+            link.peer_account.users.discard(link)
 
     def use_gateways(self, names: GatewayNames, links: Sequence[ILink]) -> None:
         """See :meth:`IRouter.use_gateways <pubsub.interfaces.IRouter.use_gateways>`."""
@@ -310,6 +323,8 @@ class PythonRouter(Router):
 
     def peer_changed(self, link: Link) -> None:
         """Update everything that depends on ``link.peer``, which has changed."""
+        if link.peer_account is not None and not link.closed:
+            link.peer_account.users.add(link)
         if link.kind == PeerKind.GATEWAY:
             self.gateways.version += 1
             if link in self.gateways.links:
@@ -334,6 +349,19 @@ class PythonRouter(Router):
             account.is_system = name == self._system_account
             account.gateways_used = self.gateways.names is not None
         return account
+
+    def remove_account(self, name: str) -> bool:
+        """See :class:`pubsub.interfaces.IAccountRemoval`."""
+        account = self._accounts.get(name)
+        if account is None or account.is_used:
+            return False
+        if account.inbox is not None:
+            inbox, account.inbox, account.reply_prefix = account.inbox, None, b""
+            account.remove(inbox)
+            # a listener may have used the account
+            return self.remove_account(name)
+        self._removed.add_figures(self._accounts.pop(name))
+        return True
 
     def known_account(self, name: str) -> Account:
         """The account with this name, else the empty one: other servers can send any name."""
@@ -430,7 +458,7 @@ class PythonRouter(Router):
     # --- figures ------------------------------------------------------------------------
 
     def accounts(self) -> Sequence[str]:
-        """The names of all accounts that were ever used by a peer, a message or a mapper."""
+        """The names of all accounts that a peer, a message or a mapper has used, until removed."""
         return list(self._accounts)
 
     def account_counters(self, account: str) -> TrafficCounters:
@@ -464,8 +492,8 @@ class PythonRouter(Router):
 
     def counters(self) -> TrafficCounters:
         """The messages and bytes of the clients of all accounts."""
-        rows = [account.counters() for account in self._accounts.values()]
-        return TrafficCounters(*(sum(column) for column in zip((0, 0, 0, 0), *rows, strict=True)))
+        rows = [account.counters() for account in (self._removed, *self._accounts.values())]
+        return TrafficCounters(*(sum(column) for column in zip(*rows, strict=True)))
 
     def subscriptions(self, account: str | None = None) -> Iterator[SubscriptionInfo]:
         """Every subscription, by link and then in order of subscribing."""
@@ -517,4 +545,4 @@ class PythonRouter(Router):
 
     def stats(self) -> Mapping[str, int | float]:
         """nats-server's ``/subsz`` figures over all accounts."""
-        return stats(self._accounts.values())
+        return stats([self._removed, *self._accounts.values()])

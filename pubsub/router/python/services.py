@@ -259,7 +259,8 @@ def _remember_request(router: Router, pending: PendingRequest, mark: bytes = b""
     if not exporter.reply_prefix:
         exporter.reply_prefix = b"_R_.%b." % router.random.word(_ACCOUNT_DIGITS)
         subject = exporter.reply_prefix + b">"
-        exporter.insert(AnswerInbox(exporter, subject, b"", router.next_serial()))
+        exporter.inbox = AnswerInbox(exporter, subject, b"", router.next_serial())
+        exporter.insert(exporter.inbox)
     reply = exporter.reply_prefix + router.random.word(_TOKEN_DIGITS) + mark
     pending.since = router.monotonic()
     add_pending(pending, reply)

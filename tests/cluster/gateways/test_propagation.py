@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from twisted.internet.task import Clock
 
-from pubsub.cluster.gateways.modes import InterestMode
+from pubsub.cluster.gateways.modes import SPARE_ACCOUNTS, InterestMode
 from pubsub.cluster.gateways.propagation import MOST_REFUSED
 from pubsub.steps import Slices
 from tests.cluster.gateways.raw import CONNECT, INFO, OLD_INFO, a_server, accepted, inbound
@@ -186,3 +186,16 @@ def test_large_account_is_announced_in_later_turns_and_complete_after_them() -> 
     subjects = [f"RS+ $G s{number}" for number in range(1, 3000)]
     assert sorted(lines) == sorted(["RS- $G s0", "RS+ $G work q 1", *subjects])
     assert last.startswith("3 ")
+
+
+def test_accounts_that_are_gone_are_forgotten_and_switched_again() -> None:
+    server = a_server()
+    raw = inbound(server, INFO)
+    for name in map(str, range(3 * SPARE_ACCOUNTS)):
+        server.gateways.account_added(name)
+    announced = server.gateways.inbound[raw.protocol.cid].announced
+    assert len(announced) <= SPARE_ACCOUNTS + 2
+    assert "$G" in announced
+    raw.received()
+    server.gateways.account_added("0")
+    assert words(raw.received()) == ["2 MA==", "3 MA=="]

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from base64 import b64encode
+
 import pytest
 
-from pubsub.cluster.gateways.modes import InterestMode
+from pubsub.cluster.gateways.modes import SPARE_ACCOUNTS, InterestMode
 from pubsub.errors import ClosedState
+from pubsub.interfaces import IAccountRemoval
 from tests.cluster.gateways.raw import INFO, OLD_INFO, a_server, command, inbound, outbound
 from tests.cluster.gateways.world import Server
 from tests.cluster.network import Client
@@ -199,3 +202,22 @@ def test_interest_can_be_copied(info: dict[str, object], lines: list[bytes]) -> 
     assert copied.accounts.keys() == interest.accounts.keys()
     if "$G" in interest.accounts:
         assert copy.mode() is original.mode()
+
+
+def test_accounts_that_are_gone_are_forgotten_and_can_return() -> None:
+    sender = Sender(INFO)
+    router = IAccountRemoval(sender.server.router)
+    for name in ("kept", *map(str, range(3 * SPARE_ACCOUNTS))):
+        encoded = b64encode(name.encode()).decode()
+        sender.raw.send(command(2, encoded), b"RS+ %b s" % name.encode(), command(3, encoded))
+        if name != "kept":
+            sender.raw.send(b"RS- %b s" % name.encode())
+        assert router.remove_account(name) == (name != "kept")
+    assert len(sender.server.gateways.outbound["B"].interest.accounts) <= SPARE_ACCOUNTS + 4
+    assert sender.mode("kept") is InterestMode.INTEREST_ONLY
+    # the other server switches an account only once
+    sender.feed(b"RS+ 0 s", b"RS+ 1 q group 1", b"RS+ 1 s", b"RS- 2 never", b"RS+ 2 s")
+    assert sender.server.remote_interest("B") == {
+        ("1", "q", "group"),
+        *((name, "s", "") for name in ("kept", "0", "1", "2")),
+    }
