@@ -15,6 +15,7 @@ import contextlib
 import errno
 import os
 import re
+from collections.abc import Iterable
 
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.damage import Fault, FileFindings, Finding
@@ -169,6 +170,19 @@ class StreamDirectories:
         """Remove the streams that have not replaced others."""
         if self._disk.is_directory(self._building):
             _remove_files(self._framed, self._building)
+
+    def remove_empty_accounts(self, streams: Iterable[str]) -> None:
+        """Remove the empty directories of accounts. Later on, commits may create streams in them,
+        or have yet to sync them.
+
+        :param streams: the directories of the known streams, whose accounts need no attempt.
+        """
+        for account in self._accounts - {path.split("/")[-2] for path in streams}:
+            parent = f"{self.streams}/{account}"
+            with contextlib.suppress(OSError):
+                if self._disk.is_directory(parent) and not self._disk.list(parent):
+                    self._disk.remove_directory(parent)
+                    self._accounts.remove(account)
 
     def is_superseded(self, directory: str) -> bool:
         """Whether a move to ``lost+found`` has begun."""

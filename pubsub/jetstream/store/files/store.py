@@ -263,6 +263,7 @@ class FileStore:
                 directories.remove(path)
             except OSError as error:
                 self._leftovers.add(directories.remove, path, error)
+        directories.remove_empty_accounts(found)
         return streams
 
     def _accept_unencrypted(self, directories: Iterable[str]) -> None:
