@@ -137,8 +137,8 @@ def live_rows(array positions, columns):
         end = positions.data.as_ushorts[count - 1] + 1 if count else 0
     for row in range(count):
         live += subject_in(subjects, row) != 0
-    # the distances of the rows without a message, by their positions
-    through = clone(NARROW, end, True)
+    # the distances of the rows without a message, by their positions; an empty array is NULL
+    through = clone(NARROW, end + 1, True)
     cdef array new_positions = clone(POSITIONS, live, False)
     cdef array new_subjects = clone(subjects, live, False)
     cdef array new_preceding = clone(NARROW, live, False)
