@@ -17,6 +17,7 @@ from tests.jetstream.store.files.test_released_formats import unpack
 from tests.jetstream.store.model import messages_of
 from tests.jetstream.store.stores import Files, Memory, start_numbers_at, use_small_blocks
 from tests.jetstream.world import World, file_store
+from tests.thorough import rounds
 
 KEYS = 12
 
@@ -120,6 +121,39 @@ def test_a_packed_block_becomes_the_last_one_again(monkeypatch: pytest.MonkeyPat
     ]
 
 
+def _check_links(stream: Any, model: dict[int, bytes]) -> None:
+    index = stream.message_index
+    assert {seq: each.subject for seq, each in messages_of(stream).items()} == model
+    for subject in {*model.values()}:
+        seqs, known = [seq for seq in model if model[seq] == subject], index.table.get(subject)
+        assert stream.subject_state(subject) == (seqs[0], seqs[-1], len(seqs))
+        assert [index._preceding(seq, known) for seq in seqs[1:]] == seqs[:-1]
+
+
+@pytest.mark.parametrize("seed", range(rounds(6, 60)))
+def test_packed_blocks_agree_with_a_model(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    use_small_blocks(monkeypatch)
+    start_numbers_at(monkeypatch, seed % 2 * (2**32 - 3))
+    monkeypatch.setattr(rollover, "SMALLEST_SEGMENT", 500)
+    monkeypatch.setattr(rollover, "LARGEST_SEGMENT", 500)
+    files, chance, model = Files(), Random(seed), {}
+    stream = files.create()
+    for _ in range(40):
+        for _ in range(chance.choice([1, 3, 20])):
+            subject = b"s.%d" % chance.randrange(5)
+            model[stream.append(1, subject, b"", b"")] = subject
+        stream.skip(chance.choice([1, 1, 9, 40]))
+        for seq in chance.sample([*model][-25:], min(len(model), chance.choice([0, 4, 12]))):
+            assert stream.remove(seq) == model.pop(seq)
+        assert files.settle(stream.commit()) is None
+        files.clock.pump([0.01] * chance.choice([0, 2, 30]))
+        if chance.random() < 0.2:
+            _check_links(stream, model)
+            files.reopen()
+            stream = files.streams["S"]
+            _check_links(stream, model)
+
+
 @pytest.mark.parametrize("used", [2**32 - 150, 2**33 - 150, 2**62])
 def test_subject_numbers_do_not_end(used: int, monkeypatch: pytest.MonkeyPatch) -> None:
     use_small_blocks(monkeypatch)
@@ -183,6 +217,9 @@ def test_a_store_whose_numbers_have_ended_goes_on(tmp_path: Path) -> None:
         assert stream.message_index.subject_numbers > 2**32
         end()
     assert store.admin("verify") == 0
+    # with one of its own hints, 0.6.0 would run out of numbers again
+    paths = store.directory("ENDED").glob("*.hint")
+    assert {each.read_bytes().startswith(hints.MAGIC) for each in paths} == {True}
 
 
 def test_thin_hints_of_version_1_are_used_and_replaced(tmp_path: Path) -> None:

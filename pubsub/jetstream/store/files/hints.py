@@ -29,6 +29,7 @@ import sys
 from array import array
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from io import BytesIO
+from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.store import blocks
@@ -124,7 +125,7 @@ class Hint(NamedTuple):
     slices: Sequence[Slice]
     #: the encoded list of the pages; ``None`` if the headers are only in the messages
     pages: bytes | None = None
-    #: whether the file has no appendix, or thin slices with all their rows
+    #: whether the file should be written again in the present format
     is_old: bool = False
 
 
@@ -272,7 +273,8 @@ def _decode(data: bytes, count: int) -> Column:
     if data[:1] == _PLAIN:
         return array(chr(data[1]), data[2:])
     if data[:1] == _EVEN:
-        return _spaced(*_even.unpack_from(data, 1), count)
+        first, step = _even.unpack_from(data, 1)
+        return _spaced(first, step, count)
     return CompressedColumn(data, count)
 
 
@@ -370,11 +372,18 @@ def read_hint(disk: Disk, path: str, findings: FileFindings | None = None) -> Hi
     finally:
         disk.close(descriptor)
     slices = [*(_slices_1 if parts.is_version_1 else _slices)(table, parts.compressed)]
-    is_thin = parts.is_version_1 and any(2 * each.live <= each.length == BLOCK for each in slices)
-    is_old = is_thin or not parts.has_appendix
+    is_old = not parts.has_appendix or (parts.is_version_1 and _needs_version_2(slices, names))
     last_number, first_entry, end_entry, last_seq = _numbers.unpack(numbers)
     contents = removals, [*array("Q", lost)], PackedSubjects(names, lengths, texts), slices
     return Hint(last_number, first_entry, end_entry, last_seq, *contents, parts.pages, is_old)
+
+
+def _needs_version_2(slices: Sequence[Slice], names: bytes) -> bool:
+    """Whether a hint of version 1 has thin blocks, or high subject numbers. After a return, 0.6.0
+    would count on from those while it reads the later segments, and run out of numbers."""
+    numbers = chain(array("I", names), *(each.columns[0] for each in slices[:1]))
+    is_thin = any(2 * each.live <= each.length == BLOCK for each in slices)
+    return is_thin or max(numbers, default=0) >= 2**31
 
 
 def list_pages(listed: bytes) -> list[HintPage]:
