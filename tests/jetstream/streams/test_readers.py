@@ -30,7 +30,7 @@ def _small_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     def small_parts(index: Any, selected: Any) -> Iterator[array[int]]:
         for numbers in subject_parts(index, selected):
             for at in range(0, len(numbers), 32):
-                yield array("I", filter(index.table.numbered, numbers[at : at + 32]))
+                yield array("Q", filter(index.table.numbered, numbers[at : at + 32]))
 
     monkeypatch.setattr(queries, "subject_parts", small_parts)
     monkeypatch.setattr(queries, "last_at_once", lambda index, selected, briefly=False: None)
