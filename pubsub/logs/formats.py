@@ -42,7 +42,9 @@ _COLOURS = {
     Level.FTL: "31",
     Level.TRC: "33",
 }
-_CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f-\x9f\u2028\u2029]")
+#: Control characters, line ends, and what reorders the text around it. JSON escapes only the first
+#: 32 by itself.
+_CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
 _ESCAPES = {"\n": "\\n", "\r": "\\r"}
 
 #: keys of the event dictionary that Twisted adds
@@ -240,8 +242,5 @@ def _plain(value: object) -> object:
 
 
 def _dumps(record: Mapping[str, Any]) -> str:
-    return json.dumps(record, separators=(",", ":"), ensure_ascii=False).translate(_LINE_ENDS)
-
-
-#: JSON allows these in strings, but many log readers treat them as line ends.
-_LINE_ENDS = {0x85: "\\u0085", 0x2028: "\\u2028", 0x2029: "\\u2029"}
+    text = json.dumps(record, separators=(",", ":"), ensure_ascii=False)
+    return _CONTROL.sub(lambda match: f"\\u{ord(match[0]):04x}", text)

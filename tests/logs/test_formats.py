@@ -91,6 +91,15 @@ def test_control_characters_are_escaped() -> None:
     )
 
 
+@pytest.mark.parametrize("char", "\x1b\x7f\x85\x9b\u2028\u202e\u2066", ids=ascii)
+def test_no_format_passes_a_control_character_to_a_terminal(char: str) -> None:
+    named = event("{name}", name=f"é{char}")
+    text, record = (each.line(Level.INF, named, 1) for each in (TextFormat(), JsonFormat()))
+    assert text.isprintable()
+    assert record.isprintable()
+    assert json.loads(record)["name"] == f"é{char}"
+
+
 def test_failure_is_one_line_with_file_and_line_number() -> None:
     line = TextFormat(logtime=False).line(
         Level.ERR, event("reload failed", log_failure=a_failure()), 1
