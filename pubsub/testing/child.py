@@ -27,7 +27,7 @@ from typing import IO, TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
 from pubsub.errors import PubSubError
-from pubsub.testing.logged import logged_exception
+from pubsub.testing.logged import LogFiles, logged_exception
 from pubsub.testing.processes import send_signal, start_guard, start_program
 from pubsub.testing.stores import CannotReset, delete, stored_state
 
@@ -175,6 +175,7 @@ class ChildServer:
         self._latest: _Start | None = None
         #: the size of the log file at the last reset
         self._log_offset = 0
+        self._log_files = LogFiles()
 
     def _write_config(self, config: str | os.PathLike[str]) -> None:
         __tracebackhide__ = True
@@ -346,6 +347,7 @@ class ChildServer:
                 path.unlink()
         self._latest = like or self._describe_start()
         self._first = self._first or self._latest
+        self._find_log_file(self._latest)
         with self.log_path.open("ab") as log:
             self._process = self._launch(log)
         self._ending = self._leaving = self._paused = False
@@ -414,7 +416,7 @@ class ChildServer:
         # nats-server before 2.10 exits with code 1 after SIGTERM
         if code and not (code == 1 and self._foreign):
             raise self._failure(f"ended with code {code} on SIGTERM")
-        if logged_exception(self.log):
+        if logged_exception(self._whole_log()):
             raise self._failure("logged an exception")
 
     def kill(self) -> None:
@@ -493,6 +495,17 @@ class ChildServer:
                 if jetstream.enabled and not jetstream.store_dir:
                     self._args += ["-sd", str(self.directory / "jetstream")]
 
+    def _find_log_file(self, start: _Start) -> None:
+        """With ``log_file``, the server's exceptions are not in its output."""
+        words = f"{start.config!r} {self._args}".lower()
+        if re.search(r"log_?file|include(?! mqtt\.conf)|'--?(l|log|config)['=]", words):
+            with suppress(PubSubError):
+                if name := self._options(start).log_file:
+                    self._log_files.add(Path(start.cwd, name))
+
+    def _whole_log(self) -> str:
+        return self.log + self._log_files.read()
+
     def _plan_reset(self) -> tuple[Options, list[Path]]:
         """Return the first options, and the directories to delete."""
         __tracebackhide__ = True
@@ -520,7 +533,7 @@ class ChildServer:
             self._signal("SIGINT")
             self.wait(STOP_TIMEOUT)
         self.kill()
-        if failure is None and logged_exception(self.log):
+        if failure is None and logged_exception(self._whole_log()):
             return self._failure("logged an exception")
         return failure
 
@@ -545,6 +558,7 @@ class ChildServer:
             for name, content in first.jwts.items():
                 (jwt / name).write_bytes(content)
         self._log_offset = self.log_path.stat().st_size
+        self._log_files = LogFiles()
 
     def pause(self) -> None:
         """Freeze the process with SIGSTOP. Its connections stay open, and it answers nothing.
@@ -677,4 +691,4 @@ class ChildServer:
 
     def _failure(self, what: str) -> ServerFailed:
         lines = [f"the server {what}: {shlex.join([*self._command, *self._args])}"]
-        return ServerFailed("\n".join([*lines, "its log:", self.log or "(empty)"]))
+        return ServerFailed("\n".join([*lines, "its log:", self._whole_log() or "(empty)"]))

@@ -87,6 +87,17 @@ def test_exception_fails_the_end_of_a_server(publish, subject, config, end):
         getattr(server, end)()
 
 
+@pytest.mark.parametrize("end", ["stop", "reset"])
+def test_exception_in_a_log_file_fails_only_the_server_that_wrote_it(publish, tmp_path, end):
+    config = f"log_file: '{tmp_path / 'own.log'}'"
+    server = publish("hook", config)
+    wait_for(lambda: "a planted bug" in (tmp_path / "own.log").read_text(), "the exception")
+    with pytest.raises(ServerFailed, match=r"(?s)logged an exception.*a planted bug"):
+        getattr(server, end)()
+    server.stop()
+    publish("other", config).stop()
+
+
 def test_server_without_an_exception_stops(publish):
     server = publish("other")
     server.stop()
