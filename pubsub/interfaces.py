@@ -362,8 +362,8 @@ class IGuardedLink(Interface):
         """Check each message after its permissions, and before the hook; ``None`` ends that.
 
         If ``guard.stored`` includes the reply subject, or the subject for a header
-        ``Nmqtt-Response``, the link must be allowed to publish there. Otherwise it reports
-        ``ReplyPermissionViolation``. Then ``guard.admit`` decides.
+        ``Nmqtt-Response`` or ``Nats-Schedule-Target``, the link must be allowed to publish there.
+        Otherwise it reports ``ReplyPermissionViolation``. Then ``guard.admit`` decides.
         """
 
 

@@ -13,7 +13,7 @@ from pubsub.grants.guarded import RequestPolicy
 from pubsub.grants.publishing import refusal
 from pubsub.grants.rights import NotGranted, is_restricted
 from pubsub.interfaces import IPublishGuard
-from pubsub.router.guards import RESPONSE_TOPICS, response_subject
+from pubsub.router.guards import header_destinations
 from pubsub.router.restrictions import without_domain
 
 if TYPE_CHECKING:
@@ -68,8 +68,8 @@ class PublishGuard:
         """Check an MQTT client's will, which the server will publish in its own name."""
         try:
             self._policy.check(subject, headers, payload)
-            for value in RESPONSE_TOPICS.findall(headers):
-                self._policy.check_destination(response_subject(value), "Response Topic")
+            for destination in header_destinations(headers):
+                self._policy.check_destination(destination, "destination of the will")
         except NotGranted:
             return False
         return True

@@ -1,8 +1,9 @@
 """The destinations that need a publish permission, and what else both routers need for guards.
 
-A user chooses where answers, deliveries and dead letters go, and others publish them. If a stream
-stores that subject, the user has written to it. :class:`pubsub.interfaces.IGuardedLink` states the
-rules; ``native/guards.pyx`` has the compiled twins.
+A user chooses where answers, deliveries, dead letters and scheduled messages go, and others publish
+them. If a stream stores that subject, the user has written to it.
+:class:`pubsub.interfaces.IGuardedLink` states the rules; ``native/guards.pyx`` has the compiled
+twins.
 """
 
 from __future__ import annotations
@@ -14,15 +15,17 @@ from urllib.parse import unquote_to_bytes
 from pubsub.wire.mqtt.topics import is_topic, to_subject
 
 __all__ = [
-    "RESPONSE_TOPICS",
     "SCHEDULE_SOURCE",
     "StoredSubjects",
     "api_request",
+    "header_destinations",
     "response_subject",
 ]
 
 #: MQTT 5 subscribers get this header as the Response Topic, whoever has written it.
-RESPONSE_TOPICS = re.compile(rb"\nNmqtt-Response:([^\n]*)")
+_RESPONSE_TOPICS = re.compile(rb"\nNmqtt-Response:([^\n]*)")
+#: A stream strips the value of all white space, also of a line break.
+_SCHEDULE_TARGETS = re.compile(rb"\nNats-Schedule-Target:(?=\s*(\S*))")
 SCHEDULE_SOURCE = b"Nats-Schedule-Source"
 
 #: A stream may record inboxes, and no client needs the permission to publish to its own.
@@ -40,8 +43,14 @@ def api_request(subject: bytes) -> bytes:
     return subject[found.end() :] if (found := _API.match(subject)) else b""
 
 
+def header_destinations(headers: bytes) -> list[bytes]:
+    """Return the subjects of a header block's Response Topics and schedule targets."""
+    topics = _RESPONSE_TOPICS.findall(headers)
+    return [*map(response_subject, topics), *_SCHEDULE_TARGETS.findall(headers)]
+
+
 def response_subject(value: bytes) -> bytes:
-    """Return the subject for a value that :data:`RESPONSE_TOPICS` has found; ``b""`` if none."""
+    """Return the subject for a value of ``Nmqtt-Response``; ``b""`` if none."""
     topic = unquote_to_bytes(value.strip(b" \t\r"))
     return to_subject(topic) if is_topic(topic) else b""
 

@@ -142,6 +142,13 @@ def test_router_passes_each_listed_request_to_the_guard(shop, kind):
     assert passes(shop, peer, pub(b"$JS.API.%bORDERS2" % kind) * 2) == 2
 
 
+@pytest.mark.parametrize("space", [b"", b" ", b" \t\x0b\n"])
+@pytest.mark.parametrize(("target", "count"), [(b"orders.new", 0), (b"orders.mine", 1)])
+def test_schedule_needs_the_permission_for_its_target(shop, space, target, count):
+    line = pub(b"orders.mine", header=b"Nats-Schedule-Target:" + space + target + space)
+    assert passes(shop, shop.login(READER), line * 3) == 3 * count
+
+
 @pytest.mark.parametrize(("source", "count"), [(b"s.secret", 0), (b"s.open", 1)])
 def test_schedule_does_not_copy_a_denied_subject(shop, source, count):
     peer = shop.login(Identity("a", permissions=Permissions(subscribe_deny=("s.secret",))))

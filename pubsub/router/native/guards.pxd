@@ -76,8 +76,8 @@ cdef inline bint may_be_listed(Conn* conn, const char* p, int n) noexcept:
 
 
 cdef inline bint may_have_listed_header(const char* p, int n) noexcept:
-    """False for most headers without ``Nmqtt-Response`` and ``Nats-Schedule-Source``."""
-    # The first byte begins the version, and both names have more than 14.
+    """False for most headers without ``Nmqtt-Response`` or a name with ``Nats-Schedule-``."""
+    # The first byte begins the version, and those names have more than 14.
     cdef const char* last = p + n - 14
     while last - p > 1:
         p = <const char*>memchr(p + 1, c'N', last - p - 1)

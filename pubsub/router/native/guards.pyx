@@ -116,6 +116,20 @@ cdef bint refuses_topic(Conn* conn, const char* value, int size) except -1:
     return refuses(conn, subject, <int>len(subject))
 
 
+cdef inline bint is_space(char c) noexcept:
+    return c == c' ' or c'\t' <= c <= c'\r'
+
+
+cdef bint refuses_target(Conn* conn, const char* value, const char* end) except -1:
+    """The same as :c:func:`refuses` for the first word of ``Nats-Schedule-Target``."""
+    cdef int size = 0
+    while value < end and is_space(value[0]):
+        value += 1
+    while value + size < end and not is_space(value[size]):
+        size += 1
+    return size > 0 and refuses(conn, value, size)
+
+
 cdef bint is_listed_request(NativeGuard self, const char* p, int n) noexcept:
     """Whether ``api_request`` of a subject begins with one of the guard's requests."""
     cdef int at = 10 if starts_with(p, n, b"$MQTT.pub.", 10) else 0
@@ -145,13 +159,16 @@ cdef bint violates_guard(Conn* conn, Message* m) except -1:
     cdef bint is_asked = m.subject[0] == c'$' and is_listed_request(self, m.subject, m.slen)
     if m.rlen and refuses(conn, m.reply, m.rlen):
         return True
-    # Both names have more bytes than this.
+    # These names have more bytes than this.
     while line != NULL and end - line > 15:
         line += 1
         stop = <const char*>memchr(line, c'\n', end - line)
         size = <int>((end if stop == NULL else stop) - line)
         if starts_with(line, size, b"Nmqtt-Response:", 15):
             if refuses_topic(conn, line + 15, size - 15):
+                return True
+        elif starts_with(line, size, b"Nats-Schedule-Target:", 21):
+            if refuses_target(conn, line + 21, end):
                 return True
         elif starts_with(line, size, b"Nats-Schedule-Source:", 21):
             is_asked = True

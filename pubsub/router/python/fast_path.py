@@ -20,7 +20,6 @@ from collections import Counter
 from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple
 
-from pubsub.router.guards import SCHEDULE_SOURCE
 from pubsub.router.python.delivery import stall_limit
 from pubsub.router.python.guards import needs_admission
 from pubsub.router.python.index import Entry, LongMatching
@@ -122,7 +121,7 @@ _ODD_ROUTE = Route([], [], 0, re.compile(b""))
 _ODD: Plan = (_ODD_ROUTE, 0, 0, b"", [])
 #: The headers that the parser must see: of any link, and of one with a guard.
 _TRACED = re.compile(DEST.encode())
-_GUARDED = re.compile(rb"N(?:%b|mqtt-Response|%b)" % (DEST.encode()[1:], SCHEDULE_SOURCE[1:]))
+_GUARDED = re.compile(rb"N(?:%b|mqtt-Response|ats-Schedule-)" % DEST.encode()[1:])
 
 
 def publish_ordinary(link: PythonLink, data: bytes, pos: int) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pubsub.router.guards import RESPONSE_TOPICS, SCHEDULE_SOURCE, api_request, response_subject
+from pubsub.router.guards import SCHEDULE_SOURCE, api_request, header_destinations
 
 if TYPE_CHECKING:
     from pubsub.interfaces import IPublishGuard
@@ -16,8 +16,8 @@ _SCHEDULE_SOURCE = b"\n%b:" % SCHEDULE_SOURCE
 
 
 def forbidden_destination(link: Link, guard: IPublishGuard, reply: bytes, headers: bytes) -> bytes:
-    """Return the reply subject or Response Topic that the link may not name; ``b""`` if none."""
-    for subject in (reply, *map(response_subject, RESPONSE_TOPICS.findall(headers))):
+    """Return the reply subject or other destination that the link may not name; ``b""`` if none."""
+    for subject in (reply, *header_destinations(headers)):
         check, replies = link.publish_check, link.allowed_replies
         is_stored = subject and guard.stored.includes(subject)
         # A service may let another one give the answer that ``allow_responses`` permits.
