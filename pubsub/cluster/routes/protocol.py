@@ -213,9 +213,12 @@ class RouteProtocol(CompressibleConnection, ServerConnection):
     def _send_connect(self) -> None:
         context, url = self.context, self.url
         assert url is not None
+        # The URL of an announced server has the credentials of that time; a reload changes them.
+        cluster = context.options.cluster
+        login = cluster if cluster.user and not self.explicit else url
         connect = RouteConnect(
-            user=url.user,
-            password=url.password,
+            user=login.user,
+            password=login.password,
             tls_required=context.options.cluster.tls is not None,
             headers=not context.options.no_header_support,
             name=context.server_id,

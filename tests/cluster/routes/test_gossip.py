@@ -62,5 +62,15 @@ def test_announced_server_gets_the_configured_password() -> None:
     assert network.nodes["c"].peers() == ["a", "b"]
 
 
+def test_announced_server_gets_the_password_of_a_reload() -> None:
+    """Its URL has the credentials from before the reload."""
+    network = Network()
+    node = network.node("a", user="u", password="new")
+    network.node("b", user="u", password="new")
+    node.members.solicitor.reconnect(_to("b"))
+    network.settle(1)
+    assert node.peers() == ["b"]
+
+
 def _to(host: str) -> Target:
     return Target(RouteUrl(host, 6222, "u", "p"), False)
