@@ -16,6 +16,7 @@ from twisted.internet.defer import maybeDeferred, succeed
 from twisted.internet.task import Clock
 from zope.interface import implementer
 
+from pubsub.accounts.users import Users
 from pubsub.auth.chain import create_chain
 from pubsub.config.options import AuthorizationOptions, JetStreamOptions, Options, PluginOptions
 from pubsub.embed import serve
@@ -45,7 +46,7 @@ from pubsub.values.accounts import AccountLimits, AccountOptions, StreamExport, 
 from tests.embedding.clients import PONG, REFUSED, connected
 from tests.patience import PATIENCE
 
-SERVER = SimpleNamespace(clock=Clock(), client_of=lambda link: None)
+SERVER = SimpleNamespace(clock=Clock(), client_of=lambda link: None, users=Users())
 ENTRIES = [PluginOptions("mine")]
 
 

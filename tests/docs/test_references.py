@@ -15,7 +15,7 @@ _REFERENCE = re.compile(
     r"`((?:pubsub|tests|docs|examples|bench|twisted|newsfragments)/[\w./-]*)(?::([\w.]+))?`"
 )
 #: directories that programs create
-_GENERATED = {"bench/build/"}
+_GENERATED = ("bench/build/",)
 #: a function, a class or a constant of an enum in Cython
 _CYTHON = r"^(?:cdef |cpdef |def |class )[^=\n]*\b{0}\b[(:]|^    {0}\b(?: =|$)"
 #: a method of a class in Cython
@@ -43,7 +43,7 @@ def defines(body: list[ast.stmt], name: str) -> bool:
 
 def missing(path: str, name: str) -> bool:
     """Whether the file, or that name in it, does not exist."""
-    if path in _GENERATED:
+    if path.startswith(_GENERATED):
         return False
     file = ROOT / path
     if not file.exists():
