@@ -139,6 +139,7 @@ def measure(row: Row, server: Server, scale: int, show: Show) -> Figures:
             site = open_site(server, row.storage, stack, mqtt=row.workload.needs_mqtt)
             works[age] = row.workload(site, size)
             for share in works[age].fill():
+                site.maintain()
                 show(f"{age}, {min(share, 1):.0%} written")
         if row.workload is Log:
             works["old"].site.rest(_LONG_REST)

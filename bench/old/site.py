@@ -121,6 +121,9 @@ class Site:
                 return
         raise Failure(f"no rest for {PATIENCE:.0f} s")
 
+    def maintain(self) -> None:
+        """Do the periodic work for which the history passes too fast."""
+
     def restart(self) -> RunningServer:
         """Stop a server in order, and return the new one."""
         self.api.close()
@@ -190,7 +193,10 @@ class ReplicatedSite(Site):
     def restart(self) -> RunningServer:
         """Restart a follower, and return it when it is current."""
         number = next(at for at, each in enumerate(self.members) if each is not self.entry)
-        self.cluster.restart(number)
+        try:
+            self.cluster.restart(number)
+        except Failure as error:
+            raise Failure(f"{error}\n{self.members[number].log_tail()}") from error
         self.follow_leader(self.replicas)
         return self.members[number]
 
@@ -202,8 +208,7 @@ class PostgresqlSite(Site):
         """Start the database, and then the server."""
         import psycopg
 
-        # Months of writes arrive in seconds, so vacuuming has to be as early.
-        self._database = Database(autovacuum_naptime="1s")
+        self._database = Database()
         self.stack.callback(self._database.remove)
         self._sql = self.stack.enter_context(psycopg.connect(self._database.url(), autocommit=True))
         self._sessions: dict[int, float] = {}
@@ -211,6 +216,10 @@ class PostgresqlSite(Site):
 
     def _backend(self) -> str:
         return f'backend: postgresql, backend_options {{ url: "{self._database.url()}" }}'
+
+    def maintain(self) -> None:
+        """Vacuum. PostgreSQL does that once a minute, which is longer than the whole history."""
+        self._sql.execute("VACUUM")
 
     def disk(self) -> float:
         """Return the size of the database, which does not include its write-ahead log."""
