@@ -1,17 +1,21 @@
-"""Keeps the pauses of the garbage collector short, in a process that runs only a server."""
+"""Keeps the pauses of the garbage collector short, and returns free memory to the system, in a
+process that runs only a server."""
 
 from __future__ import annotations
 
 import gc
+import mmap
 import sys
 import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from pubsub.process.limits import release_free_memory
+
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
-__all__ = ["OldObjects", "YoungObjects", "settle"]
+__all__ = ["FreeMemory", "OldObjects", "YoungObjects", "settle"]
 
 #: Collect the youngest objects after this number of allocations (Python: 700 or 2,000). Reference
 #: counting frees the objects of a connection, so collections rarely find anything. A collection of
@@ -30,6 +34,11 @@ _BUSY_SHARE = 0.05
 _OLD_INTERVAL = 300.0
 #: The memory blocks that are worth a full collection in a small server: about ten megabytes.
 _MIN_OLD_GROWTH = 100_000
+#: Seconds between two checks for free memory, and the CPU time after which there may be some.
+_FREE_INTERVAL, _FREE_AFTER = 1.0, 0.5
+#: The largest process that returns free memory. That cannot be done in steps, and takes about a
+#: tenth of a millisecond for each free megabyte.
+_LARGEST_TRIMMED = 256 << 20
 
 
 def settle(clock: IReactorTime) -> None:
@@ -43,6 +52,8 @@ def settle(clock: IReactorTime) -> None:
         gc.set_threshold(YOUNG, MIDDLE, OLD)
         YoungObjects(clock).check()
         OldObjects(clock, sys.getallocatedblocks).check()
+    if sys.platform == "linux":
+        FreeMemory(clock).check()
     gc.enable()
 
 
@@ -94,3 +105,40 @@ class OldObjects:
         if gc.isenabled() and self._blocks() - self._frozen > self._limit:
             gc.collect()
             self._limit = max(self._limit, 2 * (self._blocks() - self._frozen))
+
+
+def _resident_bytes() -> int:
+    try:
+        with open("/proc/self/statm", "rb") as file:
+            return int(file.read().split()[1]) * mmap.PAGESIZE
+    except OSError:
+        return sys.maxsize
+
+
+class FreeMemory:
+    """Returns free memory when the process comes to rest. glibc keeps the buffers of commits and
+    compactions in the heap of each thread: tens of megabytes, for a bucket that needs a few.
+
+    :param cpu_seconds: returns the processor time of all threads.
+    """
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        cpu_seconds: Callable[[], float] = time.process_time,
+        resident: Callable[[], int] = _resident_bytes,
+        release: Callable[[], None] = release_free_memory,
+    ) -> None:
+        self._clock, self._cpu_seconds = clock, cpu_seconds
+        self._resident, self._release = resident, release
+        self._used = self._released = cpu_seconds()
+
+    def check(self) -> None:
+        """Release if it is time, and check again later."""
+        self._clock.callLater(_FREE_INTERVAL, self.check)
+        before, self._used = self._used, self._cpu_seconds()
+        is_idle = self._used - before <= _BUSY_SHARE * _FREE_INTERVAL
+        if is_idle and self._used - self._released > _FREE_AFTER:
+            self._released = self._used
+            if self._resident() <= _LARGEST_TRIMMED:
+                self._release()

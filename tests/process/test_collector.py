@@ -13,7 +13,7 @@ from twisted.internet.task import Clock
 
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.progress import KeptProgress
-from pubsub.process.collector import YOUNG, OldObjects, YoungObjects
+from pubsub.process.collector import YOUNG, FreeMemory, OldObjects, YoungObjects
 
 pytestmark = pytest.mark.skipif(
     platform.python_implementation() != "CPython", reason="there is nothing to set elsewhere"
@@ -28,7 +28,7 @@ def test_settle_freezes_objects_and_raises_the_threshold() -> None:
         "print(gc.get_threshold()[0], gc.get_freeze_count() > 1000, len(clock.getDelayedCalls()))"
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
-    assert done.stdout.split() == [str(YOUNG), "True", "2"]
+    assert done.stdout.split() == [str(YOUNG), "True", "3" if sys.platform == "linux" else "2"]
 
 
 @pytest.fixture
@@ -91,3 +91,26 @@ def test_old_cycles_are_collected_when_the_heap_has_doubled(monkeypatch, steps, 
             heap.update(live=live, garbage=garbage)
             clock.advance(300)
     assert collected == expected
+
+
+@pytest.mark.parametrize(
+    ("shares", "mib", "releases"),
+    [
+        ([0, 0, 0], 50, []),
+        ([1, 1, 1], 50, []),
+        ([1, 1, 0, 0, 0.1, 0, 1, 0], 50, [3, 8]),
+        ([1, 1, 0], 300, []),
+    ],
+)
+def test_free_memory_is_returned_once_after_work(
+    shares: list[float], mib: int, releases: list[int]
+) -> None:
+    clock, found = Clock(), []
+    FreeMemory(
+        clock,
+        lambda: sum(shares[: int(clock.seconds())]),
+        lambda: mib << 20,
+        lambda: found.append(clock.seconds()),
+    ).check()
+    clock.pump([1] * len(shares))
+    assert found == releases
