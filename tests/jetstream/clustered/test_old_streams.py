@@ -14,6 +14,7 @@ import struct
 import tracemalloc
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
 
@@ -29,6 +30,7 @@ from pubsub.mqtt.names import RETAINED_STREAM
 from pubsub.mqtt.store import queues
 from pubsub.wire.s2 import frames
 from tests.jetstream.store.disk import TestDisk
+from tests.jetstream.store.stores import Sqlite
 from tests.jetstream.world import START
 from tests.mqtt.device import text
 from tests.simulation.cluster import Cluster
@@ -214,21 +216,31 @@ def mqtt(site: Site) -> None:
     assert site.state(RETAINED_STREAM)["messages"] == LIVE
 
 
-def _costs(cluster: Cluster) -> Costs:
+def _allocated() -> tuple[int, int]:
+    """The bytes and the objects that the server's code has allocated."""
     gc.collect(1)
     traces = [
         each
         for each in tracemalloc.take_snapshot().statistics("filename")
         if each.traceback[0].filename.startswith(_PACKAGE)
     ]
-    files = (
-        file
+    return sum(each.size for each in traces), sum(each.count for each in traces)
+
+
+def _costs(cluster: Cluster) -> Costs:
+    disk = sum(
+        file.size
         for machine in cluster
         for path, file in machine.disk.tree.items()
         if file is not None and "/streams/" in path
     )
-    totals = sum(each.size for each in traces), sum(each.count for each in traces)
-    return Costs(*(each // len(cluster.machines) for each in (*totals, sum(f.size for f in files))))
+    return Costs(*(each // len(cluster.machines) for each in (*_allocated(), disk)))
+
+
+def _too_large(young: Costs, old: Costs) -> set[str]:
+    print(young, old)  # noqa: T201
+    figures = zip(Costs._fields, young, old, ALLOWANCE, strict=True)
+    return {name for name, few, many, allowed in figures if many > 1.5 * few + allowed}
 
 
 def _measure(history: Callable[[Site], None], kind: str, between: int) -> Iterator[Costs]:
@@ -260,13 +272,7 @@ def _excess(history: Callable[[Site], None], kind: str) -> set[str]:
     # the first run also imports modules, and fills their caches
     list(_measure(history, kind, 1))
     young, old = ([*_measure(history, kind, between)] for between in (1, BLOCK - 1))
-    print(*zip(young, old, strict=True), sep="\n")  # noqa: T201
-    return {
-        name
-        for costs in zip(young, old, strict=True)
-        for name, few, many, allowed in zip(Costs._fields, *costs, ALLOWANCE, strict=True)
-        if many > 1.5 * few + allowed
-    }
+    return {name for costs in zip(young, old, strict=True) for name in _too_large(*costs)}
 
 
 @pytest.fixture(autouse=True)
@@ -304,3 +310,30 @@ def test_a_server_that_keeps_its_history_is_noticed() -> None:
         site.write([_frame(b"S.%d" % each) for each in range(LIVE * site.between)])
 
     assert _excess(keep_all, "file") == {*Costs._fields}
+
+
+def _in_sqlite(between: int) -> Costs:
+    """A queue with a subject for each job. Simulated servers have no SQLite."""
+    database = Sqlite()
+    stream = database.create()
+    tracemalloc.start()
+    try:
+        for _ in range(LIVE):
+            stream.append(1, b"stuck.%d" % stream.last_seq, b"", b"")
+            for left in range(between, 0, -_BATCH):
+                subjects = (b"S.%d" % stream.last_seq for _ in range(min(left, _BATCH)))
+                seqs = [stream.append(1, each, b"", bytes(50)) for each in subjects]
+                assert database.settle(stream.commit()) is None
+                for seq in seqs:
+                    stream.remove(seq)
+        assert database.settle(stream.commit()) is None
+        allocated = _allocated()
+    finally:
+        tracemalloc.stop()
+    database.settle(database.store.close())
+    with database.directory as directory:
+        return Costs(*allocated, sum(each.stat().st_size for each in Path(directory).rglob("*")))
+
+
+def test_an_old_queue_in_sqlite_needs_no_more_than_a_young_one() -> None:
+    assert _too_large(_in_sqlite(1), _in_sqlite(BLOCK // 2)) == set()
