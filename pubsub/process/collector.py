@@ -4,7 +4,7 @@ process that runs only a server."""
 from __future__ import annotations
 
 import gc
-import mmap
+import os
 import sys
 import time
 from collections.abc import Callable
@@ -110,7 +110,7 @@ class OldObjects:
 def _resident_bytes() -> int:
     try:
         with open("/proc/self/statm", "rb") as file:
-            return int(file.read().split()[1]) * mmap.PAGESIZE
+            return int(file.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
     except OSError:
         return sys.maxsize
 
