@@ -146,6 +146,8 @@ class _Parser:
         self._containers: list[dict[str, Token] | list[Token]] = []
         self._starts: list[Item] = []
         self._keys: list[Item] = []
+        #: by the depth of an open block, a file without entries that it includes
+        self._empty_includes: dict[int, str] = {}
 
     def parse(self) -> dict[str, Token]:
         entries: dict[str, Token] = {}
@@ -187,11 +189,13 @@ class _Parser:
 
     def _add(self, value: Value, item: Item) -> None:
         container = self._containers[-1]
+        empty_include = self._empty_includes.pop(len(self._containers) + 1, "")
         if isinstance(container, list):
             container.append(Token(value, self._file, item.line, item.column))
         else:
             key = self._keys.pop()
             token = Token(value, self._file, key.line, key.column)
+            token.empty_include = empty_include
             if item.kind is Kind.VARIABLE:
                 defined = self._definition(item.text)
                 token.variable = item.text if defined is None else defined.variable
@@ -278,8 +282,10 @@ class _Parser:
             self._fail("include works only in a configuration file", item)
         container = self._containers[-1]
         assert isinstance(container, dict), "the lexer sees includes only where keys can be"
+        if not (entries := self._included(item, self._read_file)):
+            self._empty_includes[len(self._containers)] = item.text
         # the including file may use an entry as a variable, which marks only its own token
-        for key, token in self._included(item, self._read_file).items():
+        for key, token in entries.items():
             _set(container, key, copy(token))
 
     def _included(self, item: Item, read_file: ReadFile) -> dict[str, Token]:

@@ -40,6 +40,7 @@ _NEVER_EMPTY = (
     "pinned_certs",
     "resolver_pinned_accounts",
     "http_users",
+    "websocket.allowed_origins",
 )
 
 
@@ -83,8 +84,13 @@ def _entries(token: Token, block: str) -> Iterator[tuple[Option, str, Token]]:
 
 
 def _emptiness(row: Option, token: Token) -> str:
-    if token.value == [] and row.name in _NEVER_EMPTY:
+    if token.value == [] and (row.name in _NEVER_EMPTY or row.path in _NEVER_EMPTY):
         return "is an empty list, which would admit everybody; add an entry, or remove the option"
+    if token.empty_include and row.name == "authorization":
+        names = {name for _, name, _ in _entries(token, row.path)}
+        if names.isdisjoint({"user", *_LOGINS}):
+            remedy = "fill it, or remove the include"
+            return f"has no login, because {token.empty_include} is empty; {remedy}"
     if token.value != "" or not _is_login_or_key(row):
         return ""
     if token.variable:

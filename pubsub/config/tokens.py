@@ -28,9 +28,13 @@ class Token:
     :ivar used_variable: a ``$`` reference uses the value, so that its key need not be an option.
     :ivar variable: the environment variable that the value comes from, or ``""``.
     :ivar replaced: earlier values of the same key, which are lost; see :meth:`all_replaced`.
+    :ivar empty_include: the name of a file without entries that its block includes, or ``""``.
     """
 
-    __slots__ = ("column", "file", "line", "replaced", "used_variable", "value", "variable")
+    __slots__ = (
+        *("column", "empty_include", "file", "line", "replaced"),
+        *("used_variable", "value", "variable"),
+    )
 
     def __init__(self, value: Value, file: str = "", line: int = 0, column: int = 0) -> None:
         self.value = value
@@ -38,7 +42,7 @@ class Token:
         self.line = line
         self.column = column
         self.used_variable = False
-        self.variable = ""
+        self.variable = self.empty_include = ""
         self.replaced: tuple[Token, ...] = ()
 
     @property

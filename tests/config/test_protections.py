@@ -134,6 +134,28 @@ def test_block_may_replace_a_protection_by_naming_it(text):
     assert load(text, one=one).config_file == "f"
 
 
+@pytest.mark.parametrize("block", ["%s", "leafnodes { port: 1, %s }", "cluster { port: 1, %s }"])
+def test_empty_file_in_place_of_a_login_is_an_error(block):
+    text = block % 'authorization { timeout: 2\ninclude "login"\n}'
+    with pytest.raises(ConfigError, match="authorization has no login, because login is empty"):
+        load(text, login="# not yet written\n")
+    load(text, login="user: a, password: b")
+    load(text.replace("timeout: 2", "user: a, password: b"), login="")
+    load('include "login"\n' + block % "authorization { timeout: 2 }", login="")
+
+
+def test_empty_list_of_origins_is_an_error_where_it_would_admit_every_page():
+    with pytest.raises(ConfigError, match="allowed_origins is an empty list"):
+        load("websocket { port: 1, no_tls: true, allowed_origins: [] }")
+    load("http_gateway { port: 1, no_tls: true, allowed_origins: [] }")
+
+
+@pytest.mark.parametrize("key", ["permissions", "default_permissions"])
+def test_permissions_of_a_gateway_are_an_error(key):
+    with pytest.raises(ConfigError, match="gateways have no permissions"):
+        load(f"gateway {{ name: g, port: 1, authorization {{ {key} {{ publish: a }} }} }}")
+
+
 def test_permissions_under_two_names_are_an_error():
     with pytest.raises(ConfigError, match=r"default_permissions would replace the block at f:1"):
         load("authorization { permissions { pub { deny: a } }\ndefault_permissions { sub: b } }")

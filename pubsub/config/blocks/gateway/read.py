@@ -55,10 +55,6 @@ def _authorization(row: Option, token: Token, fields: Fields, warn: Warn) -> Non
     fields.update(read_fields(row, token, warn, complaint, _AUTHORIZATION, ("timeout",)))
 
 
-def _permissions(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
-    warn(token, "permissions of a gateway are ignored")
-
-
 def _gateways(row: Option, token: Token, fields: Fields, warn: Warn) -> None:
     def read(element: Token) -> RemoteGatewayOptions:
         remote = read_fields(
@@ -79,7 +75,7 @@ _AUTHORIZATION: Mapping[str, ReadField] = {
     "token": refuse("Gateway authorization does not support tokens"),
     "users": refuse("Gateway authorization does not allow multiple users"),
     "auth_callout": refuse("Gateway authorization does not support callouts"),
-    "permissions": _permissions,
+    "permissions": refuse("gateways have no permissions; remove them, or link by a leaf node"),
 }
 _FIELDS: Mapping[str, ReadField] = {
     "name": _name,

@@ -24,7 +24,7 @@ _AUTHORIZATION = (
     _row("authorization.token", K.STRING, "Not supported for gateways", secret=True),
     _row("authorization.users", K.LIST, "Not supported for gateways"),
     _row("authorization.auth_callout", K.BLOCK, "Not supported for gateways", "auth_hook"),
-    _row("authorization.permissions", K.ANY, "Ignored, as in nats-server", "default_permission",
+    _row("authorization.permissions", K.ANY, "Not supported for gateways", "default_permission",
          "default_permissions"),
 )  # fmt: skip
 

@@ -91,13 +91,12 @@ def test_gateway_must_be_a_block() -> None:
 
 def test_suspicious_values_are_warned_of() -> None:
     loaded = configure(
-        text="""gateway { name: A, port: 1, authorization { user: u, permissions { publish: a } }
+        text="""gateway { name: A, port: 1
         gateways: [ { name: B, urls: ["nats://a:1", "nats://a:1"] } ] }""",
         path="f",
     )
     assert sorted(warning.partition(": ")[2] for warning in loaded.warnings) == [
         "Duplicate gateway entry detected",
-        "permissions of a gateway are ignored",
     ]
     assert loaded.options.gateway.gateways[0].urls == (GatewayUrl("a", 1),)
 
