@@ -145,7 +145,9 @@ class Server:
         self.start()
 
     def directories(self) -> list[str]:
-        return self.disk.list("/store/streams/A")
+        # a start removes the directory of an account without streams
+        has_account = "A" in self.disk.list("/store/streams")
+        return self.disk.list("/store/streams/A") if has_account else []
 
 
 def check_each_operation(request: str, kind: str, error: str, *, lasts: bool, then: str) -> None:

@@ -41,9 +41,11 @@ def test_ids_are_known_from_published_messages(world: World) -> None:
     world.stream("S")
     copies = world.jetstream.accounts["A"].find("S").stream.copies
     world.publish("S.a", b"", "Nats-Msg-Id: 1")
-    assert copies.is_known(b"NATS/1.0\r\nNats-Msg-Id: 1\r\n\r\n")
-    assert not copies.is_known(b"NATS/1.0\r\nNats-Msg-Id: 2\r\n\r\n")
-    assert not copies.is_known(b"")
+    first, second = (b"NATS/1.0\r\nNats-Msg-Id: %d\r\n\r\n" % number for number in (1, 2))
+    assert copies.identify(first, b"") is None
+    assert copies.identify(first, b"other") is not None
+    assert copies.identify(second, b"") == second
+    assert copies.identify(b"", b"") == b""
 
 
 def _copy(world: World, value: int, stream: str = "T", subject: str = "") -> bytes:
