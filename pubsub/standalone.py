@@ -91,7 +91,7 @@ class ServerProcess:
         log: ServerLog | None,
         place: WorkerPlace | None = None,
     ) -> None:
-        from pubsub.process.limits import claim_memory, raise_descriptor_limit
+        from pubsub.process.limits import claim_memory, raise_descriptor_limit, use_one_heap
         from pubsub.transport.reactor import install_if_possible
 
         worker = None
@@ -108,6 +108,8 @@ class ServerProcess:
         self._worker, self._server_log = worker, log
         self._descriptors = raise_descriptor_limit()
         claim_memory()
+        if options.jetstream.enabled:
+            use_one_heap()
         self.outcome, self.failure = Outcome(reactor), ""
         create_notifier = make_notifier if worker is None else worker.create_notifier
         self.server = make_server(

@@ -117,7 +117,7 @@ def _resident_bytes() -> int:
 
 class FreeMemory:
     """Returns free memory when the process comes to rest. glibc keeps the buffers of commits and
-    compactions in the heap of each thread: tens of megabytes, for a bucket that needs a few.
+    compactions: tens of megabytes, for a bucket that needs a few.
 
     :param cpu_seconds: returns the processor time of all threads.
     """

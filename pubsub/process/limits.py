@@ -14,12 +14,15 @@ __all__ = [
     "hard_limit",
     "raise_descriptor_limit",
     "release_free_memory",
+    "use_one_heap",
 ]
 
 #: Used if the hard limit is unlimited, since the kernel refuses values above a limit of its own.
 _ENOUGH = 1 << 20
 #: The descriptors to make room for: half a megabyte of the kernel's memory.
 _USUAL = 1 << 16
+#: From glibc's ``malloc.h``.
+_M_ARENA_MAX = -8
 
 
 class _Memory:
@@ -52,6 +55,19 @@ def release_free_memory() -> None:
         # musl has no such function, and needs none.
         if (trim := getattr(ctypes.CDLL(None), "malloc_trim", None)) is not None:
             trim(ctypes.c_size_t(0))
+
+
+def use_one_heap() -> None:
+    """Let new threads share glibc's main heap. Call this before the first one starts.
+
+    A heap of its own keeps a thread's largest buffers, even after :func:`release_free_memory`. It
+    saves little waiting here, since most allocations hold the interpreter's lock.
+    """
+    if sys.platform == "linux" and "MALLOC_ARENA_MAX" not in os.environ:
+        import ctypes
+
+        if (set_option := getattr(ctypes.CDLL(None), "mallopt", None)) is not None:
+            set_option(_M_ARENA_MAX, 1)
 
 
 def grow_descriptor_table(limit: int) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import platform
 import resource
 import subprocess
 import sys
@@ -75,3 +77,22 @@ def test_the_table_of_descriptors_grows_without_leaving_one_open() -> None:
     shown = subprocess.check_output([sys.executable, "-c", code], text=True)
     assert int(shown.split("FDSize:")[1].split()[0]) >= 1000
     assert "'999'" not in shown
+
+
+@pytest.mark.skipif(
+    platform.libc_ver()[0] != "glibc" or "LD_PRELOAD" in os.environ, reason="needs glibc's malloc"
+)
+@pytest.mark.parametrize(("variables", "heaps"), [({}, 1), ({"MALLOC_ARENA_MAX": "2"}, 2)])
+def test_threads_share_one_heap_by_default(variables: dict[str, str], heaps: int) -> None:
+    program = """if True:
+        import ctypes, threading
+        from pubsub.process.limits import use_one_heap
+        use_one_heap()
+        (thread := threading.Thread(target=bytearray, args=[10_000])).start()
+        thread.join()
+        ctypes.CDLL(None).malloc_stats()
+    """
+    environment = {name: value for name, value in os.environ.items() if "MALLOC" not in name}
+    environment |= variables
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, env=environment)
+    assert done.stderr.count(b"Arena ") == heaps
