@@ -405,9 +405,19 @@ class Reclaimer:
         return []
 
     def _begin_join(self, run: list[Segment]) -> Deferred[None]:
+        reserve = self._group.reserve
+        if reserve.free:
+            self._hold_if_urgent()
+        # The job has just asked for its space, which is a new look at the disk. The last one may be
+        # days old, and there is none at the start.
+        reserve.changed().addCallback(lambda _: self._hold_if_urgent())
+        return self._join(run)
+
+    def _hold_if_urgent(self) -> None:
         if self._is_urgent:
             self._group.hold_publishers(self._log)
-        return self._join(run)
+        else:
+            self._group.release_publishers(self._log)
 
     @inlineCallbacks
     def _remove(self, dead: list[Segment]) -> Generator[Any, Any, None]:

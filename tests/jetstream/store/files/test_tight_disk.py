@@ -7,11 +7,12 @@ from random import Random
 from typing import Any
 
 import pytest
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import CancelledError, Deferred, fail
+from twisted.internet.task import deferLater
 
 from pubsub.jetstream.store.files import reclaim, reserve, rollover
 from tests.jetstream.store.files.test_full_disk import MEGABYTE, commit, rest, small
-from tests.jetstream.store.stores import Files
+from tests.jetstream.store.stores import Files, Threads
 
 _DISK, _VALUE = 16 * MEGABYTE, bytes(4000)
 
@@ -57,6 +58,44 @@ def test_a_disk_with_room_keeps_loose_compaction_and_holds_no_publisher() -> Non
     group = files.store._group
     for _ in overwrite(files, 0.2, 5):
         assert (group.reserve.least_gain, group.backlog.is_congested) == (1, False)
+
+
+@pytest.mark.parametrize("free", ["unknown", "outdated", "little"])
+def test_a_new_look_at_the_disk_decides_whether_publishers_wait(
+    monkeypatch: pytest.MonkeyPatch, free: str
+) -> None:
+    files, held, run = small(capacity=4 * MEGABYTE), [], Threads.__call__
+    stream = files.create()
+    for _ in range(12):
+        for _ in range(25):
+            stream.append(1, b"k", b"", _VALUE)
+        commit(files, stream)
+    rest(files)
+    join = reclaim.join_segments
+
+    def note_and_join(*arguments: Any) -> Any:
+        held.append(files.store._group.backlog.is_congested)
+        return join(*arguments)
+
+    monkeypatch.setattr(reclaim, "join_segments", note_and_join)
+    # a real thread has not looked yet when the call returns
+    monkeypatch.setattr(Threads, "__call__", lambda *call: deferLater(files.clock, 0, run, *call))
+    if free != "unknown":
+        files.disk.capacity -= files.disk.free_bytes("") - MEGABYTE // 4
+        files.store._group.reserve.look()
+        rest(files)
+    if free == "outdated":
+        files.disk.capacity = _DISK
+    with monkeypatch.context() as patch:
+        if free == "unknown":
+            patch.setattr(reclaim.Reclaimer, "_begin_join", lambda *_: fail(CancelledError()))
+        stream.remove_all([seq for seq in range(1, 300) if seq % 10 != 1])
+        commit(files, stream)
+        rest(files)
+    if free == "unknown":
+        files.reopen()
+        rest(files)
+    assert held[0] == (free == "little")
 
 
 def test_publishers_wait_for_a_join_but_not_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
