@@ -98,7 +98,6 @@ class Cluster:
             listed_hosts=self._listed_hosts,
             tls_details=details_of,
             chain_refusal=self._tls.chain_refusal,
-            account_known=self._account_known,
             urls_changed=self._urls_changed,
             leafnode_url=leafs.own_url,
             leafnode_urls_changed=self._leafnode_urls_changed,
@@ -172,10 +171,6 @@ class Cluster:
     def _listed_hosts(self) -> list[str]:
         urls = self.members.configured()
         return [url.ip if isinstance(url, ResolvedUrl) else url.host for url in urls]
-
-    def _account_known(self, name: str) -> bool:
-        # In operator mode, accounts are looked up when the first client needs them.
-        return bool(self.context.options.operator) or self._access.accounts.find(name) is not None
 
     # TLS
 

@@ -1,4 +1,4 @@
-"""Account limits across two servers joined by a route."""
+"""Accounts and their limits across two servers joined by a route."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 import pytest_twisted
 
 from pubsub.config.build import configure
-from pubsub.values.accounts import AccountLimits
+from pubsub.values.accounts import AccountLimits, AccountOptions, UserOptions
 from tests.patience import until
 from tests.server.auth_visitor import refused, welcomed
 from tests.server.conftest import Serve, Served
@@ -116,3 +116,21 @@ async def test_last_connection_is_closed_when_the_limit_is_exceeded(serve: Serve
     assert await closed == FULL
     assert await kept_one.round_trip(b"") == b""
     await until(lambda: remote_clients(one) == 1, "it is told")
+
+
+@pytest_twisted.ensureDeferred
+async def test_subscription_reaches_a_server_that_gets_the_account_later(serve: Serve) -> None:
+    one, two = await pair(serve, "")
+
+    async def add_and_connect(served: Served) -> Peer:
+        served.server.live.set_account(AccountOptions("B"))
+        served.server.live.add_user(UserOptions("b", "b", account="B"))
+        return await welcomed(served, {"user": "b", "pass": "b"})
+
+    early = await add_and_connect(one)
+    await early.round_trip(b"SUB news 1\r\n")
+    interest = two.server.router.subscriptions
+    await until(lambda: b"news" in [each.subject for each in interest()], "it is told")
+    late = await add_and_connect(two)
+    late.send(b"PUB news 2\r\nhi\r\n")
+    await early.until(b"MSG news 1 2\r\nhi\r\n")

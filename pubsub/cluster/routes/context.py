@@ -17,10 +17,6 @@ if TYPE_CHECKING:
 __all__ = ["ClusterContext"]
 
 
-def _any_account(name: str) -> bool:
-    return True
-
-
 def _ignore() -> None:
     """Do nothing: the placeholder for a missing listener."""
 
@@ -38,8 +34,6 @@ class ClusterContext(LinkContext):
     resolve: Callable[[str], Deferred[list[str]]] | None = None
     #: starts TLS as the client's side: ``(transport, protocol, hostname)``
     join_tls: Callable[[Any, Any, str], None] = no_tls
-    #: returns whether an account of that name exists or may exist
-    account_known: Callable[[str], bool] = _any_account
     #: called after a change of the addresses that are announced to clients
     urls_changed: Callable[[], None] = _ignore
     #: returns ``host:port`` of this server for leaf nodes, ``""`` for none

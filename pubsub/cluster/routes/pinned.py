@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from twisted.logger import Logger, LogLevel
+from twisted.logger import Logger
 
 from pubsub.cluster.routes.protocol import Target
 from pubsub.cluster.routes.table import pool_index
@@ -153,9 +153,6 @@ class PinnedAccounts:
                 self._unconfirmed -= 1
                 if not self._unconfirmed:
                     self.connect()
-            return
-        if not self._context.account_known(info.account):
-            route.log(LogLevel.error, f'Error looking up account "{info.account}"')
             return
         self._members.dedicated.setdefault(info.account, {})
         remote = self._members.remotes.get(route.remote_id)

@@ -435,12 +435,7 @@ class RouteProtocol(CompressibleConnection, ServerConnection):
             )
 
     def _begin_interest(self, interest: InterestLine) -> None:
-        if not self.context.account_known(interest.account):
-            self.log(
-                LogLevel.error,
-                f'Unknown account "{interest.account}" for remote subject {interest.subject!r}',
-            )
-            return
+        # Also in an unknown account: this server may get it later, and interest is sent only once.
         may = predicates(self.context.options.cluster.permissions).subscribe
         if may is not None and not may(interest.subject, interest.queue):
             text = f"Can not export {interest.subject!r}, ignoring remote interest"

@@ -5,9 +5,8 @@ from __future__ import annotations
 from tests.cluster.network import Network
 
 
-def test_a_context_without_listeners_and_accounts_accepts_everything() -> None:
+def test_a_context_without_listeners_accepts_everything() -> None:
     context = Network().node("a").context
-    assert context.account_known("any")
     assert context.leafnode_url() == ""
     context.leafnode_urls_changed()
     assert context.gateways is None

@@ -25,8 +25,7 @@ def network() -> Network:
     """Two servers, of which one or both have ``routes`` to the other."""
     network = Network()
     for name, routes in (("a", ("b",)), ("b", ())):
-        node = network.node(name, *routes, pool_size=3)
-        node.context.account_known = lambda name: name == "A"
+        network.node(name, *routes, pool_size=3)
     network.start()
     return network
 

@@ -177,14 +177,6 @@ def test_bad_subjects_are_refused_but_do_not_close() -> None:
     assert raw.state is None
 
 
-def test_unknown_accounts_are_ignored() -> None:
-    node = Network().node("a")
-    node.context.account_known = lambda name: name == "$G"
-    raw = member(node)
-    raw.send(b"RS+ NOBODY foo", b"RS+ $G foo")
-    assert remote_interest(node) == [("$G", b"foo", b"")]
-
-
 def test_interest_that_may_not_be_exported_is_ignored() -> None:
     node = Network().node("a", permissions=Permissions(subscribe_allow=("open.*",)))
     raw = member(node)
@@ -208,12 +200,9 @@ def test_interest_that_may_no_longer_be_exported_is_dropped(lnocu: bool) -> None
 def test_interest_in_an_account_that_gets_a_dedicated_route_is_dropped() -> None:
     """The earlier interest of the other server and its leaf nodes is dropped."""
     node = Network().node("a", pool_size=3)
-    node.context.account_known = lambda name: name == "A"
     raw = member(node, route_pool_size=3)
     raw.send(b"LS+ far A foo", b"RS+ A bar")
     assert len(remote_interest(node)) == 2
-    raw.send(line(b"INFO", INFO, route_account="NOBODY", route_acc_add_reqid="1"))
-    assert "NOBODY" not in node.members.dedicated
     raw.send(line(b"INFO", INFO, route_account="A", route_acc_add_reqid="2"))
     assert "A" in node.members.dedicated
     assert remote_interest(node) == []
