@@ -11,6 +11,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from bench import headlines, published, publishing, results
 from bench.cloud.__main__ import COLD, WRITES
 from bench.headlines import Line
+from bench.old import report as old
+from bench.old.rows import ROWS as OLD_ROWS
 from bench.report import table, times
 from bench.rounds import Benchmark, Rounds
 
@@ -88,6 +90,21 @@ def _csv_table(markdown: str) -> str:
     return "\n   ".join([".. csv-table::", f":header: {header}\n", *rows])
 
 
+def _old_servers() -> str:
+    """Return the tables of ``bench.old``. Its runs may be of another version than the others."""
+    found = old.Results.load(publishing.path("bench/results/old.json"))
+    rows = [row.name for row in OLD_ROWS]
+    if found.scale != 1 or [*found.of(old.OURS, rows)] != rows:
+        raise ValueError("old.json lacks rows, or is not of the full size")
+    parts = [
+        _csv_table(text).replace("::", f":: {title}", 1)
+        for title, text in old.tables(found, rows).items()
+    ]
+    verdict = f"{old.verdict(list(old.checks(found, rows)))} Machine: {found.machine}."
+    command = "python -m bench.old --results bench/results/old.json"
+    return "\n\n".join([*parts, textwrap.fill(verdict, 110), f"| ``{command}``"])
+
+
 def _filled(page: str, parts: Mapping[str, str]) -> str:
     """Return a page with new text between the marks of each part."""
     text = publishing.path(page).read_text(encoding="utf-8")
@@ -128,7 +145,7 @@ def rendered() -> dict[str, str]:
     readme = _short_table(saved, headlines.README, "`"), _conditions(saved, headlines.README)
     parts = {
         "README.md": {"benchmarks": "\n\n".join(readme)},
-        PERFORMANCE: {"conditions": _conditions(saved, shown), **sections},
+        PERFORMANCE: {"conditions": _conditions(saved, shown), **sections, "old": _old_servers()},
         RESULTS: {"tables": full},
     }
     return {page: _filled(page, own) for page, own in parts.items()}
