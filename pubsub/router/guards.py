@@ -12,8 +12,6 @@ import re
 from typing import Any
 from urllib.parse import unquote_to_bytes
 
-from pubsub.wire.mqtt.topics import is_topic, to_subject
-
 __all__ = [
     "SCHEDULE_SOURCE",
     "StoredSubjects",
@@ -51,6 +49,9 @@ def header_destinations(headers: bytes) -> list[bytes]:
 
 def response_subject(value: bytes) -> bytes:
     """Return the subject for a value of ``Nmqtt-Response``; ``b""`` if none."""
+    # imported here, since a server without MQTT does not load it at the start
+    from pubsub.wire.mqtt.topics import is_topic, to_subject
+
     topic = unquote_to_bytes(value.strip(b" \t\r"))
     return to_subject(topic) if is_topic(topic) else b""
 
