@@ -177,7 +177,7 @@ def test_among_other_servers_leaf_nodes_come_first(world: World) -> None:
     for name in "lm":
         add_interest(leaf(world, name, origin=name.upper()), b"a", b"q")
     draw = RandomNumbers(1)
-    expected = Counter("lm"[draw.next() % 2] for _ in range(30))
+    expected = Counter("ml"[draw.next() % 2] for _ in range(30))
     assert served(world, 30, b"RMSG $G a | q 2\r\nhi\r\n", "r") == expected
     assert served(world, 5, b"LMSG L $G a | q 0 2\r\nhi\r\n", "r") == {"m": 5}
 

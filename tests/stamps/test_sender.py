@@ -183,7 +183,7 @@ def test_each_way_to_a_subject_is_stamped_and_none_is_forged(lab):
 
 
 def test_a_scheduled_message_names_the_publisher_of_its_schedule(lab):
-    server = lab.start(ACCOUNTS, jetstream=True)
+    server = lab.start(ACCOUNTS.replace('deny: ["orders.>"]', "deny: orders.pay"), jetstream=True)
     ann, eve = lab.client(server, "ann"), lab.client(server, "eve")
     config = {"name": "O", "subjects": ["orders.>", "free.*"], "allow_msg_schedules": True}
     assert "error" not in ann.request("$JS.API.STREAM.CREATE.O", config)
