@@ -232,4 +232,4 @@ class HintWriter:
         segment.hinted, segment.has_old_hint = True, False
         if written is not None:
             segment.pages = written.pages
-            index.adopt(written.slices, [each.version for each in slices], segment.key)
+            index.adopt(written.slices, {each.start: each.version for each in slices}, segment.key)

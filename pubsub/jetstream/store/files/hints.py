@@ -168,6 +168,7 @@ def write_hint(
     :param new: the numbers of the subjects that are new in the segment, if known.
     :param pack_subjects: returns the subjects with some numbers that still have messages.
     :param removals: the offsets of entries that remove messages.
+    :return: the hint without the slices of few rows, which an index does not adopt.
     """
     descriptor = disk.open(path)
     try:
@@ -213,7 +214,7 @@ def store_hint(
     summary += _footer.pack(len(front), start + len(rest), pages is not None)
     rest += summary + _length.pack(crc32(summary, crc32(front))) + _APPENDIX
     disk.replace(hint_path(path), b"".join((front, _length.pack(len(rest)), rest)))
-    return read_hint(disk, path)
+    return read_hint(disk, path, least_rows=blocks.FEW_ROWS + 1)
 
 
 def _join(sections: Iterable[bytes]) -> bytes:
@@ -285,16 +286,19 @@ def _spaced(first: int, step: int, count: int) -> Column:
     return constant(first) if count == BLOCK else constant(first)[:count]
 
 
-def _slices(table: bytes, compressed: Iterator[bytes]) -> Iterator[Slice]:
-    """Decode the slices of a hint."""
+def _slices(table: bytes, compressed: Iterator[bytes], least_rows: int) -> Iterator[Slice]:
+    """Decode the slices of a hint that have at least so many rows."""
     read = BytesIO(next(compressed)).read
     for start, length, rows, live, size, *sizes in _slice.iter_unpack(table):
+        if rows < least_rows:
+            read(sum(sizes))
+            continue
         columns = [_decode(read(each), rows) for each in sizes if each]
         yield Slice(start, length, columns.pop(0) if sizes[0] else None, columns, live, size)
 
 
 def _slices_1(table: bytes, compressed: Iterator[bytes]) -> Iterator[Slice]:
-    """The same for version 1."""
+    """Decode the slices of version 1."""
     for start, count, live, size, *fields in _slice_1.iter_unpack(table):
         columns = [
             _spaced(first, step, count)
@@ -350,8 +354,13 @@ def _read_parts(disk: Disk, descriptor: int) -> _Parts | None:
     return _Parts(sections, _compress_all(sections[-1], columns), None, False, True)
 
 
-def read_hint(disk: Disk, path: str, findings: FileFindings | None = None) -> Hint | None:
-    """Read the hint of a segment; ``None`` if it is missing, damaged, or does not match."""
+def read_hint(
+    disk: Disk, path: str, findings: FileFindings | None = None, *, least_rows: int = 0
+) -> Hint | None:
+    """Read the hint of a segment; ``None`` if it is missing, damaged, or does not match.
+
+    :param least_rows: slices with fewer rows are not needed.
+    """
     try:
         descriptor = disk.open(hint_path(path))
         try:
@@ -371,7 +380,10 @@ def read_hint(disk: Disk, path: str, findings: FileFindings | None = None) -> Hi
             return None
     finally:
         disk.close(descriptor)
-    slices = [*(_slices_1 if parts.is_version_1 else _slices)(table, parts.compressed)]
+    if parts.is_version_1:
+        slices = [*_slices_1(table, parts.compressed)]
+    else:
+        slices = [*_slices(table, parts.compressed, least_rows)]
     is_old = not parts.has_appendix or (parts.is_version_1 and _needs_version_2(slices, names))
     last_number, first_entry, end_entry, last_seq = _numbers.unpack(numbers)
     contents = removals, [*array("Q", lost)], PackedSubjects(names, lengths, texts), slices

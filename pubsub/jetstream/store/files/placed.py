@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import compress, islice, takewhile
 from typing import TYPE_CHECKING
 
@@ -205,15 +205,15 @@ class PlacedIndex(RevocableIndex):
             found.append(Slice(start + first, length, positions, columns, version=block.state))
         return found
 
-    def adopt(self, slices: Iterable[Slice], versions: Iterable[object], segment: int) -> None:
+    def adopt(self, slices: Iterable[Slice], versions: Mapping[int, object], segment: int) -> None:
         """Use the written columns for complete blocks that have not changed since.
 
-        :param versions: the states that the blocks had when they were written.
+        :param versions: the states that the blocks had when they were written, by first sequence.
         """
-        for each, version in zip(slices, versions, strict=True):
+        for each in slices:
             if each.length == BLOCK and len(each.columns[0]) > blocks.FEW_ROWS:
                 block = self._blocks.get(each.start // BLOCK)
-                if block is not None and block.state == version:
+                if block is not None and block.state == versions[each.start]:
                     block.freeze(each.columns, segment << 32, each.positions)
                     self._decoded.manage(block)
 

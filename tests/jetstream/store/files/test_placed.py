@@ -72,7 +72,7 @@ def test_block_that_has_changed_keeps_its_columns(index: PlacedIndex) -> None:
     (whole,) = index.cut_out(15, 31)
     assert (whole.start, len(whole.columns[0])) == (16, 16)
     index.remove(20)
-    index.adopt([whole], [whole.version], 5)
+    index.adopt([whole], {whole.start: whole.version}, 5)
     assert index.find(20) is None
     assert index.find(21) == (b"s.0", place_at(3, 0))
 
