@@ -33,7 +33,7 @@ from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.store import blocks
-from pubsub.jetstream.store.blocks import BLOCK, Block, constant
+from pubsub.jetstream.store.blocks import BLOCK, Block, constant, subject_array
 from pubsub.jetstream.store.columns import Column, expand, is_even, pack, sum_live
 from pubsub.jetstream.store.compressed import CompressedColumn
 from pubsub.jetstream.store.files import records
@@ -80,7 +80,7 @@ _slice_1 = struct.Struct("<QIIQ" + "cQq" * 4)
 _EVEN, _PLAIN = b"=", b"."
 _even = struct.Struct("<Qq")
 #: The number of rows to encode before other threads may run, where a slice counts as some more.
-_REST_AFTER, _SLICE_ROWS = 4096, 256
+_REST_AFTER, _SLICE_ROWS = 4096, 64
 
 
 class Slice(NamedTuple):
@@ -241,21 +241,21 @@ def _resting(disk: Disk, slices: Iterable[Slice]) -> Iterator[Slice]:
 
 def _encode_slice(each: Slice, table: bytearray, out: bytearray) -> None:
     """Add the description of a slice to a table, and its columns to others, if it has messages."""
-    block = each.block()
-    block.thaw()
-    block.live, size = sum_live(block.subject, block.size)
-    if not block.live:
+    subject, *others = each.columns
+    columns = [subject_array(subject), *[expand(column, 0, False) for column in others]]
+    live, size = sum_live(columns[0], columns[2])
+    if not live:
         return
-    if block.is_thin:
-        block = block.packed()
-    positions = b"" if block.positions is None else _encode(expand(block.positions, 0, False), True)
-    columns = [
-        positions,
-        *map(_encode, block.columns[:3]),
-        _encode(expand(block.place, 0, False), True),
+    positions = each.positions
+    if 2 * live <= len(subject):
+        thin = each.block().packed()
+        positions, columns = thin.positions, [*thin.columns[:3], expand(thin.place, 0, False)]
+    parts = [
+        b"" if positions is None else _encode(expand(positions, 0, False), True),
+        *map(_encode, columns, (False, False, False, True)),
     ]
-    table += _slice.pack(each.start, each.length, block.room, block.live, size, *map(len, columns))
-    out += b"".join(columns)
+    table += _slice.pack(each.start, each.length, len(columns[0]), live, size, *map(len, parts))
+    out += b"".join(parts)
 
 
 def _encode(numbers: array[int], ascending: bool = False) -> bytes:
