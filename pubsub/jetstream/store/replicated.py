@@ -25,9 +25,9 @@ if TYPE_CHECKING:
 
 __all__ = ["ReplicatedStream"]
 
-#: The number of reads from a disk, and the number of blocks of the index, for one piece: each may
+#: The number of reads from a disk, and the number of runs of messages, for one piece: each may
 #: take a fraction of a millisecond.
-_READS, _BLOCKS = 32, 4
+_READS, _RUNS = 32, 4
 #: The number of messages that are fetched after a cache miss: two milliseconds to locate them.
 _PREFETCHED = 1024
 
@@ -256,9 +256,9 @@ class ReplicatedStream(IndexedStream):
             if index.next_seq(None, seq) not in range(1, lost):
                 raise StoreFailed(f"message {lost} is damaged")
             end = lost
-        for _ in range(_BLOCKS):
+        for _ in range(_RUNS):
             seq = max(seq, min(index.next_seq(None, seq) or end, end))
-            last = min(seq // length * length + length, end) - 1
+            last = min(self._end_of_run(seq), end) - 1
             seqs = changes.existing(index, seq, last)
             count = changes.encode_messages(self, seqs, out, size, _READS, length)
             if count < len(seqs):
@@ -273,6 +273,17 @@ class ReplicatedStream(IndexedStream):
             if seq >= end:
                 break
         return bytes(out), seq
+
+    def _end_of_run(self, seq: int) -> int:
+        """Where the messages end that are read together: with the block of a sequence, or with a
+        later one if they are few, since each read has a fixed cost."""
+        length, rows = blocks.BLOCK, 0
+        end = (seq // length + blocks.FEW_ROWS) * length
+        for start, block in self._index.blocks_from(seq):
+            rows += block.room
+            if rows >= blocks.FEW_ROWS or start >= end:
+                return min(start + length, end)
+        return end
 
     def _first_lost(self, seq: int) -> int | None:
         """The first damaged message at or after a sequence."""

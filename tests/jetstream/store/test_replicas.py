@@ -389,6 +389,23 @@ def test_number_of_python_calls_does_not_depend_on_the_messages(group: Group) ->
 # pieces
 
 
+@pytest.mark.parametrize(("apart", "most"), [(BLOCK + 3, 2), (40 * BLOCK, 40), (2**30, 75)])
+def test_a_piece_has_the_messages_of_many_thin_blocks(group: Group, apart: int, most: int) -> None:
+    stream, follower = group.stream, group.members.pop().stream
+    for _ in range(300):
+        stream.skip(apart - 1)
+        publish(stream, 1, 10)
+    group.commit()
+    seq, end, count = 1, stream.last_seq, 0
+    while seq < end:
+        piece, seq = stream.read_messages(seq, 10**6, end)
+        follower.apply_piece(piece, 9)
+        count += 1
+    assert seq == end
+    assert count <= most
+    assert [*state_of(follower).messages.items()] == [*state_of(stream).messages.items()][:-1]
+
+
 def test_pieces_have_the_messages_of_a_range(group: Group) -> None:
     stream, follower = group.stream, group.members.pop().stream
     publish(stream, 30, 100)
