@@ -127,7 +127,7 @@ def _run(options: argparse.Namespace) -> tuple[Results, bool]:
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the command line; return 1 if a run failed, 2 for wrong usage, 3 for a missed must."""
+    """Run the command; return 1 if a run failed, 2 for wrong usage, 3 for a new or worse miss."""
     options = _arguments(argv)
     try:
         results, is_complete = (
@@ -141,7 +141,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         if text:
             print(f"{title}\n\n{text}\n")
     print(verdict(found))
-    return 1 if not is_complete else 3 if any(each.is_missed for each in found) else 0
+    return 1 if not is_complete else 3 if any(each.blocks_release for each in found) else 0
 
 
 if __name__ == "__main__":

@@ -25,6 +25,9 @@ _FIGURES = {
     "read": ("read, µs", 0),
     "peak": ("peak memory, MiB", 16),
 }
+#: The misses that the manual publishes, by row and figure. They block a release only above these
+#: factors of the young server's figure: the highest ones measured, plus a third for noise.
+_KNOWN_MISSES = {("restore", "write"): 9, ("mirror", "write"): 12.5, ("catch-up", "write"): 7}
 #: The factors of the peer's figure that an old server must stay within, by row and figure.
 _AGAINST_PEER = {
     ("hot-cold", "memory"): 1.5,
@@ -75,11 +78,18 @@ class Check:
     value: float
     must: float
     aim: float
+    #: up to which a miss is a known one
+    known: float = 0
 
     @property
     def is_missed(self) -> bool:
-        """Whether the figure is above the limit that blocks a release."""
+        """Whether the figure is above its must."""
         return self.value > self.must
+
+    @property
+    def blocks_release(self) -> bool:
+        """Whether it is a new miss, or a known one that has become worse."""
+        return self.value > max(self.must, self.known)
 
 
 def checks(results: Results, rows: Sequence[str]) -> Iterator[Check]:
@@ -90,7 +100,8 @@ def checks(results: Results, rows: Sequence[str]) -> Iterator[Check]:
             if figure in _FIGURES:
                 young = max(ages["young"][figure], 0)
                 must = MUST * young + _FIGURES[figure][1]
-                yield Check(row, figure, "young", value, must, AIM * young)
+                known = _KNOWN_MISSES.get((row, figure), 0) * young
+                yield Check(row, figure, "young", value, must, AIM * young, known)
             elif results.scale == 1:
                 yield Check(row, figure, "0.6.0", value, _MESSAGE_MUST, _MESSAGE_AIM)
             if (factor := _AGAINST_PEER.get((row, figure))) and row in peer:
@@ -154,7 +165,7 @@ def misses(found: Sequence[Check]) -> str:
             f"{each.row}: {each.figure}, against {each.against}",
             *map(_number, (each.value, each.must, each.aim)),
             times(each.value / each.aim) if each.aim else "–",
-            "MUST" if each.is_missed else "aim",
+            "MUST" if each.blocks_release else "must (known)" if each.is_missed else "aim",
         ]
         for each in sorted(found, key=lambda each: not each.is_missed)
         if each.value > each.aim

@@ -93,6 +93,18 @@ def test_a_missed_must_fails_until_its_row_is_replaced(run) -> None:
     assert run("--resume") == (0, [])
 
 
+@pytest.mark.parametrize(("row", "factor"), [("restore", 9), ("mirror", 12.5), ("catch-up", 7)])
+def test_a_known_miss_is_shown_and_fails_when_it_worsens(run, capsys, row, factor) -> None:
+    def status(row: str, figure: str, old: float) -> int:
+        return run("--rows", row, **{row: {"young": {figure: 1.0}, "old": {figure: old}}})[0]
+
+    assert status(row, "write", factor) == 0
+    shown = capsys.readouterr().out
+    assert all(each in shown for each in ("**1.0 / ", "must (known)", "0 meet their must"))
+    assert status(row, "write", factor + 0.01) == 3
+    assert status(row, "start", 1.6) == status("ring", "write", 1.6) == 3
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("row", ROWS, ids=NAMES)
 def test_row_is_measured(row, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
