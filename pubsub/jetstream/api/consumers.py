@@ -111,7 +111,8 @@ def _make(
         config = _for_sources(config, hosted)
         shared = yield from request.check_position(hosted)
         if shared is not None and config.opt_start_seq:
-            config = config.changed(opt_start_seq=shared + 1)
+            # a source begins before its position if it has skipped the last sequences
+            config = config.changed(opt_start_seq=min(config.opt_start_seq, shared + 1))
     is_continued = known is not None and config.sourcing and bool(config.durable_name)
     if known is not None and is_continued:
         before = known.config

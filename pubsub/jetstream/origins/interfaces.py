@@ -19,7 +19,7 @@ __all__ = ["ICopier"]
 class ICopier(Interface):
     """Stores the messages of one origin in a stream."""
 
-    seq = Attribute("int: the origin's sequence up to which everything is copied")
+    seq = Attribute("int: the origin's sequence up to which everything is copied or skipped")
     identity = Attribute("str: the last known identity of the origin, '' if it is unknown")
     landmark = Attribute("Landmark: a copied message, after whose time no earlier one was stored")
     epochs = Attribute("Epochs: the latest ones of the history that the copies belong to")

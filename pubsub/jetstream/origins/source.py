@@ -61,6 +61,9 @@ class SourceCopier:
         self._copies = copies
         self.source = source
         self._position = position
+        #: A position, and the last of the sequences after it that the origin does not deliver. The
+        #: position stays before them until the next copy, as a restore may bring them back.
+        self._gap = 0, 0
         self._predecessors = predecessors
         #: those of them that have read the present origin, each with its reach
         self._reaches: list[tuple[int, Predecessor]] = []
@@ -96,8 +99,9 @@ class SourceCopier:
 
     @property
     def seq(self) -> int:
-        """The origin's sequence up to which everything is copied."""
-        return self._position.seq
+        """The origin's sequence up to which everything is copied or skipped."""
+        before, last = self._gap
+        return last if before == self._position.seq else self._position.seq
 
     @property
     def identity(self) -> str:
@@ -123,8 +127,8 @@ class SourceCopier:
 
     def start(self) -> OriginStart:
         """The next message; at first the one that the configuration says."""
-        if self.seq:
-            return OriginStart(self.seq + 1)
+        if self._position.seq:
+            return OriginStart(self._position.seq + 1)
         source, since = self.source, self._position.since
         if source.opt_start_seq:
             return OriginStart(source.opt_start_seq)
@@ -136,8 +140,9 @@ class SourceCopier:
         """Record the position and the identity of the origin."""
         if delivered > max(MAX_SEQ, self.source.opt_start_seq - 1):
             raise ApiError(errors.SOURCE_CONSUMER_SETUP_FAILED, "invalid sequence of the origin")
-        self._position.seq = max(self.seq, delivered)
-        self._position.identity = identity
+        position = self._position
+        position.seq, position.identity = position.seq or delivered, identity
+        self._gap = position.seq, max(position.seq, delivered)
         self._find_reaches()
         self._runs.name_source(*split_source(self._index, identity))
         self.end_batch()
@@ -170,7 +175,8 @@ class SourceCopier:
         if self._reaches and any(self.seq < reach for reach, _ in self._reaches):
             return CopiedRun(consumer_seq, self.seq)
         run = self._runs.copy(batch, consumer, consumer_seq, self.seq, end)
-        self._position.seq = run.seq
+        if run.consumer_seq != consumer_seq:
+            self._position.seq = run.seq
         if run.time >= self._position.landmark[1]:
             self._position.landmark = run.latest, run.time
         return run
@@ -182,6 +188,7 @@ class SourceCopier:
     def forget_origin(self, shared: int = 0) -> None:
         """Return to the last message that the new origin shares with the old one."""
         position = self._position
-        position.seq, position.identity = min(position.seq, shared), ""
+        self._gap = min(position.seq, shared), min(self.seq, shared)
+        position.seq, position.identity = self._gap[0], ""
         position.since = position.since if shared else 0
         position.landmark = NO_LANDMARK

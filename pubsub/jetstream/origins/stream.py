@@ -401,7 +401,7 @@ def _describe(origin: _Origin) -> dict[str, Any]:
     known = origin.reader.describe()
     found["lag"] = known.pop("lag")
     if origin.position.index and origin.position.seq:
-        found["seq"] = origin.position.seq
+        found["seq"] = origin.copier.seq
     found.update(known)
     if source.filter_subject:
         found["filter_subject"] = source.filter_subject

@@ -394,3 +394,60 @@ def test_newer_record_is_refused_and_left_untouched(kind: OwnRecord, tmp_path: P
     assert files() == before != {}
     with pytest.raises(AssertionError, match=text):
         load(World(), saved)
+
+
+def _skip_a_gap(pair: Pair) -> Any:
+    """The hub copies 1 and 2, and skips 3 to 6. Return an image of the site that has 3 and 4."""
+    pair.start()
+    pair.copy()
+    pair.store(2)
+    pair.advance(3)
+    pair.hub.stop()
+    pair.advance(3)
+    pair.store(2)
+    image = pair.save()
+    pair.store(2)
+    pair.ask(pair.site, "PURGE.O")
+    pair.hub.start()
+    pair.advance(8)
+    assert pair.logged("no longer delivers sequences 3 to 6") == 1
+    return image
+
+
+@pytest.mark.parametrize("hub_restarts", [True, False])
+def test_source_copies_skipped_messages_that_a_restore_brings_back(
+    pair: Pair, hub_restarts: bool
+) -> None:
+    image = _skip_a_gap(pair)
+    if hub_restarts:
+        pair.restore(image, 1)
+    else:
+        pair.site.crash()
+        pair.site.disk = image
+        pair.site.start()
+        pair.store(1)
+        pair.advance(8)
+    assert (pair.copies, pair.error) == (pair.sent[:4] + pair.sent[6:], "")
+
+
+def test_new_consumer_does_not_report_a_gap_again(pair: Pair) -> None:
+    _skip_a_gap(pair)
+    pair.save()
+    assert pair.ask(pair.hub, "INFO.M")["sources"][0]["seq"] == 6
+    pair.store(1)
+    pair.advance(3)
+    assert pair.copies == pair.sent[:2] + pair.sent[6:]
+    assert (pair.logged("no longer delivers"), pair.logged("has removed")) == (1, 0)
+
+
+def test_gap_after_a_restore_is_reported_although_its_sequences_were_skipped(pair: Pair) -> None:
+    image = _skip_a_gap(pair)
+    pair.site.crash()
+    pair.cluster.partition(pair.site)
+    pair.site.disk = image
+    pair.site.start()
+    pair.store(2)
+    pair.ask(pair.site, "PURGE.O")
+    pair.cluster.heal()
+    pair.advance(15)
+    assert pair.logged("no longer delivers sequences 5 to 6") == 1
