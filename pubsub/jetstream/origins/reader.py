@@ -84,7 +84,7 @@ __all__ = ["OriginReader"]
 _BACKLOG = 2.0
 #: Seconds between two attempts to store a held message.
 _ROOM = 0.5
-#: Minimum seconds between two log lines about removed messages, which are usual in a bucket.
+#: Seconds for which a consumer's gaps are collected for one log line: they are usual in a bucket.
 _REMINDER = 60.0
 #: The number of missing messages up to which an origin counts as copied: nats-server's
 #: dgetCaughtUpThresh.
@@ -294,7 +294,8 @@ class OriginReader:
             self._wait()
 
     def _leave(self) -> None:
-        """End the subscriptions."""
+        """End the subscriptions, and log the collected gaps: there may be no later occasion."""
+        self._log_missed()
         self._consumer = b""
         self._held.clear()
         complete(self._sink.listen(()))
@@ -497,12 +498,12 @@ class OriginReader:
         subject = (self._requests.deliver_subject or answer.deliver_subject).encode()
         if not is_publishable(subject):
             raise ApiError(errors.INVALID_JSON, "invalid consumer create response")
-        copied = self._copier.seq
+        copied, has_begun = self._copier.seq, self._has_begun()
         if copied and self._copier.epochs and not answer.epochs:
             self._log_line("has no epochs any more: only timestamps can reveal a restore")
         self._copier.learn(answer.epochs)
         self._copier.begin(answer.delivered, answer.identity)
-        if 0 < copied < answer.delivered:
+        if has_begun and copied < answer.delivered:
             # the origin has removed them, or its consumer is ahead of a stream that was restored
             skipped = f"{copied + 1} to {answer.delivered}"
             self._log_line(f"no longer delivers sequences {skipped}; skipping them", always=True)
@@ -650,7 +651,7 @@ class OriginReader:
         """Copy ordinary messages; return whether the batch is empty now."""
         before, seq = self._delivered[0], self._copier.seq
         if not seq:
-            # the sequences before the first message are not missing
+            # the sequences before the first message may be no gap
             return False
         run = self._copier.copy_run(batch, self._consumer, before, end)
         if run.consumer_seq != before:
@@ -684,7 +685,7 @@ class OriginReader:
         if delivered.consumer_seq != consumer_seq + 1:
             self._lost()
             return
-        seq = self._copier.seq
+        missing = delivered.seq - self._copier.seq - 1 if self._has_begun() else 0
         try:
             self._copier.copy(delivered, subject, headers, payload)
         except ApiError as error:
@@ -698,7 +699,16 @@ class OriginReader:
                 self._back_off(is_costly=True)
             return
         self._delivered = delivered.consumer_seq, delivered.seq
-        self._copied(delivered.pending, seq and delivered.seq - seq - 1)
+        self._copied(delivered.pending, missing)
+
+    def _has_begun(self) -> bool:
+        """Whether all sequences after the position are wanted, so that an absent one is a gap."""
+        copier = self._copier
+        if copier.seq or not copier.identity or self._requests.is_given:
+            return bool(copier.seq)
+        # the origin had no message yet at the first contact
+        start = copier.start()
+        return start.seq <= 1 and not start.time
 
     def _is_reused(self, delivered: Delivered) -> bool:
         """Whether the time of a delivery shows that its sequence has a new message."""
@@ -855,16 +865,19 @@ class OriginReader:
             self._report(None)
         self._liveness.flows()
         if self.missed > self._missed_logged and self._seconds() >= self._reminded + _REMINDER:
-            count, self._missed_logged = self.missed - self._missed_logged, self.missed
-            self._reminded = self._seconds()
+            self._log_missed()
+        if self._requests.trickles:
+            self._requests.trickles = False
+            self.retry()
+
+    def _log_missed(self) -> None:
+        if count := self.missed - self._missed_logged:
+            self._missed_logged, self._reminded = self.missed, self._seconds()
             # a mirror shows its gaps
             if self._stream.config.mirror is None:
                 text = f"has removed {count} messages that were not copied, before sequence"
                 remedy = "if its limits removed them, raise those limits"
                 self._log_line(f"{text} {self._copier.seq}; {remedy}", always=True)
-        if self._requests.trickles:
-            self._requests.trickles = False
-            self.retry()
 
     def close(self) -> None:
         """Stop reading. The origin deletes the consumer after a while."""
