@@ -120,7 +120,7 @@ def test_subscriptions_are_listed_with_accounts(busy: FakeServer) -> None:
 def test_no_interest_entries_are_counted_in_optimistic_mode(server: FakeServer) -> None:
     own = World().server("a", "A", to={"B": ["x"]}, interest_only=False)
     own.gateways.start(7222)
-    outbound(own).send(b"RS- $G foo", b"RS- $G bar")
+    outbound(own, OLD_INFO).send(b"RS- $G foo", b"RS- $G bar")
     own.client().send("SUB other 1")
     inbound(own, OLD_INFO).send(b"RMSG $G baz 2", b"hi", b"RMSG X baz 2", b"hi")
     server.gateways = Linked(own)  # type: ignore[assignment]

@@ -27,6 +27,7 @@ from urllib.request import urlopen
 
 import pytest
 
+from pubsub._release import VERSION
 from pubsub.testing.child import OWN_COMMAND, ServerFailed
 from pubsub.testing.cluster import ChildCluster, ClusterServer
 from pubsub.values.levels import LEVEL, LEVEL_1, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6
@@ -68,6 +69,17 @@ _STALLS = '\nlog_stalls: "500ms"'
 _MISREAD = re.compile(
     r".*(differs from its leader|cannot be applied|unreadable|rebuilt|malformed|damaged).*"
 )
+#: After a return to it, the previous release cannot use the hints of this one.
+_NEWER_HINT = ".hint is damaged or of another version; its segment is read"
+
+
+def _misread(log: str) -> list[str]:
+    versions = dict(re.findall(r"(?m)^(\[\d+\]) .* Pubsub: +(\S+)", log))
+    return [
+        line
+        for line in (found[0] for found in _MISREAD.finditer(log))
+        if not line.endswith(_NEWER_HINT) or versions[line.split()[0]] == VERSION
+    ]
 
 
 @pytest.fixture
@@ -250,7 +262,7 @@ class Upgrade:
             refusal = self.caller.ask("$JS.API.STREAM.DELETE.LOG")["error"]
             assert "is protected" in refusal["description"]
             assert "its quota" in self.caller.ask("$KV.b.new")["error"]["description"]
-            assert [found[0] for found in _MISREAD.finditer(server.log)] == []
+            assert _misread(server.log) == []
 
 
 @pytest.fixture
