@@ -52,7 +52,7 @@ def test_advice_installs_the_libraries_for_this_python(extra: str, libraries: se
     """It does not name this package, which no index has."""
     words = shlex.split(advice_for_extra(extra))
     assert words[:4] == [sys.executable, "-m", "pip", "install"]
-    assert {word[: word.index(">=")] for word in words[4:]} == libraries
+    assert {word.replace("<", ">").partition(">")[0] for word in words[4:]} == libraries
 
 
 def test_advice_without_an_installation_names_the_source(monkeypatch: pytest.MonkeyPatch) -> None:
