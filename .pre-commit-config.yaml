@@ -27,6 +27,7 @@ repos:
           - pyOpenSSL>=26.4,<27
           - pytest>=9.0.3
           - bcrypt
+          - PyJWT>=2.12,<3
           - prometheus-client
           - psycopg>=3.2.1
           - websockets>=16

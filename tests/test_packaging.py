@@ -541,7 +541,7 @@ def test_tools_have_the_upper_bounds_of_the_package(name: str) -> None:
         set(re.findall(r"(\w+)(?:\[\w+\])?>=[\d.]+,<([\d.]+)", (ROOT / each).read_text()))
         for each in ("setup.py", name)
     )
-    assert {package for package, _ in ours} == {"twisted", "pyOpenSSL"}
+    assert {package for package, _ in ours} == {"twisted", "pyOpenSSL", "PyJWT"}
     assert theirs == ours
 
 

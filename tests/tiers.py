@@ -62,7 +62,7 @@ REPEATS = ("config", "router")
 #: The exceptions, which start a server, choose a backend or use a twin.
 NO_REPEATS = (
     *("config/test_line_breaks.py", "router/native/test_backend.py", "router/test_choose.py"),
-    *("router/test_large_dicts.py", "router/test_reserved.py"),
+    *("config/test_access.py", "router/test_large_dicts.py", "router/test_reserved.py"),
 )
 #: The last two are skipped outside of their tox environments.
 RELEASE = ("bench", "sanitize", "docs/test_long_commands.py")

@@ -55,7 +55,7 @@ def check_tree(tmp_path: Path, first: Sequence[str] | None = None) -> None:
     route = free_port()
     blocks = (
         f'cluster {{ name: c, listen: "127.0.0.1:{route}" }}',
-        f'cluster {{ name: c, port: -1, routes: [ "nats://127.0.0.1:{route}" ] }}',
+        f'cluster {{ name: c, listen: "127.0.0.1:-1", routes: [ "nats://127.0.0.1:{route}" ] }}',
     )
     with collecting() as collector, ExitStack() as stack:
         config = (CONFIG % (collector.url, accounts)).replace('listen: "127.0.0.1:-1"', "")
