@@ -95,7 +95,7 @@ def test_gunicorn_workers_share_a_server(command, django_shop):
 def test_django_example_passes_its_tests(command, tmp_path):
     with Terminal(_copy("django_shop", tmp_path)) as terminal:
         terminal.run(command, takes=120)
-        terminal.see(" 16 passed")
+        terminal.see(" 17 passed")
 
 
 def test_fastapi_example_passes_its_tests(pytester):
