@@ -28,6 +28,7 @@ repos:
           - pytest>=9.0.3
           - bcrypt
           - PyJWT>=2.12,<3
+          - platformdirs
           - prometheus-client
           - psycopg>=3.2.1
           - websockets>=16

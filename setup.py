@@ -689,6 +689,8 @@ setup(
         # CVE-2025-69277
         "PyNaCl>=1.6.2",
         *TLS,
+        # the default store_dir
+        "platformdirs>=4",
         # the page /metrics
         "prometheus-client>=0.11",
         # 16 is the first with a limit for frames of its own

@@ -7,6 +7,7 @@ import gc
 import os
 import platform
 import sys
+import tempfile
 from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress
 from functools import cache
@@ -222,6 +223,21 @@ def own_temporary_root(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Non
     """
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PYTEST_DEBUG_TEMPROOT", str(tmp_path_factory.mktemp("t")))
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def own_default_store() -> Iterator[None]:
+    """Keep servers without ``store_dir`` from using or moving the developer's own store.
+
+    The name is short, since programs create Unix sockets there. ``tempfile`` has cached the earlier
+    directory, so the lock files of all test processes stay in one place.
+    """
+    own = tempfile.TemporaryDirectory(prefix="", ignore_cleanup_errors=True)
+    with own as directory, pytest.MonkeyPatch.context() as patch:
+        # as /tmp is, for programs that run as another user
+        os.chmod(directory, 0o1777)
+        patch.setenv("TMPDIR", directory)
         yield
 
 

@@ -18,6 +18,8 @@ RUN groupadd --system --gid 999 pubsub \
 COPY --chmod=644 examples/deploy/healthcheck.py /usr/local/lib/pubsub-healthcheck.py
 # Relative paths are in the volume. With a read-only root, so are temporary files.
 WORKDIR /data
+# the default store_dir
+ENV STATE_DIRECTORY=/data
 # numeric, so that Kubernetes can verify runAsNonRoot
 USER 999:999
 EXPOSE 4222 8222

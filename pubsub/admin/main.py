@@ -169,7 +169,7 @@ def _add_offline(command: argparse.ArgumentParser, name: str) -> None:
         metavar="DIR",
         nargs="?",
         default="",
-        help="store_dir of this server (default: the one in FILE)",
+        help="store_dir of this server (default: the one in FILE, or the server's default)",
     )
     if name == "list":
         command.add_argument("--json", action="store_true", help="print JSON")

@@ -60,12 +60,9 @@ def find_place(config: str, directory: str) -> StorePlace:
 
     :param config: the path of the server's configuration file, or ``""``.
     :param directory: ``store_dir``, or its subdirectory with the streams; by default that of the
-        configuration file.
-    :raises UsageError: neither is given.
+        configuration file, or else that of a server without one.
     :raises ConfigError: the configuration file is invalid.
     """
-    if not config and not directory:
-        raise UsageError("specify a directory, or the server's configuration file with -c")
     loaded = configure(path=config, read_file=read_file, environ=os.environ)
     options = loaded.options.jetstream
     if directory:

@@ -83,11 +83,11 @@ _CHOSEN = {
     "feature_flags": "name",
 }
 
-_TEMPORARY = "``$TMPDIR/nats/jetstream``, usually in ``/tmp``: **a reboot may delete it**"
+_STATE = "the `state directory <../topics/durability.rst#where-streams-are-stored>`__"
 #: Defaults that the server derives from its machine at startup.
 _DERIVED = {
-    "store_dir": _TEMPORARY,
-    "jetstream.store_dir": _TEMPORARY,
+    "store_dir": _STATE,
+    "jetstream.store_dir": _STATE,
     "jetstream.max_file_store": "75% of the sum of free disk space and stored streams",
     "jetstream.max_memory_store": (
         "75% of physical memory or of a lower "

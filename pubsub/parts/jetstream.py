@@ -142,8 +142,12 @@ class Streams(_JetStreamPart):
         self._announce_accounts()
         if not self._options.jetstream.enabled:
             return None
+        from pubsub.parts.default_store import move_default_store
         from pubsub.parts.stores import check_other_stores, recover_streams
 
+        # not at a reload, where clients would wait for the copy
+        if not self._options.jetstream.store_dir:
+            move_default_store(self._options.jetstream.backend)
         check_other_stores(self._options.jetstream)
         self._follow_others()
         if self._shared is not None:

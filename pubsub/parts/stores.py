@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import tempfile
 import time
 from pathlib import Path
 from types import MappingProxyType
@@ -23,6 +21,7 @@ from pubsub.jetstream.store.memory import MemoryStore
 from pubsub.jetstream.store.threads import disk_pool
 from pubsub.jetstream.streams.config import FILE, MEMORY
 from pubsub.jetstream.usage import Usage, most_in_memory, most_on_disk
+from pubsub.parts.default_store import SUBDIRECTORY, check_default_store, default_store
 from pubsub.plugin_objects import check_object
 from pubsub.plugin_values import checked
 from pubsub.plugins import installed, remedy_for_unknown
@@ -75,8 +74,6 @@ __all__ = [
 ]
 
 _GIB = 2**30
-#: The subdirectory of ``store_dir``, which separates these files from those of nats-server.
-_DIRECTORY = "pubsub"
 #: the names in nats-server's log
 _CIPHERS = {"chachapoly": "ChaCha20-Poly1305", "aes": "AES-GCM"}
 #: Keys are not stretched, so a key needs 128 random bits: 22 characters of Base64.
@@ -86,8 +83,7 @@ _log = Logger()
 
 def store_directory(options: JetStreamOptions) -> Path:
     """Return the directory for the streams of ``storage: file``."""
-    base = options.store_dir or _temporary_directory() / "nats" / "jetstream"
-    return Path(base) / _DIRECTORY
+    return Path(options.store_dir, SUBDIRECTORY) if options.store_dir else default_store()
 
 
 def check_store_directory(options: JetStreamOptions) -> None:
@@ -118,12 +114,15 @@ def check_alone(directory: str) -> None:
 def check_other_stores(options: JetStreamOptions) -> None:
     """Name streams in ``store_dir`` that the store does not read.
 
-    :raises ConfigError: there are some, and the store would be created empty beside them.
+    :raises ConfigError: there are some, and the store would be created empty beside them; or the
+        default store belongs to another user.
     """
+    if not options.store_dir:
+        check_default_store()
     directory = store_directory(options)
     try:
         others = [*other_stores(directory, options.backend)]
-        # the directory of temporary files is shared with any program
+        # a default directory may be shared with other programs
         is_new = bool(options.store_dir) and not has_store(directory, options.backend)
     except OSError as error:
         raise _unusable(directory, error) from error
@@ -197,11 +196,6 @@ def create_jetstream(
     :param shards: contains ``shared``, if this server can have a part of the streams.
     :raises ConfigError: the store is not installed, or its directory is not usable.
     """
-    if not options.store_dir:
-        _log.warn(
-            "Temporary storage directory used, data could be lost on system reboot: {path}",
-            path=str(store_directory(options)),
-        )
     service = JetStream(
         access,
         {
@@ -388,11 +382,3 @@ def _unusable(directory: Path, error: Exception) -> ConfigError:
     refusal = ConfigError(f"jetstream: {directory} cannot be used: {error}")
     refusal.path = ("jetstream", "store_dir")
     return refusal
-
-
-def _temporary_directory() -> Path:
-    try:
-        return Path(tempfile.gettempdir())
-    except FileNotFoundError:
-        # None is writable. A store that needs the directory reports that when it opens.
-        return Path(os.environ.get("TMPDIR") or "/tmp")

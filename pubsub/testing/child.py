@@ -485,7 +485,7 @@ class ChildServer:
         return options
 
     def _avoid_common_store(self) -> None:
-        """Before the start, replace the default store, which all servers of a machine share."""
+        """Before the start, replace the default store, which all servers of a user share."""
         start = self._describe_start()
         words = f"{start.config!r} {self._args}".lower()
         # Only few servers need the parser, whose import takes long. The start reports errors.
@@ -671,8 +671,11 @@ class ChildServer:
 
     def _environment(self) -> dict[str, str]:
         path = os.pathsep.join(entry or os.getcwd() for entry in sys.path)
+        # A reload may turn JetStream on, which must neither use nor move the user's own store.
+        may_lack_store = "-c" in self._args and "-sd" not in self._args
         return {
             **os.environ,
+            **({"TMPDIR": str(self.directory.absolute())} if may_lack_store else {}),
             "PYTHONPATH": path,
             "PYTHONSAFEPATH": "",
             "PUBSUB_STREAMS_REPORT": _REPORT,

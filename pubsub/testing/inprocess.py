@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import tempfile
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -25,6 +26,7 @@ class InProcessServer:
     :param options: the configuration; its host and ports are replaced.
     :param reactor: by default, the running one.
     :param directory: where JetStream stores its streams, unless the options have a ``store_dir``.
+        By default, they are in a temporary directory until :meth:`stop`.
     """
 
     def __init__(
@@ -40,8 +42,12 @@ class InProcessServer:
             reactor = running
         options = replace(options or Options(), host=self.host, port=RANDOM_PORT)
         self._directory = None if directory is None else Path(directory).absolute()
-        if self._directory is not None and not options.jetstream.store_dir:
-            store = str(self._directory / "jetstream")
+        self._temporary: list[Path] = []
+        if directory is None and options.jetstream.enabled and not options.jetstream.store_dir:
+            self._temporary.append(Path(tempfile.mkdtemp(prefix="pubsub-")))
+        base = self._temporary[0] if self._temporary else self._directory
+        if base is not None and not options.jetstream.store_dir:
+            store = str(base / "jetstream")
             options = replace(options, jetstream=replace(options.jetstream, store_dir=store))
         self._options, self._reactor = options, reactor
         #: the ports for clients and monitoring, which a closed server does not know
@@ -104,4 +110,4 @@ class InProcessServer:
 
     def stop(self) -> Deferred[None]:
         """Close all connections and ports; the Deferred fires when they are closed."""
-        return self.server.close()
+        return self.server.close().addCallback(lambda _: delete(self._temporary))

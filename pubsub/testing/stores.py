@@ -49,7 +49,7 @@ def stored_state(options: Options, directory: Path | None, base: Path) -> list[P
     found = [(base / jetstream.store_dir / name).resolve() for name in _SUBDIRECTORIES]
     if not jetstream.store_dir or not all(directory.resolve() in each.parents for each in found):
         raise CannotReset(
-            f"the store in {jetstream.store_dir or 'the directory of temporary files'} is outside "
+            f"the store in {jetstream.store_dir or 'the default directory'} is outside "
             f"the fixture's directory {directory}; remove store_dir, and pass jetstream=True"
         )
     return found

@@ -104,15 +104,16 @@ def test_the_configuration_is_enough_for_an_import(
 @pytest.mark.parametrize(
     ("arguments", "code", "reason"),
     [
-        (["verify"], 2, "specify a directory, or"),
+        (["verify"], 1, "/nats/jetstream/pubsub"),
         (["import", "/nowhere"], 2, "specify this server's directory too"),
         (["list", "/nowhere"], 1, "there are no streams of pubsub in /nowhere/pubsub"),
         (["list", "-c", "/nowhere/server.conf"], 1, "/nowhere/server.conf"),
     ],
 )
 def test_errors_have_their_exit_codes(
-    arguments: list[str], code: int, reason: str, capsys: pytest.CaptureFixture[str]
+    arguments: list[str], code: int, reason: str, capsys, tmp_path: Path, monkeypatch
 ) -> None:
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
     assert main(arguments) == code
     error = capsys.readouterr().err
     assert error.startswith("pubsub-admin: ")

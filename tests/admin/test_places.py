@@ -47,8 +47,6 @@ def test_root_does_not_write_for_another_user(tmp_path: Path) -> None:
 
 
 def test_other_places_are_refused(tmp_path: Path) -> None:
-    with pytest.raises(UsageError, match="specify a directory, or"):
-        find_place("", "")
     with pytest.raises(ConfigError, match="there are no streams of pubsub in"):
         find_place("", str(tmp_path)).check_existing()
     config = tmp_path / "server.conf"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Generator
+from pathlib import Path
 from typing import Any
 
 import nats
@@ -13,7 +14,7 @@ import pytest_twisted
 from twisted.internet import reactor
 from twisted.internet.threads import deferToThread
 
-from pubsub.config.options import Options
+from pubsub.config.options import JetStreamOptions, Options
 from pubsub.testing.inprocess import InProcessServer
 
 
@@ -55,3 +56,13 @@ def test_options_are_applied_except_host_and_port() -> Generator[Any, Any, None]
         assert server.server.options.host == "127.0.0.1"
     finally:
         yield server.stop()
+
+
+@pytest_twisted.inlineCallbacks
+def test_streams_without_a_directory_end_with_the_server() -> Generator[Any, Any, None]:
+    server = InProcessServer(Options(jetstream=JetStreamOptions(enabled=True)))
+    yield server.start()
+    store = Path(server.server.options.jetstream.store_dir, "pubsub")
+    was_there = (store / "pubsub-store").exists()
+    yield server.stop()
+    assert (was_there, store.exists()) == (True, False)

@@ -237,7 +237,7 @@ def options_of(text):
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        ("jetstream {}", "temporary files is outside"),
+        ("jetstream {}", "default directory is outside"),
         ("jetstream { store_dir: '..' }", "is outside"),
         ("jetstream { store_dir: 'a/../../b' }", "is outside"),
         ("jetstream { store_dir: a, backend: custom }", "'custom' is outside"),
