@@ -242,7 +242,7 @@ class NativeConnection(tcp.Connection):
         records = self.records
         assert records is not None
         clear = records.decrypt(data)
-        if not clear or records.ended is not None:
+        if not clear or records.ended is not None or self._layer.held:
             self._layer.attend()
         return clear
 
@@ -253,13 +253,17 @@ class NativeConnection(tcp.Connection):
         assert records is not None
         data = records.encrypt(clear)
         if not data:
-            self._layer.attend()
+            self.hold(clear)
         records.has_unsent = False
         return self._pop_buffered() + data if self._tempDataLen or self.dataBuffer else data
 
     def attend(self) -> None:
         """Act on what was no clear text, for a router that calls :attr:`records` itself."""
         self._layer.attend()
+
+    def hold(self, clear: bytes) -> None:
+        """Take back output for which :attr:`records` had no records."""
+        self._layer.hold(clear)
 
     @property
     def _layer(self) -> TlsProtocol:

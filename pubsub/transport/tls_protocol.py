@@ -18,6 +18,7 @@ from functools import cached_property
 from time import monotonic
 from typing import TYPE_CHECKING, Any
 
+from OpenSSL.SSL import Error
 from twisted.internet import tcp
 from twisted.internet.abstract import FileDescriptor
 from twisted.internet.interfaces import IHalfCloseableProtocol, ITransport
@@ -44,6 +45,10 @@ __all__ = ["TlsFactory", "TlsProtocol"]
 #: The first byte of the methods of HTTP. No record of TLS begins with a letter.
 _METHODS = (b"D", b"G", b"H", b"O", b"P")
 _NEEDS_TLS = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
+#: Bytes of output that may wait for the rest of a key update, which is due within a round trip.
+#: Several messages of the default ``max_payload`` fit.
+_MOST_HELD = 8 * 1024 * 1024
+_BLOCKED = "too much output waits for the rest of the peer's handshake message"
 
 
 class TlsProtocol(TLSMemoryBIOProtocol):
@@ -53,6 +58,8 @@ class TlsProtocol(TLSMemoryBIOProtocol):
     transport: Any
 
     _input_closed = _has_begun = False
+    #: Clear text that OpenSSL has not taken. The read that lets it go on has to send this first.
+    held: bytearray | None = None
 
     def __init__(self, factory: TlsFactory, wrapped: Any, connects: bool = True) -> None:
         super().__init__(factory, wrapped, connects)  # type: ignore[no-untyped-call]
@@ -68,7 +75,10 @@ class TlsProtocol(TLSMemoryBIOProtocol):
         """Process encrypted bytes: those of the handshake perhaps in a later turn."""
         if self._handshakeDone:
             records = self.records
-            if clear := records.decrypt(data):
+            clear = records.decrypt(data)
+            if self.held:
+                self._send_held()
+            if clear:
                 self.wrappedProtocol.dataReceived(clear)
             if not clear or records.ended is not None:
                 self.attend()
@@ -101,6 +111,7 @@ class TlsProtocol(TLSMemoryBIOProtocol):
         if not records.is_open:
             return
         self._flushSendBIO()
+        self._send_held()
         if records.ended is None:
             return
         if records.ended is not connectionDone:
@@ -127,10 +138,28 @@ class TlsProtocol(TLSMemoryBIOProtocol):
             if encrypted := self.records.encrypt(data[start : start + PIECE]):
                 self.transport.write(encrypted)
             else:
-                self.attend()
+                self.hold(data[start : start + PIECE])
 
     # Without this, the method of the transport below would be found, which does not encrypt.
     write_now = write
+
+    def hold(self, clear: bytes) -> None:
+        """Keep output for which there were no records, or close if TLS has ended."""
+        records = self.records
+        if records.is_open and records.ended is None:
+            self.held = self.held or bytearray()
+            self.held += clear
+            if len(self.held) <= _MOST_HELD:
+                return
+            # Twisted expects an entry of OpenSSL's error queue.
+            records.ended = Failure(Error([("SSL routines", "", _BLOCKED)]))
+        self.held = None
+        self.attend()
+
+    def _send_held(self) -> None:
+        while self.held and (encrypted := self.records.encrypt(bytes(self.held[:PIECE]))):
+            del self.held[:PIECE]
+            self.transport.write(encrypted)
 
     def _flushSendBIO(self) -> None:
         """Send all that OpenSSL has produced. Twisted sends 32 KiB, which is less than a long chain

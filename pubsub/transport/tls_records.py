@@ -33,8 +33,6 @@ _ENCRYPTED = _RECORD + 128
 _bio_write, _recv = Connection.bio_write, Connection.recv
 _send, _bio_read = Connection.send, Connection.bio_read
 
-_BLOCKED = "output is due, but the peer has sent only a part of a handshake message"
-
 
 class TlsRecords:
     """The records of one connection.
@@ -105,7 +103,8 @@ class TlsRecords:
         return b"".join(pieces)
 
     def encrypt(self, clear: bytes) -> bytes:
-        """Return the records that have to be sent next; none after an error."""
+        """Return the records that have to be sent next. There are none after an error, and none
+        while the peer has sent only a part of a handshake message, such as a key update."""
         if not self.is_open:
             return b""
         pieces, sent = [], 0
@@ -135,11 +134,12 @@ class TlsRecords:
 
 
 def note_failure(records: TlsRecords, *, is_reading: bool) -> None:
-    """Let TLS end because of the exception that is being handled. The first error is kept."""
+    """Let TLS end because of the exception that is being handled, unless OpenSSL only waits for
+    input. The first error is kept."""
     error = sys.exc_info()[1]
+    if isinstance(error, WantReadError):
+        return
     if is_reading and isinstance(error, ZeroReturnError):
         records.ended = connectionDone
     elif is_reading or records.ended in (None, connectionDone):
-        # Twisted expects OpenSSL's error queue, which a write that waits for input lacks.
-        is_blocked = isinstance(error, WantReadError)
-        records.ended = Failure(Error([("SSL routines", "", _BLOCKED)]) if is_blocked else error)
+        records.ended = Failure(error)

@@ -322,17 +322,36 @@ async def test_keys_are_updated(site: Site, tmp_path: Path, mutual: bool) -> Non
     assert await client.read() == msg(LARGE) + PONG
 
 
-@pytest_twisted.ensureDeferred
-async def test_output_amid_a_key_update_closes_without_an_exception(
-    site: Site, tmp_path: Path
-) -> None:
-    """OpenSSL encrypts nothing until the update is complete."""
-    client = await site.join("1.3", tmp_path / "keys")
-    keys = Keys(tmp_path / "keys", "CLIENT", client.connection.tls.cipher_suite, 2)
-    await client.send_alone(keys.record(bytes([24, 0, 0, 1]), b"\x16"))
+async def amid_a_key_update(site: Site, log: Path, *payloads: bytes):
+    """Return a client that has begun a key update before these deliveries, and its keys."""
     other = await site.join()
-    await other.send(other.records(pub(b"next")))
-    await other.read(b"next\r\n")
+    await other.send(other.records(b"UNSUB 1\r\n", PING))
+    assert await other.read() == PONG
+    client = await site.join("1.3", log)
+    keys = Keys(log, "CLIENT", client.connection.tls.cipher_suite, 2)
+    await client.send_alone(keys.record(bytes([24, 0, 0, 1]), b"\x16"))
+    await other.send(other.records(*map(pub, payloads), PING))
+    assert await other.read() == PONG
+    return client, keys
+
+
+@pytest_twisted.ensureDeferred
+@pytest.mark.parametrize("is_alone", [False, True])
+async def test_output_waits_for_the_rest_of_a_key_update(site: Site, tmp_path, is_alone) -> None:
+    """OpenSSL encrypts nothing until the update is complete."""
+    payloads = [b"first", LARGE, b"last"]
+    client, keys = await amid_a_key_update(site, tmp_path / "keys", *payloads)
+    rest = keys.record(b"\0", b"\x16")
+    keys.update()
+    await client.send_alone(rest if is_alone else rest + keys.record(PING))
+    end = msg(b"last") if is_alone else PONG
+    assert await client.read(end) == b"".join(map(msg, payloads)) + (b"" if is_alone else PONG)
+
+
+@pytest_twisted.ensureDeferred
+async def test_output_amid_a_key_update_is_bounded(site: Site, tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr("pubsub.transport.tls_protocol._MOST_HELD", len(msg(b"next")))
+    client, _ = await amid_a_key_update(site, tmp_path / "keys", b"next", b"more")
     assert await client.read(b"next\r\n") == b""
 
 

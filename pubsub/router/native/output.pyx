@@ -266,7 +266,7 @@ cdef bytes encrypt(transport, bytes clear, size_t* size):
     if isinstance(found, NativeTlsRecords) and not (<NativeTlsRecords>found).has_unsent:
         records = (<NativeTlsRecords>found).encrypt_into(clear, len(clear), size)
         if size[0] == 0:
-            transport.attend()
+            transport.hold(clear)
         return records
     records = transport.encrypt(clear)
     size[0] = len(records)
