@@ -697,6 +697,10 @@ setup(
         "websockets>=16",
         # For pubsub-admin move, which checks the version: a project may have its own bound.
         "nats-py[nkeys]",
+        # this machine's addresses and this process's memory
+        "psutil>=7.1",
+        # the progress bars of pubsub-admin; CVE-2024-34062
+        "tqdm>=4.66.3",
     ],
     extras_require={
         "argon2": ARGON2,

@@ -9,8 +9,6 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from pubsub import windows
-
 __all__ = ["allowed_cores", "hard_memory_limit", "memory_limit", "parse_gomemlimit", "usable_cores"]
 
 _PROCESS = Path("/proc/self")
@@ -37,7 +35,9 @@ def usable_cores() -> int:
 def memory_limit() -> int:
     """The bytes of physical memory, or the limit of a cgroup if that is lower."""
     if sys.platform == "win32":
-        return windows.physical_memory()
+        import psutil
+
+        return int(psutil.virtual_memory().total)
     limits = [os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")]
     for group in _groups("memory"):
         # Above ``memory.high``, the kernel stalls a process that has nothing to give back.

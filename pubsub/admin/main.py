@@ -12,7 +12,7 @@ from dataclasses import asdict, replace
 from itertools import islice
 from pathlib import Path
 
-from pubsub.admin.bar import ProgressBar
+from pubsub.admin.bar import progress_bar
 from pubsub.admin.exports import export_streams
 from pubsub.admin.force import Forced, StoppedServer, stopped_server
 from pubsub.admin.imports import import_streams
@@ -318,12 +318,8 @@ def _size_of(place: StorePlace) -> int:
 
 def _examine(place: StorePlace) -> Survey:
     """Read all messages, and report damage."""
-    bar = ProgressBar(sys.stderr, _size_of(place))
-    bar.label = "Reading"
-    try:
-        found = survey(place, thorough=True, progress=bar.add)
-    finally:
-        bar.clear()
+    with progress_bar("Reading", _size_of(place)) as bar:
+        found = survey(place, thorough=True, progress=bar.update)
     _print_faults(found)
     for stream in found.streams:
         if stream.lost:
@@ -381,12 +377,8 @@ def _repair(options: argparse.Namespace) -> int:
 
 
 def _copy_streams(place: StorePlace, damaged: Sequence[StreamReport]) -> None:
-    bar = ProgressBar(sys.stderr, sum(each.size for each in damaged if not each.replica))
-    bar.label = "Copying"
-    try:
-        repaired = repair(place, [(each.account, each.name) for each in damaged], bar.add)
-    finally:
-        bar.clear()
+    with progress_bar("Copying", sum(each.size for each in damaged if not each.replica)) as bar:
+        repaired = repair(place, [(each.account, each.name) for each in damaged], bar.update)
     for each in repaired:
         lost = f", without {_in_words(each.lost)}" if each.lost else ""
         messages = _counted(each.messages, "message")
@@ -407,45 +399,34 @@ def _both_places(options: argparse.Namespace) -> tuple[Path, StorePlace]:
 
 def _import(options: argparse.Namespace) -> int:
     source, place = _both_places(options)
-    bar = ProgressBar(sys.stderr, 0)
-
-    def start(size: int) -> Callable[[str, int], object]:
-        nonlocal bar
-        bar = ProgressBar(sys.stderr, size)
-
-        def progress(name: str, done: int) -> None:
-            bar.label = name
-            bar.add(done)
-
-        return progress
-
-    codes = {0}
-    try:
-        for result in import_streams(source, place, start):
-            bar.clear()
-            codes.add(_report(result))
-    finally:
-        bar.clear()
-    return _FAILED if _FAILED in codes else max(codes)
+    return _transfer(lambda start: import_streams(source, place, start))
 
 
 def _export(options: argparse.Namespace) -> int:
     target, place = _both_places(options)
     if not is_database(place):
         place.check_existing()
-    bar = ProgressBar(sys.stderr, _size_of(place))
+    return _transfer(lambda start: export_streams(place, target, start(_size_of(place))))
+
+
+def _transfer(
+    run: Callable[[Callable[[int], Callable[[str, int], object]]], Iterable[Transferred]],
+) -> int:
+    """Show the progress and the results of ``run``, which gets a function for its total size."""
+
+    def start(size: int) -> Callable[[str, int], object]:
+        bar.reset(size)
+        return progress
 
     def progress(name: str, done: int) -> None:
-        bar.label = name
-        bar.add(done)
+        bar.set_description_str(printable(name), refresh=False)
+        bar.update(done)
 
     codes = {0}
-    try:
-        for result in export_streams(place, target, progress):
+    with progress_bar("", 0) as bar:
+        for result in run(start):
             bar.clear()
             codes.add(_report(result))
-    finally:
-        bar.clear()
     return _FAILED if _FAILED in codes else max(codes)
 
 
@@ -486,20 +467,17 @@ def _new_groups(
 ) -> int:
     """Force groups, and print what they begin with and what may be lost."""
     place, notes = find_place(options.config, options.directory), False
-    bar = ProgressBar(
-        sys.stderr, sum(each.stat().st_size for each in place.directory.glob("raft/*"))
-    )
-    bar.label = "Applying the Raft log"
-    try:
-        with stopped_server(place, dry_run=options.dry_run, progress=bar.add) as server:
-            for each in force(server):
-                bar.clear()
-                at = each.position and f"term {each.position.term}, index {each.position.index}, "
-                print_line(f"{each.name}: {at or ''}{each.contents}")
-                for note in each.notes:
-                    print_line(f"  {note}")
-                notes |= bool(each.notes)
-    finally:
-        bar.clear()
+    size = sum(each.stat().st_size for each in place.directory.glob("raft/*"))
+    with (
+        progress_bar("Applying the Raft log", size) as bar,
+        stopped_server(place, dry_run=options.dry_run, progress=bar.update) as server,
+    ):
+        for each in force(server):
+            bar.clear()
+            at = each.position and f"term {each.position.term}, index {each.position.index}, "
+            print_line(f"{each.name}: {at or ''}{each.contents}")
+            for note in each.notes:
+                print_line(f"  {note}")
+            notes |= bool(each.notes)
     sys.stdout.write(_AT_RISK + (_DRY_RUN if options.dry_run else _FORCED))
     return _DAMAGED if notes else 0

@@ -7,7 +7,6 @@ contains all credentials of the client, passwords included, since the service ha
 
 from __future__ import annotations
 
-import base64
 from collections.abc import Mapping
 from typing import Any
 
@@ -30,7 +29,6 @@ _TYPES = {
 }
 #: fields of CONNECT, in the order of the request; ``protocol`` is never omitted
 _CONNECT = ("jwt", "nkey", "sig", "auth_token", "user", "pass", "name", "lang", "version")
-_PEM_LINE = 64
 
 
 def raw_user(connect: Mapping[str, Any], known: str = "") -> str:
@@ -113,16 +111,12 @@ def _connect_options(connect: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _client_tls(attempt: ConnectionAttempt, verified: bool) -> dict[str, Any]:
-    certificates = [_pem(der) for der in attempt.tls_chain]
+    from ssl import DER_cert_to_PEM_cert  # only servers with TLS need the module
+
+    certificates = [DER_cert_to_PEM_cert(der) for der in attempt.tls_chain]
     return omit_empty(
         version=attempt.tls_version,
         cipher=attempt.tls_cipher,
         certs=certificates if not verified else None,
         verified_chains=[certificates] if certificates and verified else None,
     )
-
-
-def _pem(der: bytes) -> str:
-    text = base64.b64encode(der).decode("ascii")
-    lines = [text[at : at + _PEM_LINE] for at in range(0, len(text), _PEM_LINE)]
-    return "\n".join(["-----BEGIN CERTIFICATE-----", *lines, "-----END CERTIFICATE-----", ""])

@@ -15,13 +15,14 @@ from pubsub.auth.dn import DN
 from pubsub.errors import AuthenticationFailed
 
 if TYPE_CHECKING:
-    from cryptography.x509 import Certificate, Name
+    from cryptography.x509 import Certificate
 
 __all__ = ["CertificateNames", "read_names"]
 
 _DOMAIN_COMPONENT = "0.9.2342.19200300.100.1.25"
-#: attributes in the order of Go's ``pkix.Name.ToRDNSequence``, which is reversed in the text
-_GO_ORDER = {
+#: the attributes that have a text form
+_TYPES = {
+    _DOMAIN_COMPONENT: "DC",
     "2.5.4.6": "C",
     "2.5.4.8": "ST",
     "2.5.4.7": "L",
@@ -32,10 +33,7 @@ _GO_ORDER = {
     "2.5.4.3": "CN",
     "2.5.4.5": "SERIALNUMBER",
 }
-#: attributes of which Go keeps only the last one
-_SINGLE = ("CN", "SERIALNUMBER")
 _Attributes = list[list[tuple[str, Any]]]
-_TYPES = {**_GO_ORDER, _DOMAIN_COMPONENT: "DC"}
 
 
 @dataclass(frozen=True)
@@ -68,7 +66,10 @@ def read_names(certificate: bytes) -> CertificateNames:
     :param certificate: DER.
     :raises pubsub.errors.AuthenticationFailed: the certificate is invalid or contains no names.
     """
-    from cryptography import x509  # imported only if there are certificates
+    # imported only if there are certificates
+    from cryptography import x509
+
+    from pubsub.transport.tls_details import distinguished_name
 
     try:
         loaded = x509.load_der_x509_certificate(certificate)
@@ -80,7 +81,7 @@ def read_names(certificate: bytes) -> CertificateNames:
         ]
     except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType) as error:
         raise AuthenticationFailed("the certificate cannot be read") from error
-    written = _go_subject(subject)
+    written = distinguished_name(subject, only_known=True)
     components = ",".join(
         f"DC={value}" for rdn in attributes for oid, value in rdn if oid == _DOMAIN_COMPONENT
     )
@@ -127,30 +128,3 @@ def _dn(attributes: _Attributes) -> DN | None:
             return None
         parts.append(frozenset((_TYPES[oid].encode(), value.encode()) for oid, value in rdn))
     return DN(parts) or None
-
-
-def _go_subject(subject: Name) -> str:
-    values: dict[str, list[str]] = {}
-    for attribute in subject:
-        name = _GO_ORDER.get(attribute.oid.dotted_string)
-        if name is not None and isinstance(attribute.value, str):
-            values.setdefault(name, []).append(attribute.value)
-    for name in _SINGLE:
-        values[name] = [value for value in values.get(name, ())[-1:] if value]
-    parts = [
-        "+".join(f"{name}={_escape(value)}" for value in values[name])
-        for name in _GO_ORDER.values()
-        if values.get(name)
-    ]
-    return ",".join(reversed(parts))
-
-
-def _escape(value: str) -> str:
-    """Escape a value as Go's ``pkix.RDNSequence.String`` does."""
-    last = len(value) - 1
-    return "".join(
-        f"\\{char}"
-        if char in ',+"\\<>;' or (char == " " and at in (0, last)) or (char == "#" and at == 0)
-        else char
-        for at, char in enumerate(value)
-    )

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 
-__all__ = ["format_duration", "parse_duration", "parse_with_days"]
+__all__ = ["format_duration", "format_nanoseconds", "parse_duration", "parse_with_days"]
 
 _NANOSECONDS = {
     "ns": 1,
@@ -67,23 +68,36 @@ def parse_with_days(text: str) -> float:
 
 def format_duration(seconds: float) -> str:
     """Format seconds as Go does: ``"2m0s"``, ``"1.5s"``, ``"50ms"``, ``"0s"``."""
-    total = round(seconds * _SECOND)
-    sign = "-" if total < 0 else ""
-    total = abs(total)
-    if total < _SECOND:
-        for unit in ("ms", "µs", "ns"):
-            if total >= _NANOSECONDS[unit]:
-                return f"{sign}{_decimal(total, _NANOSECONDS[unit])}{unit}"
+    return format_nanoseconds(round(seconds * _SECOND))
+
+
+@lru_cache(maxsize=1024)
+def format_nanoseconds(nanos: int) -> str:
+    """Go's ``time.Duration.String``: ``1.5µs``, ``1.2ms``, ``1h0m0.5s``, ``0s``."""
+    if nanos < 0:
+        return "-" + format_nanoseconds(-nanos)
+    if nanos == 0:
         return "0s"
-    minutes, rest = divmod(total, _NANOSECONDS["m"])
+    if nanos < 1_000:
+        return f"{nanos}ns"
+    if nanos < 1_000_000:
+        return f"{_decimal(nanos, 3)}µs"
+    if nanos < _SECOND:
+        return f"{_decimal(nanos, 6)}ms"
+    minutes, rest = divmod(nanos, 60 * _SECOND)
+    text = f"{_decimal(rest, 9)}s"
+    if not minutes:
+        return text
     hours, minutes = divmod(minutes, 60)
-    text = f"{_decimal(rest, _SECOND)}s"
-    if minutes or hours:
-        text = f"{minutes}m{text}"
-    return f"{sign}{hours}h{text}" if hours else f"{sign}{text}"
+    return f"{hours}h{minutes}m{text}" if hours else f"{minutes}m{text}"
 
 
-def _decimal(total: int, unit: int) -> str:
-    """``total / unit`` exactly, without needless zeros."""
-    whole, rest = divmod(total, unit)
-    return f"{whole}.{rest:0{len(str(unit)) - 1}d}".rstrip("0") if rest else str(whole)
+def _decimal(value: int, places: int) -> str:
+    """``value / 10**places`` without needless zeros."""
+    whole, fraction = divmod(value, 10**places)
+    if not fraction:
+        return str(whole)
+    if whole:
+        # exact for up to 15 digits
+        return repr(value / 10**places)
+    return f"0.{fraction:0{places}d}".rstrip("0")

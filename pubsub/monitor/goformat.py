@@ -5,16 +5,14 @@ from __future__ import annotations
 import math
 from functools import lru_cache
 
+from pubsub.config.durations import format_nanoseconds
 from pubsub.wire.gotime import nanoseconds
 
 __all__ = [
-    "duration",
     "number",
     "rtt",
     "uptime",
 ]
-
-_SECOND = 1_000_000_000
 
 
 def number(value: float) -> float | int:
@@ -22,33 +20,12 @@ def number(value: float) -> float | int:
     return int(value) if math.isfinite(value) and value == int(value) else value
 
 
-@lru_cache(maxsize=1024)
-def duration(nanos: int) -> str:
-    """Go's ``time.Duration.String``: ``1.5µs``, ``1.2ms``, ``1h0m0.5s``, ``0s``."""
-    if nanos < 0:
-        return "-" + duration(-nanos)
-    if nanos == 0:
-        return "0s"
-    if nanos < 1_000:
-        return f"{nanos}ns"
-    if nanos < 1_000_000:
-        return f"{_decimal(nanos, 3)}µs"
-    if nanos < _SECOND:
-        return f"{_decimal(nanos, 6)}ms"
-    minutes, rest = divmod(nanos, 60 * _SECOND)
-    text = f"{_decimal(rest, 9)}s"
-    if not minutes:
-        return text
-    hours, minutes = divmod(minutes, 60)
-    return f"{hours}h{minutes}m{text}" if hours else f"{minutes}m{text}"
-
-
 def rtt(seconds: float) -> str:
     """A round trip time as in /connz: values below a millisecond have no nanoseconds."""
     nanos = nanoseconds(seconds)
     if 1_000 < nanos < 1_000_000:
         nanos -= nanos % 1_000
-    return duration(nanos)
+    return format_nanoseconds(nanos)
 
 
 @lru_cache(maxsize=1024)
@@ -68,14 +45,3 @@ def uptime(seconds: int) -> str:
     if hours:
         return f"{hrs}h{mins}m{secs}s"
     return f"{mins}m{secs}s" if minutes else f"{secs}s"
-
-
-def _decimal(value: int, places: int) -> str:
-    """``value / 10**places`` without needless zeros."""
-    whole, fraction = divmod(value, 10**places)
-    if not fraction:
-        return str(whole)
-    if whole:
-        # exact for up to 15 digits
-        return repr(value / 10**places)
-    return f"0.{fraction:0{places}d}".rstrip("0")

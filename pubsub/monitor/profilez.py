@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from twisted.internet.task import deferLater
 
+from pubsub.config.durations import format_nanoseconds
 from pubsub.errors import PubSubError, go_quote
 from pubsub.monitor.cpu_samples import PERIOD, CpuSamples
-from pubsub.monitor.goformat import duration
 from pubsub.monitor.live_objects import live_objects
 from pubsub.monitor.pprof import Profile, encode, profile_text
 from pubsub.monitor.stacks import Call, thread_stacks
@@ -73,7 +73,7 @@ def _profile(state: IServerState, options: ProfilezOptions) -> Steps[bytes]:
         raise PubSubError("Profile name not specified")
     if name == "cpu":
         if not 0 < options.duration <= _LONGEST:
-            given = duration(options.duration)
+            given = format_nanoseconds(options.duration)
             raise PubSubError(f"Duration {given} should be between 0s and 15s")
         try:
             return (yield from cpu_profile(state, options.duration))

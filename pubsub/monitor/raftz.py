@@ -9,12 +9,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from pubsub.config.durations import format_nanoseconds
 from pubsub.consensus.interfaces import server_of
 from pubsub.gojson import omit_empty
 from pubsub.jetstream.catalog.info import peer_id
 from pubsub.jetstream.fields import render_moment
 from pubsub.jetstream.replicas.info import group_name
-from pubsub.monitor.goformat import duration
 from pubsub.wire.gotime import nanoseconds
 
 if TYPE_CHECKING:
@@ -98,7 +98,8 @@ def _peers(meta: MetaGroup, group: IGroup) -> dict[str, Any]:
             "known": each.is_voter,
             **omit_empty(
                 last_replicated_index=group.leads and group.committed - each.lag,
-                last_seen=each.silence is not None and duration(nanoseconds(each.silence)),
+                last_seen=each.silence is not None
+                and format_nanoseconds(nanoseconds(each.silence)),
             ),
         }
         for each in sorted(group.followers(), key=lambda each: each.is_voter)

@@ -1,20 +1,17 @@
-"""The CPU and memory usage of this process, measured with the standard library only."""
+"""The CPU and memory usage of this process."""
 
 from __future__ import annotations
 
 import os
-import sys
 import time
 from collections.abc import Callable
 from contextlib import suppress
 
-from pubsub import windows
 from pubsub.container import allowed_cores, memory_limit, parse_gomemlimit
 from pubsub.server_interfaces import ProcessUsage
 
-__all__ = ["CpuMeter", "UsageMeter", "peak_rss", "rss_of"]
+__all__ = ["CpuMeter", "UsageMeter"]
 
-_STATM = "/proc/self/statm"
 #: Minimum time between measurements, in seconds: the result for a shorter time would mainly show
 #: the CPU time of the request itself.
 _SHORTEST_SPAN = 1.0
@@ -55,9 +52,9 @@ class CpuMeter:
 class UsageMeter:
     """Measures CPU and memory: each call returns a :class:`ProcessUsage`."""
 
-    def __init__(self, cpu: CpuMeter | None = None, statm: str | os.PathLike[str] = _STATM) -> None:
+    def __init__(self, cpu: CpuMeter | None = None) -> None:
         self._cpu = cpu or CpuMeter()
-        self._statm = statm
+        self._rss = 0
         self._memory_limit = memory_limit()
         # JetStream warns about an invalid value.
         with suppress(ValueError):
@@ -66,32 +63,9 @@ class UsageMeter:
 
     def __call__(self) -> ProcessUsage:
         """The current usage."""
-        return ProcessUsage(self._cpu.percent(), self._rss(), allowed_cores(), self._memory_limit)
+        # The last figure stays while there is no free descriptor, or no /proc.
+        with suppress(Exception):
+            import psutil
 
-    def _rss(self) -> int:
-        if sys.platform == "win32":
-            return windows.working_set()
-        try:
-            with open(self._statm, encoding="ascii") as file:
-                return rss_of(file.read(), os.sysconf("SC_PAGE_SIZE"))
-        except (OSError, ValueError):
-            return peak_rss()
-
-
-def rss_of(statm: str, page_size: int) -> int:
-    """Resident bytes, from the text of ``/proc/<pid>/statm``.
-
-    :raises ValueError: the text has another format.
-    """
-    fields = statm.split()
-    if len(fields) < 2:
-        raise ValueError(f"not a statm line: {statm!r}")
-    return int(fields[1]) * page_size
-
-
-def peak_rss() -> int:
-    """The maximum of resident bytes so far, for systems that do not report the current value."""
-    import resource
-
-    peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-    return peak if sys.platform == "darwin" else peak * 1024
+            self._rss = psutil.Process().memory_info().rss
+        return ProcessUsage(self._cpu.percent(), self._rss, allowed_cores(), self._memory_limit)

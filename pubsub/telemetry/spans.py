@@ -22,10 +22,10 @@ import re
 import zlib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime
 from hashlib import sha256
 from typing import Any, NamedTuple
 
+from pubsub.jetstream.fields import parse_moment
 from pubsub.wire.traces import HOP
 
 __all__ = ["MOST_CHILDREN", "SpanEvent", "SpanFields", "convert_report"]
@@ -38,8 +38,6 @@ _LARGEST = 1 << 20
 _GZIP = 31
 
 _PARENT = re.compile(r"[0-9a-f]{2}-([0-9a-f]{32})-([0-9a-f]{16})-[0-9a-f]{2}", re.IGNORECASE)
-_TIME = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?(Z|[+-]\d\d:\d\d)")
-_SECOND = 1_000_000_000
 #: nats-server's names of connections, by the numbers in reports
 _KINDS = {0: "client", 1: "route", 2: "gateway", 4: "leafnode"}
 
@@ -210,12 +208,7 @@ def _event(event: Mapping[str, Any], time: int) -> SpanEvent:
 
 def _nanoseconds(text: str) -> int:
     """Parse a time of Go's JSON; a datetime has no nanoseconds."""
-    match = _TIME.fullmatch(text)
-    if match is None:
-        raise ValueError(f"not a time: {text!r}")
-    zone = "+00:00" if match[3] == "Z" else match[3]
-    seconds = round(datetime.fromisoformat(match[1] + zone).timestamp())
-    time = seconds * _SECOND + int((match[2] or "0").ljust(9, "0"))
+    time = parse_moment(text)
     if not 0 <= time < 2**64:
         raise ValueError(f"not a time of OpenTelemetry: {text!r}")
     return time

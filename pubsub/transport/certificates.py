@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import datetime as dt
+import json
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -21,7 +21,7 @@ from OpenSSL import SSL
 
 from pubsub.config.options import TlsOptions
 from pubsub.errors import InvalidOption
-from pubsub.text_files import read_as_saved, wide_encoding
+from pubsub.text_files import read_as_saved
 from pubsub.values.addresses import is_address, matches_host
 
 __all__ = [
@@ -56,7 +56,7 @@ class LoadedCertificate:
     @property
     def not_after(self) -> float:
         """The expiry of the certificate in epoch seconds."""
-        return _moment(self.certificate, "not_valid_after").timestamp()
+        return self.certificate.not_valid_after_utc.timestamp()
 
     def use_in(self, context: SSL.Context) -> None:
         """Add the certificate and the key to an OpenSSL context."""
@@ -145,15 +145,15 @@ def _read(option: str, path: str) -> bytes:
         reason = error.strerror or str(error)
         raise InvalidOption(f"tls: cannot read {option} {path!r}: {reason}") from None
     # OpenSSL reads the file, too, and knows a byte order mark only for UTF-8
-    if encoding := wide_encoding(raw):
+    if not (encoding := json.detect_encoding(raw).upper()).startswith("UTF-8"):
         raise InvalidOption(f"tls: {option} {path!r} has the encoding {encoding}: save it as UTF-8")
     return raw
 
 
 def validity_warning(pair: LoadedCertificate, now: float) -> str:
     """Return why clients refuse a certificate at ``now`` (epoch seconds), ``""`` if it is valid."""
-    begins = _moment(pair.certificate, "not_valid_before")
-    expires = _moment(pair.certificate, "not_valid_after")
+    begins = pair.certificate.not_valid_before_utc
+    expires = pair.certificate.not_valid_after_utc
     if now > expires.timestamp():
         return f"tls: the certificate in {pair.cert_file!r} expired on {expires:%Y-%m-%d %H:%M} UTC"
     if now < begins.timestamp():
@@ -162,16 +162,6 @@ def validity_warning(pair: LoadedCertificate, now: float) -> str:
             f" {begins:%Y-%m-%d %H:%M} UTC"
         )
     return ""
-
-
-def _moment(certificate: x509.Certificate, which: str) -> dt.datetime:
-    """Return the start or end of the validity. Versions of cryptography before 42 return times
-    without time zone."""
-    aware = getattr(certificate, f"{which}_utc", None)
-    if aware is None:
-        aware = getattr(certificate, which).replace(tzinfo=dt.timezone.utc)
-    assert isinstance(aware, dt.datetime)
-    return aware
 
 
 def _alternative_names(certificate: x509.Certificate, kind: type[x509.GeneralName]) -> list[Any]:

@@ -62,7 +62,6 @@ _MIN_VERSIONS = {"": SSL.TLS1_2_VERSION, "1.2": SSL.TLS1_2_VERSION, "1.3": SSL.T
 _OPTIONS = SSL.OP_NO_COMPRESSION | SSL.OP_CIPHER_SERVER_PREFERENCE | SSL.OP_NO_RENEGOTIATION
 #: The session id context: sessions can be resumed only with servers that have the same one.
 _SESSION_ID = b"pubsub"
-_SET_CURVES = "SSL_CTX_set1_curves_list"
 
 
 def configure_context(context: SSL.Context, options: TlsOptions) -> None:
@@ -87,9 +86,9 @@ def configure_context(context: SSL.Context, options: TlsOptions) -> None:
         _apply("cipher_suites", context.set_cipher_list, ":".join(suites.tls12) + level)
     else:
         minimum = SSL.TLS1_3_VERSION
-    _apply("cipher_suites", _tls13_setter(context), ":".join(suites.tls13))
+    _apply("cipher_suites", context.set_tls13_ciphersuites, ":".join(suites.tls13))
     if curves:
-        _apply("curve_preferences", _curves_setter(context), ":".join(curves))
+        _apply("curve_preferences", partial(_set_curves, context), ":".join(curves))
     context.set_min_proto_version(minimum)
 
 
@@ -101,33 +100,13 @@ def _apply(option: str, setter: Callable[[bytes], object], value: str) -> None:
         raise InvalidOption(f"tls: {option}: {version} does not support {value}") from None
 
 
-def _tls13_setter(context: SSL.Context) -> Callable[[bytes], object]:
-    if hasattr(context, "set_tls13_ciphersuites"):
-        return context.set_tls13_ciphersuites
-    # pyOpenSSL before 25.2 contains OpenSSL's function, but has no method for it
-    return _checked(context, "SSL_CTX_set_ciphersuites")
-
-
-def _curves_setter(context: SSL.Context) -> Callable[[bytes], object]:
-    # pyOpenSSL has no method for several curves. cryptography contains OpenSSL's function, except
-    # for the oldest versions that we support.
-    if not hasattr(SSL._lib, _SET_CURVES):  # type: ignore[attr-defined]
-        raise InvalidOption("tls: curve_preferences needs a newer 'cryptography' package")
-    return _checked(context, _SET_CURVES)
-
-
-def _checked(context: SSL.Context, name: str) -> Callable[[bytes], object]:
-    """Call an OpenSSL function with a context and a string; raise SSL.Error if it fails."""
-    function = getattr(SSL._lib, name)  # type: ignore[attr-defined]
-
-    def call(value: bytes) -> None:
-        if function(context._context, value) != 1:
-            # clear OpenSSL's error queue, because later calls would report its errors
-            while SSL._lib.ERR_get_error():  # type: ignore[attr-defined]
-                pass
-            raise SSL.Error([])
-
-    return call
+def _set_curves(context: SSL.Context, curves: bytes) -> None:
+    """pyOpenSSL has no method for several curves, but cryptography contains OpenSSL's function."""
+    library = SSL._lib  # type: ignore[attr-defined]
+    if library.SSL_CTX_set1_curves_list(context._context, curves) != 1:
+        # Later calls would report the errors in OpenSSL's queue.
+        library.ERR_clear_error()
+        raise SSL.Error([])
 
 
 class _Contexts:

@@ -21,12 +21,12 @@ __all__ = ["describe_certificate", "distinguished_name", "tls_details", "verifie
 _SHORT = {
     "2.5.4.5": "SERIALNUMBER",
     "2.5.4.3": "CN",
-    "2.5.4.17": "POSTALCODE",
-    "2.5.4.9": "STREET",
-    "2.5.4.8": "ST",
-    "2.5.4.7": "L",
     "2.5.4.11": "OU",
     "2.5.4.10": "O",
+    "2.5.4.17": "POSTALCODE",
+    "2.5.4.9": "STREET",
+    "2.5.4.7": "L",
+    "2.5.4.8": "ST",
     "2.5.4.6": "C",
 }
 #: attribute types of which Go keeps only the last value
@@ -110,12 +110,12 @@ def describe_certificate(certificate: x509.Certificate) -> PeerCertificate:
     )
 
 
-def distinguished_name(name: x509.Name) -> str:
+def distinguished_name(name: x509.Name, *, only_known: bool = False) -> str:
     """Format a name as Go's ``pkix.Name.String`` does:
     ``CN=client,OU=edge+OU=test,O=Example,C=CH``.
 
     Known attributes have a fixed order, and several of one type are joined by ``+``. All others
-    follow as ``1.2.3=#<DER in hexadecimal>``, in reverse order.
+    follow as ``1.2.3=#<DER in hexadecimal>``, in reverse order, unless ``only_known``.
     """
     known: dict[str, list[str]] = {}
     others = []
@@ -126,15 +126,15 @@ def distinguished_name(name: x509.Name) -> str:
         if oid not in _SHORT:
             others.append(f"{oid}=#{_der(text).hex()}")
         elif oid in _SINGLE:
-            known[oid] = [text]
+            known[oid] = [text] if text else []
         else:
             known.setdefault(oid, []).append(text)
     groups = [
         "+".join(f"{short}={_escape(text)}" for text in known[oid])
         for oid, short in _SHORT.items()
-        if oid in known
+        if known.get(oid)
     ]
-    return ",".join([*groups, *reversed(others)])
+    return ",".join(groups if only_known else [*groups, *reversed(others)])
 
 
 def _escape(text: str) -> str:

@@ -160,7 +160,8 @@ def test_progress_is_a_bar_on_a_terminal_and_otherwise_lines(app, replay, monkey
     monkeypatch.setattr(sys.stderr, "isatty", lambda: is_terminal)
     text = replay("D", "--rate", 19)[1]
     assert ("Reading: 3 selected\n" in text) == ("Replaying: 2 of 3\n" in text) != is_terminal
-    assert (" 67%  2 of 3" in text) == text.endswith("\r\x1b[K") == is_terminal
+    assert ("Replaying:  67%|" in text) == ("|, 2 of 3" in text) == is_terminal
+    assert text.endswith(" \r") == is_terminal
 
 
 def test_refused_requests_are_retried(app, replay, overload):

@@ -57,6 +57,8 @@ def _rename_platform() -> None:
     # These would look for files that only a Python built for macOS has.
     import_module("sysconfig").get_config_vars()
     import_module("ctypes.util")
+    # On macOS, it has other sources than /proc.
+    import_module("psutil._common").open = io.open
     proxies = sys.modules["_scproxy"] = ModuleType("_scproxy")
     proxies._get_proxies = dict
     proxies._get_proxy_settings = partial(dict, exclude_simple=False)

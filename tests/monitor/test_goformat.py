@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pubsub.config.durations import format_nanoseconds
 from pubsub.monitor import goformat
 from pubsub.wire.gotime import nanoseconds, rfc3339
 
@@ -28,7 +29,7 @@ from pubsub.wire.gotime import nanoseconds, rfc3339
     ],
 )
 def test_durations_are_formatted_as_in_go(nanos: int, text: str) -> None:
-    assert goformat.duration(nanos) == text
+    assert format_nanoseconds(nanos) == text
 
 
 @pytest.mark.parametrize(

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from pathlib import Path
+import errno
 
-import pytest
-
-from pubsub.monitor.usage import CpuMeter, UsageMeter, peak_rss, rss_of
+from pubsub.monitor.usage import CpuMeter, UsageMeter
 
 
 class Moving:
@@ -36,12 +34,6 @@ def test_cpu_is_the_share_of_one_core_since_the_last_reading() -> None:
     assert meter.percent() == 33.3
 
 
-def test_resident_memory_is_the_second_field_of_statm() -> None:
-    assert rss_of("2345 678 90 1 0 2 0\n", 4096) == 678 * 4096
-    with pytest.raises(ValueError, match="not a statm line"):
-        rss_of("", 4096)
-
-
 def test_the_meter_reads_this_process() -> None:
     usage = UsageMeter()()
     assert usage.rss > 1_000_000
@@ -49,6 +41,11 @@ def test_the_meter_reads_this_process() -> None:
     assert usage.cpu >= 0.0
 
 
-def test_without_proc_peak_memory_is_shown(tmp_path: Path) -> None:
-    assert UsageMeter(statm=tmp_path / "statm")().rss == pytest.approx(peak_rss(), rel=0.5)
-    assert peak_rss() > 1_000_000
+def test_without_a_free_descriptor_the_last_figure_stays(monkeypatch):
+    def fail():
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    meter = UsageMeter()
+    before = meter().rss
+    monkeypatch.setattr("psutil.Process", fail)
+    assert meter().rss == before > 0

@@ -22,7 +22,6 @@ from zope.interface.verify import verifyObject
 from pubsub.config.options import CertificatePair, TlsOptions
 from pubsub.errors import InvalidOption
 from pubsub.transport import ciphers
-from pubsub.transport import tls as tls_module
 from pubsub.transport.tls import ClientTls, ServerTls
 from tests.certs import Authority, Issued
 from tests.ocsp_responder import make_response
@@ -285,20 +284,6 @@ def test_with_only_tls_1_3_suites_tls_1_2_is_refused(start_session, server) -> N
     assert start_session(options, version="1.3").server.handshakes == 1
 
 
-can_set_curves = pytest.mark.skipif(
-    not hasattr(SSL._lib, "SSL_CTX_set1_curves_list"),
-    reason="this version of cryptography cannot set curves: install another one",
-)
-
-
-def test_curve_preferences_need_a_recent_cryptography(server, monkeypatch) -> None:
-    monkeypatch.setattr(tls_module, "_SET_CURVES", "no_such_function")
-    with pytest.raises(InvalidOption, match="curve_preferences needs a newer 'cryptography'"):
-        ServerTls(server.options(curve_preferences=("CurveP256",)))
-    assert ServerTls(server.options())
-
-
-@can_set_curves
 def test_curve_preferences_are_applied(start_session, server) -> None:
     options = server.options(curve_preferences=("CurveP384",))
     assert start_session(options, curve="secp384r1").server.handshakes == 1
@@ -319,7 +304,6 @@ def test_invalid_settings_are_refused(server, setting, message) -> None:
     assert str(caught.value) == message
 
 
-@can_set_curves
 def test_curve_missing_in_openssl_is_refused(server, monkeypatch) -> None:
     monkeypatch.setitem(ciphers.CURVES, "CurveP256", "no-such-group")
     with pytest.raises(InvalidOption, match=r"tls: curve_preferences: OpenSSL .* no-such-group"):
@@ -466,10 +450,7 @@ def test_key_too_weak_for_openssl_is_refused(ca, monkeypatch, server) -> None:
         ServerTls(server.options())
 
 
-def test_cipher_suites_of_tls_1_3_work_with_old_pyopenssl(
-    start_session, server, monkeypatch
-) -> None:
-    monkeypatch.delattr(SSL.Context, "set_tls13_ciphersuites", raising=False)
+def test_cipher_suites_of_tls_1_3_are_applied(start_session, server) -> None:
     options = server.options(cipher_suites=("TLS_CHACHA20_POLY1305_SHA256",))
     assert start_session(options).server.details.cipher_suite == "TLS_CHACHA20_POLY1305_SHA256"
 

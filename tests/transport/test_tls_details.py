@@ -38,7 +38,7 @@ NAMES = [
             (COMMON, "client"),
             (NameOID.SERIAL_NUMBER, "7"),
         ),
-        "SERIALNUMBER=7,CN=client,POSTALCODE=8000,STREET=Way 1,ST=ZH,L=Town,OU=edge,O=Example,C=CH",
+        "SERIALNUMBER=7,CN=client,OU=edge,O=Example,POSTALCODE=8000,STREET=Way 1,L=Town,ST=ZH,C=CH",
     ),
     # the order in the certificate does not matter, that of one type does
     (name((COMMON, "a"), (UNIT, "x"), (ORGANIZATION, "o"), (UNIT, "y")), "CN=a,OU=x+OU=y,O=o"),

@@ -9,14 +9,13 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-import sys
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 
-from pubsub.admin.bar import ProgressBar
+from pubsub.admin.bar import progress_bar
 from pubsub.admin.move.comparison import StreamPair
 from pubsub.admin.move.consumers import DescribedConsumer, filters_of, unsaved_consumers
 from pubsub.admin.move.contents import first_mismatch
@@ -244,8 +243,6 @@ class _Move:
     ) -> tuple[DescribedStream, CopyMark, StagedRestore | None]:
         source, target, staged = self._source, self._target, None
         stream = await self._remove_copy(step.name)
-        bar = ProgressBar(sys.stderr, stream.state["bytes"])
-        bar.label = label
 
         async def counted(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
             # Updates name the creation time of the info. A backup of files may have another one.
@@ -253,12 +250,12 @@ class _Move:
                 yield archive_prefix(stream, added)
             async for chunk in chunks:
                 yield chunk
-                bar.add(len(chunk))
+                bar.update(len(chunk))
 
         unsaved = unsaved_consumers(stream, source, target)
         added = [await DescribedConsumer(source, stream, name).saved() for name in unsaved]
         wanted = len(added) < len(stream.consumers) or not added
-        try:
+        with progress_bar(label, stream.state["bytes"]) as bar:
             async with source.backup(step.name, wanted, target.client.max_payload) as (saved, data):
                 mark = stream.mark_for_copy(saved["state"]["last_seq"])
                 config = as_declared(saved["config"], step.copy.config if step.copy else {})
@@ -268,8 +265,6 @@ class _Move:
                     await staged.send(saved["state"], counted(data))
                 else:
                     await target.restore(config, saved["state"], counted(data))
-        finally:
-            bar.clear()
         return stream, mark, staged
 
     async def _prepare(self, name: str) -> None:
@@ -282,10 +277,9 @@ class _Move:
         await self._check_unused(pair.stream, copy := pair.copy)
         if copy.mark is None or copy.mark.created != stream.info["created"]:
             raise MoveFailed("it was created again", errors.STREAM_NAME_EXIST.number)
-        bar = ProgressBar(sys.stderr, max(stream.state["bytes"] - copy.state["bytes"], 0))
-        bar.label = label
         try:
-            count = await update.send(copy, stream.config_for(copy, self._changes), bar.add)
+            with progress_bar(label, max(stream.state["bytes"] - copy.state["bytes"], 0)) as bar:
+                count = await update.send(copy, stream.config_for(copy, self._changes), bar.update)
         except NeedsWholeCopy as error:
             await self._write_mark(step.name, copy.mark._replace(settings="", fault=str(error)))
             raise
@@ -296,8 +290,6 @@ class _Move:
                 raise
             await self._copy(step, label)
             return
-        finally:
-            bar.clear()
         # an interrupted update has not verified its messages
         is_compared = copy.mark.is_compared and copy.mark.last_seq == copy.copied
         mark = stream.mark_for_copy(stream.state["last_seq"])._replace(is_compared=is_compared)
@@ -375,12 +367,10 @@ class _Move:
         if (mark := copy.mark) is None or name == STATE_STREAM:
             return
         if not mark.is_compared:
-            bar = ProgressBar(sys.stderr, copy.state["bytes"])
-            bar.label = f"Comparing {name}"
-            try:
-                seq = await first_mismatch(self._source, self._target, name, copy.copied, bar.add)
-            finally:
-                bar.clear()
+            with progress_bar(f"Comparing {name}", copy.state["bytes"]) as bar:
+                seq = await first_mismatch(
+                    self._source, self._target, name, copy.copied, bar.update
+                )
             fault = f"message {seq} differs" if seq else ""
             mark = mark._replace(last_seq=copy.copied, is_compared=not seq, fault=fault)
         if mark != copy.mark or self._target.has_mark_files:

@@ -16,7 +16,8 @@ from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pubsub.admin.bar import ProgressBar
+from tqdm import tqdm
+
 from pubsub.admin.move.login import find_endpoint
 from pubsub.admin.move.side import connected
 from pubsub.admin.replay.backups import BackupLetters, find_archive
@@ -78,8 +79,7 @@ def _selection(options: Namespace) -> LetterSelection:
 async def _with_progress(
     driver: ReplayDriver, run: LetterReplay, label: str, work: Work[None]
 ) -> None:
-    bar, source = ProgressBar(sys.stderr, 0), run.source
-    bar.label, next_line = label, time.monotonic() + _LOG_INTERVAL
+    source, next_line = run.source, time.monotonic() + _LOG_INTERVAL
 
     def report() -> None:
         nonlocal next_line
@@ -87,15 +87,15 @@ async def _with_progress(
         if obstacle := source.requests.obstacle:
             text += f"; retrying after {obstacle!r}"
         read = (source.position - source.first) / max(source.last - source.first + 1, 1)
-        bar.show(run.done / run.selected if run.done else read, text)
+        bar.n = min(run.done / run.selected if run.done else read, 1)
+        bar.set_postfix_str(printable(text))
         if not sys.stderr.isatty() and time.monotonic() >= next_line:
             next_line = time.monotonic() + _LOG_INTERVAL
             sys.stderr.write(printable(f"{label}: {text}") + "\n")
 
-    try:
+    layout = "{l_bar}{bar:20}|{postfix}"
+    with tqdm(desc=printable(label), total=1, bar_format=layout, disable=None, leave=False) as bar:
         await driver.drive(work, report)
-    finally:
-        bar.clear()
 
 
 def _print_survey(run: LetterReplay) -> list[str]:
