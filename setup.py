@@ -709,9 +709,6 @@ setup(
         "postgresql": POSTGRESQL,
         "s3": S3,
         "all": ALL,
-        # Each installation has these features; requirements that name them stay valid.
-        "metrics": [],
-        "websocket": [],
         "compile": COMPILE,
         "quick": QUICK,
         "test": TEST,

@@ -32,23 +32,20 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from zope.interface import Attribute, Interface
 
 from pubsub.router_interfaces import (
-    IAccountRemoval,
-    IDeliverySteps,
-    IInputBacklog,
+    IAccountMember,
+    IHeaderEditor,
     IInterestListener,
     ILink,
-    ILinkExtras,
     ILinkHandler,
-    ILinkHandlerExtras,
+    ILinkReports,
     IMessageHook,
     IMessageTrace,
     IMessageTracer,
     IOutlet,
+    IPublishGuard,
+    IRestriction,
     IRouter,
     IRouterBackend,
-    IRouterExtras,
-    ISenderFilter,
-    ISenderReports,
     IServiceObserver,
     IServiceTracker,
     IStreamImports,
@@ -91,59 +88,50 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IProtocolFactory, IReactorTime
 
     from pubsub.config.options import Options
-    from pubsub.errors import ClientFault, ClosedState
+    from pubsub.errors import ClientFault
     from pubsub.values.jetstream import JetStreamLimits
 
 __all__ = [
     "ANONYMOUS",
     "GLOBAL_ACCOUNT",
     "AuthExchange",
+    "ClientPolicy",
     "ConnectionAttempt",
     "GatewayNames",
     "IAccountBook",
     "IAccountMember",
     "IAccountResolver",
-    "IAccountRemoval",
     "IAccounts",
     "IAuthenticator",
     "IAuthenticatorPlugin",
+    "IChallengeAuthenticator",
     "IClient",
     "IClientObserver",
     "IConnectionHook",
-    "IDeliverySteps",
-    "IInputBacklog",
-    "IEditingRouter",
-    "IGuardedLink",
     "IHeaderEditor",
     "IInterestListener",
-    "ILink",
-    "ILinkExtras",
-    "ILinkHandler",
-    "ILinkHandlerExtras",
     "IInternalClient",
+    "ILink",
+    "ILinkHandler",
+    "ILinkReports",
     "IMessageHook",
     "IMessageHookPlugin",
     "IMessageTrace",
     "IMessageTracer",
     "IOutlet",
     "IPublishGuard",
-    "IRestrictableLink",
     "IRestriction",
     "IRouter",
     "IRouterBackend",
-    "IRouterExtras",
     "IServerAccess",
     "IServerAuthenticator",
     "IServerIdentity",
-    "ISenderFilter",
-    "ISenderReports",
     "IServiceObserver",
     "IServiceTracker",
-    "IStreamImports",
-    "ISubscriptionListener",
     "IStreamHook",
+    "IStreamImports",
     "ISubjectMapper",
-    "IChallengeAuthenticator",
+    "ISubscriptionListener",
     "IThreadedAuthenticator",
     "IUsers",
     "Identity",
@@ -158,30 +146,11 @@ __all__ = [
     "ServerPeer",
     "ServiceRoute",
     "ShadowSubscription",
-    "ClientPolicy",
     "SubscriptionInfo",
     "TrafficCounters",
 ]
 
 _T = TypeVar("_T")
-
-
-class IAccountMember(Interface):
-    """A connection that belongs to an account: of a client or of a leaf node."""
-
-    identity: Identity = Attribute("Identity: the result of its authentication")
-    cid: int = Attribute("int: the number of the connection")
-    link: ILink | None = Attribute("ILink: its link to the router, ``None`` when it is closed")
-    closed_state: ClosedState | None = Attribute("ClosedState: why it was closed, or ``None``")
-
-    def fault(fault: ClientFault) -> None:
-        """Send an error, and close the connection if the error requires it."""
-
-    def close(state: ClosedState) -> None:
-        """Close the connection; the monitoring pages show the reason."""
-
-    def account_changed(account: AccountOptions) -> None:
-        """Apply the current limits and default permissions of the account."""
 
 
 class IClient(IAccountMember):
@@ -243,127 +212,6 @@ class IStreamHook(Interface):
         :return: the headers and the payload to store; ``None`` for those of the message.
         :raises pubsub.errors.MessageNotStored: the stream does not store the message. The
             publisher receives the text in place of an acknowledgement.
-        """
-
-
-class IHeaderEditor(Interface):
-    """Changes the headers of messages from clients and leaf nodes. Third-party code.
-
-    It gets a message that matches one of ``subjects`` after the mappings, or whose headers contain
-    one of ``markers``, and those that other editors get. All others cost no Python call.
-    The delivery of a consumer behind a leaf node also matches by the subject in its stream.
-    """
-
-    subjects: Sequence[bytes] = Attribute("Sequence[bytes]: patterns, for all accounts")
-    markers: Sequence[bytes] = Attribute("Sequence[bytes]: texts; their letter case is ignored")
-
-    def edit(sender: IAccountMember, subject: bytes, headers: bytes) -> bytes:
-        """Return a whole header block, or ``headers`` itself, which is ``b""`` without headers.
-
-        Permissions and hooks come afterwards. The ``Nmqtt-`` headers must stay the first ones.
-        Raise a :class:`pubsub.errors.ClientFault` to refuse the message.
-
-        :param sender: a client also has ``client_id``, which is ``""`` unless it speaks MQTT.
-        """
-
-
-class IEditingRouter(Interface):
-    """A router that calls header editors. This is optional; those of this package do."""
-
-    header_editors = Attribute("pubsub.router.header_editors.HeaderEditors, or ``None``")
-
-    def set_header_editor(name: str, editor: IHeaderEditor | None) -> None:
-        """Add or replace the editor with this name, and read its attributes; ``None`` removes
-        it."""
-
-
-class IRestriction(Interface):
-    """Decides what a user with grants may publish. The server provides it; it never changes.
-
-    A router may skip :meth:`admit` for a message with a literal, unmapped subject that is in
-    ``allowed`` and not in ``denied``, with only plain headers, and with an inbox or nothing as its
-    reply subject.
-
-    Two attributes are optional. ``deliveries`` has patterns for the reply subjects of the shared
-    consumers that the user may consume. ``id_scope`` is the prefix that :meth:`admit` gives a
-    message id in the header ``Pubsub-Scoped-Id``.
-    """
-
-    inbox: bytes = Attribute("bytes: ``_INBOX.<id>.``, the prefix of the user's inboxes")
-    allowed: Sequence[bytes] = Attribute(
-        "Sequence[bytes]: patterns; a leading wildcard matches no subject that begins with ``$``"
-    )
-    denied: Sequence[bytes] = Attribute("Sequence[bytes]: patterns")
-    plain_headers: Sequence[bytes] = Attribute(
-        "Sequence[bytes]: the names with ``nats-`` or ``pubsub-`` that need no check, in any letter"
-        " case. All other names are plain."
-    )
-
-    def admit(
-        sender: Any, written: bytes, subject: bytes, reply: bytes, headers: bytes, is_response: bool
-    ) -> bool | tuple[bytes, bytes]:
-        """Return True to publish a message, False if it was refused and reported, or the subject
-        and the header block that it gets instead. Hooks get the message as it was before.
-
-        :param sender: the handler of the link.
-        :param written: the subject before the mappings.
-        :param is_response: ``allow_responses`` permits the subject, which does not begin with
-            ``$``.
-        """
-
-    def refuse(sender: Any, subject: bytes, reply: bytes, reason: str) -> None:
-        """Report a message that the router itself has refused."""
-
-
-class IRestrictableLink(Interface):
-    """A CLIENT link that can confine a user with grants. This is optional; without it, the server
-    rejects such users.
-
-    Its router keeps clients, mappings and imports from forging labelled requests, with the
-    functions of :mod:`pubsub.router.restrictions`.
-    """
-
-    def restrict(restriction: IRestriction | None) -> None:
-        """Let a restriction replace the predicate for PUB subjects; ``None`` ends that.
-
-        The link puts ``restriction.inbox`` before reply subjects, and before SUB subjects that
-        begin with ``_INBOX.``, and removes it on delivery. Its other subscriptions receive neither
-        JetStream's deliveries and answers nor ``pubsub.router.restrictions.HIDDEN``. Only those
-        that begin with a literal token receive ``restriction.deliveries``, from their own account.
-        """
-
-
-class IPublishGuard(Interface):
-    """Keeps a user from going past its permissions by way of streams. The server provides it."""
-
-    stored: Any = Attribute(
-        "StoredSubjects: ``stored.includes(subject)`` tells whether a destination needs the"
-        " permission to publish. The result changes with the streams of the account."
-    )
-    requests: tuple[bytes, ...] = Attribute(
-        "tuple[bytes, ...]: prefixes of what follows ``$JS.API.``, in any domain"
-    )
-
-    def admit(sender: Any, subject: bytes, reply: bytes, headers: bytes, payload: bytes) -> bool:
-        """Return True to publish a message, or False if it was refused and reported.
-
-        A router may skip this unless ``pubsub.router.guards.api_request(subject)`` begins with one
-        of ``requests``, or the message has the header ``Nats-Schedule-Source``.
-
-        :param sender: the handler of the link.
-        """
-
-
-class IGuardedLink(Interface):
-    """A CLIENT link that applies a guard. This is optional; without it, permissions cover only the
-    subjects of messages, and the server logs a warning."""
-
-    def set_guard(guard: IPublishGuard | None) -> None:
-        """Check each message after its permissions, and before the hook; ``None`` ends that.
-
-        If ``guard.stored`` includes the reply subject, or the subject for a header
-        ``Nmqtt-Response`` or ``Nats-Schedule-Target``, the link must be allowed to publish there.
-        Otherwise it reports ``ReplyPermissionViolation``. Then ``guard.admit`` decides.
         """
 
 

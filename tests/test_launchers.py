@@ -204,11 +204,11 @@ def test_explicit_flags_of_twistd_win_even_in_a_reload(launcher: Launcher, tmp_p
 
 
 @as_daemon
-def test_twistd_starts_although_the_configured_log_is_unusable(launcher: Launcher) -> None:
+def test_twistd_does_not_start_if_the_configured_log_is_unusable(launcher: Launcher) -> None:
     launcher.start("log_file: no/log")
-    launcher.ready()
-    launcher.end()
-    assert re.search(r"\[ERR\].*no/log.*using twistd's log", launcher.read("twistd.log"))
+    assert launcher.process.wait(PATIENCE) == 1
+    assert "no/log" in launcher.read("console")
+    assert "Traceback" not in launcher.read("console")
 
 
 @as_daemon

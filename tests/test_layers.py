@@ -30,7 +30,6 @@ LAYERS = (
     (
         "_release",
         "container",
-        "deprecation",
         "descriptors",
         "durable",
         "expiring",
@@ -134,11 +133,6 @@ REACTOR = (
     "pubsub/testing/inprocess.py",
 )
 
-#: Public functions that nothing in the package calls, and their callers.
-CALLED_FROM_OUTSIDE = {
-    "UserRefused": "plugins written for the first release; deprecated",
-}
-
 #: Words that public names must not contain. The nouns and verbs of NATS say more: announce, send,
 #: report, receive, request, remote.
 VAGUE_WORDS = {
@@ -149,8 +143,6 @@ VAGUE_WORDS = {
 
 #: Methods of :class:`pubsub.interfaces.IAccounts`, which plugins may call.
 VAGUE_NAMES = {"connections_elsewhere", "servers_elsewhere"}
-#: deprecated
-VAGUE_NAMES |= {"hear"}
 
 SOURCES = sorted(PACKAGE.rglob("*.py"))
 #: the files to which the size limit applies: hand-written source in any language
@@ -444,7 +436,7 @@ def test_public_names_are_not_only_for_tests() -> None:
                 # the string in __all__ does not count as a use
                 if public and used[node.name] <= (node.name in exported):
                     unused.add(node.name)
-    assert unused == CALLED_FROM_OUTSIDE.keys()
+    assert unused == set()
 
 
 def _exported(path: Path) -> set[str]:

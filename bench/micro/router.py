@@ -60,6 +60,14 @@ class QuietHandler:
         """Raise an error, since no work is left for later turns."""
         raise AssertionError("the router has no time for the publisher")
 
+    def peer_name(self) -> str:
+        """Return no name: no message is traced."""
+        return ""
+
+    def trace_message(self, trace: object, headers: bytes) -> bytes:
+        """Keep the headers."""
+        return headers
+
     def operation_before_connect(self) -> bool:
         """Accept operations without CONNECT."""
         return True

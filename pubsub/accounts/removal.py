@@ -16,10 +16,8 @@ __all__ = ["remove_unknown_accounts"]
 
 
 def remove_unknown_accounts(router: IRouter, accounts: IAccounts) -> Steps[None]:
-    """Remove the unused accounts that the server does not know, if the router can do that."""
-    remove = getattr(router, "remove_account", None)
-    if remove is not None:
-        for name in {*router.accounts()}.difference(accounts.names()):
-            if accounts.find(name) is None:
-                remove(name)
-            yield
+    """Remove the unused accounts that the server does not know."""
+    for name in {*router.accounts()}.difference(accounts.names()):
+        if accounts.find(name) is None:
+            router.remove_account(name)
+        yield

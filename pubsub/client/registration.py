@@ -59,7 +59,7 @@ if TYPE_CHECKING:
     from pubsub.client.guard import PublishGuard
     from pubsub.client.login_notices import LoginNotices
     from pubsub.client.restriction import Restriction
-    from pubsub.interfaces import ILink, IRestrictableLink, SubscriptionInfo
+    from pubsub.interfaces import ILink, SubscriptionInfo
     from pubsub.steps import Steps
     from pubsub.values.accounts import AccountOptions, UserOptions
 
@@ -162,10 +162,6 @@ class RegisteredClient(Connection):
         self._use_identity(link, identity)
         self._set_permissions(link)
         restriction = self._new_restriction()
-        if restriction is not None and not hasattr(link, "restrict"):
-            return AuthorizationViolation(
-                f"user {quoted(identity.user)} has grants, which this router does not support"
-            )
         self._restrict(restriction)
         self._stop_notices()
         if restriction is not None and self.connection_type not in _MQTT:
@@ -235,7 +231,7 @@ class RegisteredClient(Connection):
     def _restrict(self, restriction: Restriction | None) -> None:
         if restriction is not self.restriction:
             self.restriction = restriction
-            cast("IRestrictableLink", self.link).restrict(restriction)
+            cast("ILink", self.link).restrict(restriction)
 
     def reapply_identity(self, identity: Identity) -> None:
         """Replace the identity by one of the same account, with other permissions and limits."""
@@ -367,17 +363,8 @@ class RegisteredClient(Connection):
             guard = table.guards.get(key) or PublishGuard(*key, self.context.accounts.outlines)
             table.guards[key] = guard
         before, self.guard = self.guard, guard
-        if guard is before:
-            return
-        if hasattr(link, "set_guard"):
+        if guard is not before:
             link.set_guard(guard)
-        elif not table.warned_of_guards:
-            table.warned_of_guards = True
-            self.log(
-                LogLevel.warn,
-                "The router has no set_guard: users can bypass their permissions with reply"
-                " subjects and through JetStream",
-            )
 
     def message_withheld(self, pattern: bytes, reply: bytes) -> None:
         """Count and log a message that grants keep from a permitted subscription."""

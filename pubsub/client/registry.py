@@ -85,8 +85,6 @@ class Registry(ConnectionTable["ClientProtocol"]):
         self.guards: WeakValueDictionary[tuple[Permissions, str], PublishGuard] = (
             WeakValueDictionary()
         )
-        #: whether the log has said that the router applies no guards
-        self.warned_of_guards = False
         #: stored without subscriptions; see :meth:`closed_connections`
         self.closed: deque[ClosedConnection] = deque(maxlen=max(0, max_closed))
         #: subscriptions and their size in bytes by connection id, the earliest closed first

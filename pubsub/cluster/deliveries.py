@@ -26,14 +26,14 @@ _QUIET: Final = 10.0
 
 
 class InterruptedDeliveries:
-    """Those of one server; see :class:`~pubsub.interfaces.IDeliverySteps`."""
+    """Those of one server; see :meth:`~pubsub.interfaces.IRouter.advance_delivery`."""
 
     _log = Logger()
 
     def __init__(
         self, router: IRouter, clock: IReactorTime, recent: RecentProblems | None = None
     ) -> None:
-        self._advance = getattr(router, "advance_delivery", lambda: False)
+        self._advance = router.advance_delivery
         self._clock, self._recent = clock, recent
         self._spent, self._warned = 0.0, float("-inf")
 

@@ -38,12 +38,12 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import count
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from twisted.internet.defer import ensureDeferred
 from twisted.internet.task import deferLater
 
-from pubsub.interfaces import ISenderReports, PeerKind
+from pubsub.interfaces import PeerKind
 from pubsub.steps import wait_until
 
 if TYPE_CHECKING:
@@ -211,13 +211,14 @@ class MarkerRelay:
         marks: bool,
     ) -> None:
         requester.signal(b"path," + requester.sent_path)
-        link, result = requester.link, Flushed()
+        result = Flushed()
         is_limited = requester.kind.peer == PeerKind.LEAF
         if not hops:
             result = Flushed(is_answered=True)
         elif not is_limited or requester.requests < _REQUESTS:
-            can_mark = ISenderReports.providedBy(link)
-            if not can_mark or (is_limited and self._receivers.get(requester, 0) >= _TOKENS):
+            if requester.link is None or (
+                is_limited and self._receivers.get(requester, 0) >= _TOKENS
+            ):
                 token = b""
             if token:
                 self._add_receiver(requester, token)
@@ -265,4 +266,4 @@ class MarkerRelay:
 
 def _report_senders(connection: SynchronizedConnection, *, on: bool) -> None:
     if connection.link is not None:
-        cast("ISenderReports", connection.link).report_senders(on)
+        connection.link.report_senders(on)

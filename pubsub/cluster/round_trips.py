@@ -155,7 +155,7 @@ class SynchronizedConnection(Connection):
         return b"%b.%d" % (path, self.cid)
 
     def sender_changed(self, sender: object) -> None:
-        """Name the path of the next messages; see :class:`~pubsub.interfaces.ISenderReports`."""
+        """Name the path of the next messages: :meth:`~pubsub.interfaces.ILink.report_senders`."""
         path = b""
         if isinstance(sender, SynchronizedConnection) and sender.feeds(self):
             path = sender.path_through(sender.path)

@@ -34,6 +34,7 @@ from pubsub.router.subjects import matches
 
 if TYPE_CHECKING:
     from pubsub.connection.deadlines import Deadlines
+    from pubsub.interfaces import ILink
 
 __all__ = [
     "FULL",
@@ -198,10 +199,9 @@ class RemoteQueues:
             self._queues.setdefault(key, new).end = self._seconds() + _LIFETIME
         return True
 
-    def request_reports(self, link: object) -> None:
+    def request_reports(self, link: ILink | None) -> None:
         """Let the router report the publishers of the link while a signal is in force."""
-        # the router of a plugin may make no reports
-        if hasattr(link, "report_all_output"):
+        if link is not None:
             link.report_all_output(bool(self))
 
     def report(self, publisher: object, size: int, account: str, subject: bytes) -> None:

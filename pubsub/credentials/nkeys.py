@@ -39,16 +39,13 @@ __all__ = [
     "PublicKey",
     "algorithm_of",
     "decode_public_key",
-    "decode_seed",
     "encode_public_key",
-    "encode_seed",
-    "public_key_of",
     "is_key_id",
     "is_public_key",
     "key_id",
     "key_kind",
-    "read_key",
     "looks_secret",
+    "read_key",
 ]
 
 #: length of a public or secret key before encoding
@@ -273,27 +270,6 @@ def _seed_head(kind: KeyKind, algorithm: Algorithm) -> bytes:
     if algorithm not in _NUMBERS:
         return start.to_bytes(2, "big")
     return (start << 16 | _LONG_SEED_HEAD | _NUMBERS[algorithm] << 7).to_bytes(4, "big")
-
-
-def encode_seed(kind: KeyKind, seed: bytes) -> str:
-    """Return the text of a seed of 32 bytes for Ed25519 or X25519."""
-    return _encode(_seed_head(kind, Algorithm.ED25519) + seed)
-
-
-def decode_seed(text: str) -> tuple[KeyKind, bytes]:
-    """Return the kind and the 32 bytes of such a seed.
-
-    :raises pubsub.errors.CredentialsError: it is none. The error does not contain it.
-    """
-    kind, algorithm, seed = _decode_seed(text.strip())
-    if algorithm.post_quantum:
-        raise CredentialsError("this is the seed of a post-quantum key")
-    return kind, seed
-
-
-def public_key_of(kind: KeyKind, seed: bytes) -> str:
-    """Return the text of the public key for such a seed."""
-    return KeyPair(encode_seed(kind, seed)).public_key
 
 
 class KeyPair:

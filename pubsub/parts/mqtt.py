@@ -96,9 +96,6 @@ class Mqtt(ServerPart):
         jetstream: Callable[[], JetStream | None],
     ) -> None:
         options = clients.options
-        if not hasattr(clients.router, "mqtt_link"):
-            text = f"mqtt: the router {clients.router.name} does not support MQTT"
-            raise options.places.error(text, "mqtt")
         self._reactor = reactor
         self._security = security
         self._jetstream = jetstream

@@ -2,7 +2,7 @@
 
 A user chooses where answers, deliveries, dead letters and scheduled messages go, and others publish
 them. If a stream stores that subject, the user has written to it.
-:class:`pubsub.interfaces.IGuardedLink` states the rules; ``native/guards.pyx`` has the compiled
+:meth:`pubsub.interfaces.ILink.set_guard` states the rules; ``native/guards.pyx`` has the compiled
 twins.
 """
 

@@ -107,7 +107,7 @@ class HeaderEditors:
 def with_editor(
     current: HeaderEditors | None, name: str, editor: IHeaderEditor | None
 ) -> HeaderEditors | None:
-    """Return the editors after :meth:`pubsub.interfaces.IEditingRouter.set_header_editor`."""
+    """Return the editors after :meth:`pubsub.interfaces.IRouter.set_header_editor`."""
     editors = {**(current.editors if current is not None else {}), name: editor}
     present = {name: each for name, each in editors.items() if each is not None}
     return HeaderEditors(present) if present else None

@@ -29,7 +29,6 @@ from pubsub.interfaces import (
     IMessageTrace,
     InternalMessage,
     IRouter,
-    ISenderFilter,
     LinkOptions,
     PeerKind,
 )
@@ -520,17 +519,13 @@ class MessageSink(BatchClient):
         self._subjects: dict[bytes, bytes] = {}
         self._admits: Callable[[object], bool] | None = None
 
-    def filter_senders(self, admits: Callable[[object], bool] | None) -> bool:
-        """Take messages only from the server connections that a function admits, or from all again;
-        return whether the router can do that."""
-        if not ISenderFilter.providedBy(self.link):
-            return False
+    def filter_senders(self, admits: Callable[[object], bool] | None) -> None:
+        """Take messages only from the server connections that a function admits, or from all."""
         self._admits = admits
-        ISenderFilter(self.link).filter_senders(admits is not None)
-        return True
+        self.link.filter_senders(admits is not None)
 
     def admits_sender(self, sender: object) -> bool:
-        """See :class:`~pubsub.interfaces.ISenderFilter`."""
+        """See :meth:`~pubsub.interfaces.ILink.filter_senders`."""
         return self._admits is None or self._admits(sender)
 
     def trace_message(self, trace: IMessageTrace, headers: bytes) -> bytes:

@@ -1,4 +1,4 @@
-"""What a router needs for MQTT clients. A router without these members serves only NATS."""
+"""What a router needs for MQTT clients."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, NamedTuple
 from zope.interface import Attribute, Interface
 
 if TYPE_CHECKING:
-    from pubsub.router_interfaces import ILink
     from pubsub.wire.mqtt.reasons import Reason
     from pubsub.wire.mqtt.topics import Filter
 
@@ -16,10 +15,6 @@ __all__ = [
     "Grant",
     "IMqttHandler",
     "IMqttLink",
-    "IMqttRouter",
-    "IPatientTickets",
-    "IReservingLink",
-    "IReservingTickets",
     "ITickets",
     "MqttSettings",
 ]
@@ -36,8 +31,9 @@ class MqttSettings(NamedTuple):
     receive_maximum: int = 1024
     #: the client's Maximum Packet Size; 0 for none
     max_packet_out: int = 0
-    #: the highest topic alias that the client may use, and that the server uses
+    #: the highest topic alias that the client may use
     aliases_in: int = 0
+    #: the highest one that the server uses
     aliases_out: int = 0
     #: a PUBLISH with a higher QoS is a fault
     max_qos: int = 2
@@ -50,25 +46,14 @@ class MqttSettings(NamedTuple):
 class Grant(NamedTuple):
     """How a client receives a message: the sum of its filters that match."""
 
+    #: the highest granted QoS
     qos: int
+    #: whether RETAIN stays set
     retain_as_published: bool
+    #: whether the session store sends the message; see :meth:`IMqttLink.subscribe`
     stored: bool
+    #: the subscription ids of MQTT 5
     identifiers: tuple[int, ...]
-
-
-class IMqttRouter(Interface):
-    """The members of an :class:`~pubsub.interfaces.IRouter` that can serve MQTT clients."""
-
-    def mqtt_link(link: ILink, handler: IMqttHandler, max_packet: int) -> IMqttLink:
-        """Let a new CLIENT link speak MQTT; see :attr:`IMqttLink.max_packet`.
-
-        While its input is paused, it does not read from a bound socket. If there is input, it calls
-        ``ILinkHandler.throttle(True)``, and the handler pauses the transport.
-        """
-
-    def mqtt_tickets(account: str, prefix: bytes) -> ITickets:
-        """Create the tickets of an account. Their subjects are below ``prefix``, which no other
-        server or worker may use, such as ``$MQTT.JSA.<random>``."""
 
 
 class ITickets(Interface):
@@ -77,6 +62,9 @@ class ITickets(Interface):
     A *ticket* is the reply subject of a message that has to be committed before its PUBACK or
     PUBREC. The answer is a JetStream acknowledgement; one that ends with ``"seq":0}`` means that
     there was no need to keep the message.
+
+    Copies can wait for the next leader of a ``keeper``, until :meth:`expire`. A keeper is
+    ``RETAINED`` or ``SESSIONS`` of :mod:`pubsub.router.mqtt_keepers`.
     """
 
     sessions = Attribute(
@@ -89,6 +77,10 @@ class ITickets(Interface):
     domain = Attribute(
         "bytes: the JetStream domain whose answers count, since messages also reach the "
         'domains behind leaf node connections; b"" by default'
+    )
+    is_patient = Attribute(
+        "bool: keep each copy until it is answered, and suspend a keeper that has no subscriber; "
+        "false by default"
     )
 
     def set_streams(listens: Callable[[bytes], bool] | None) -> None:
@@ -103,18 +95,6 @@ class ITickets(Interface):
 
     def close() -> None:
         """Receive no more answers."""
-
-
-class IPatientTickets(ITickets):
-    """Optional: copies wait for the next leader of a keeper, until :meth:`ITickets.expire`.
-
-    A ``keeper`` is ``RETAINED`` or ``SESSIONS`` of :mod:`pubsub.router.mqtt_keepers`.
-    """
-
-    is_patient = Attribute(
-        "bool: keep each copy until it is answered, and suspend a keeper that has no subscriber; "
-        "false by default"
-    )
 
     def suspend(keeper: int) -> None:
         """Let new copies wait for :meth:`resume`."""
@@ -132,12 +112,11 @@ class IPatientTickets(ITickets):
         """
 
 
-class IReservingTickets(ITickets):
-    """Optional: each link that uses these tickets is an :class:`IReservingLink`."""
-
-
 class IMqttLink(Interface):
-    """The MQTT side of a link. It processes PUBLISH, its acknowledgements and PINGREQ."""
+    """The MQTT side of a link. It processes PUBLISH, its acknowledgements and PINGREQ.
+
+    It calls :meth:`IMqttHandler.reserve` before a stream gets a message with QoS 2.
+    """
 
     max_packet = Attribute("int: a longer packet of the client is a fault; assign to change")
     room = Attribute("int: how many more messages with QoS 1 or 2 the window takes")
@@ -149,6 +128,10 @@ class IMqttLink(Interface):
     )
     wants_room = Attribute(
         "bool: set it for one call of IMqttHandler.acknowledged when acknowledgements leave room"
+    )
+    reservations = Attribute(
+        "dict[int, int]: by packet id, the number for the Nats-Msg-Id of its next message; "
+        "0 stands for the running number"
     )
 
     def start(settings: MqttSettings, tickets: ITickets) -> None:
@@ -208,15 +191,6 @@ class IMqttLink(Interface):
         """Write PUBCOMP or the refusal, and forget the id: see :meth:`IMqttHandler.released`."""
 
 
-class IReservingLink(IMqttLink):
-    """Optional: it calls :meth:`IMqttHandler.reserve` before a stream gets a message with QoS 2."""
-
-    reservations = Attribute(
-        "dict[int, int]: by packet id, the number for the Nats-Msg-Id of its next message; "
-        "0 stands for the running number"
-    )
-
-
 class IMqttHandler(Interface):
     """Handles the MQTT events of a link. Faults go to the link's own handler."""
 
@@ -238,7 +212,7 @@ class IMqttHandler(Interface):
 
     def reserve(packet_ids: list[int]) -> None:
         """Pause the input until the session has committed a number for each of these ids, and put
-        the numbers into :attr:`IReservingLink.reservations`."""
+        the numbers into :attr:`IMqttLink.reservations`."""
 
     def copy_kept() -> None:
         """:attr:`IMqttLink.copies` gets an entry, and has had none."""

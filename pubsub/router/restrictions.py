@@ -1,6 +1,6 @@
 """The subjects that both routers treat specially for users with grants.
 
-:class:`pubsub.interfaces.IRestrictableLink` states the rules.
+:meth:`pubsub.interfaces.ILink.restrict` states the rules.
 """
 
 from __future__ import annotations

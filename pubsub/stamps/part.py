@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import lru_cache
 from itertools import chain
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 from zope.interface import implementer
 
-from pubsub.errors import BackendUnavailable, ConfigError
-from pubsub.interfaces import IEditingRouter, IHeaderEditor
+from pubsub.errors import ConfigError
+from pubsub.interfaces import IHeaderEditor
 from pubsub.part_interfaces import IServerPartPlugin
 from pubsub.parts.part import ServerPart
 from pubsub.router.subjects import is_valid, matches
@@ -67,17 +67,12 @@ class _Editor:
 
 
 class SenderStamps(ServerPart):
-    """Keeps the editor of the router in line with the options and the accounts.
-
-    :raises pubsub.errors.BackendUnavailable: the router cannot edit headers.
-    """
+    """Keeps the editor of the router in line with the options and the accounts."""
 
     name = _NAME
 
     def __init__(self, options: Options, server: IServerAccess) -> None:
-        if not hasattr(server.router, "set_header_editor"):
-            raise BackendUnavailable(f"{_NAME}: the router {server.router.name} cannot do this")
-        self._router = cast(IEditingRouter, server.router)
+        self._router = server.router
         self._accounts = server.accounts
         self._stamped = self.prepare(options)
         self._passages: dict[str, set[SubjectPassage]] = {}

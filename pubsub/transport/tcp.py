@@ -47,14 +47,14 @@ if TYPE_CHECKING:
     from pubsub.transport.tls_records import TlsRecords
 
 __all__ = [
-    "ListeningPort",
     "AcceptedConnection",
+    "ListeningPort",
     "input_silence",
+    "is_reset",
+    "is_unreachable",
     "listen_tcp",
     "output_moves",
     "peer_state",
-    "is_reset",
-    "is_unreachable",
     "read_to_end",
     "round_trip",
     "watch",
@@ -192,8 +192,7 @@ class NativeConnection(tcp.Connection):
         if not self.connected or self.disconnecting:
             return False
         if self.TLS:
-            bind = getattr(link, "bind_tls", None)
-            if self.records is not None and bind is not None and bind(self.fileno(), self):
+            if self.records is not None and link.bind_tls(self.fileno(), self):
                 # sends what was written during the handshake
                 self._layer.write(b"")
                 self._link = link

@@ -66,7 +66,7 @@ SERVER = 32
 #: That server belongs to the same cluster or supercluster. It has already processed the imports for
 #: its messages, and forwards only messages from clients and leaf nodes.
 SUPERCLUSTER = 64
-#: The client speaks MQTT. No kind has this bit: ``IMqttRouter.mqtt_link`` adds it.
+#: The client speaks MQTT. No kind has this bit: ``IRouter.mqtt_link`` adds it.
 MQTT = 128
 #: Reserved: the compiled router sets this for the links of restricted users.
 RESTRICTED = 256

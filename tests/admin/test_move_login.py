@@ -13,11 +13,11 @@ import pytest
 
 from pubsub.admin.main import main
 from pubsub.admin.move.login import Endpoint, connect_arguments, find_endpoints
-from pubsub.credentials.nkeys import KeyKind, KeyPair, encode_seed
+from pubsub.credentials.nkeys import KeyPair
 from pubsub.testing.child import ChildServer
 
 SECRET = "k3/9,x@Qw=="
-KEY = KeyPair(encode_seed(KeyKind.USER, bytes(32)))
+KEY = KeyPair.generate("U")
 DECORATED = f"---BEGIN USER NKEY SEED---\r\n{KEY.seed}\r\n---END USER NKEY SEED---\r\n"
 CONFIG = f"""
 no_auth_user: new

@@ -13,7 +13,7 @@ from zope.interface.verify import verifyObject
 from pubsub.grants.guarded import READING
 from pubsub.interfaces import (
     Identity,
-    IGuardedLink,
+    ILink,
     IPublishGuard,
     Permissions,
     ResponsePermission,
@@ -64,7 +64,7 @@ def passes(server, peer, data):
 def test_interfaces(shop):
     client = shop.login(READER).protocol
     assert verifyObject(IPublishGuard, client.guard)
-    assert verifyObject(IGuardedLink, client.link)
+    assert verifyObject(ILink, client.link)
     assert shop.login(READER).protocol.guard is client.guard
     assert shop.login(Identity("admin")).protocol.guard is None
 

@@ -15,7 +15,7 @@ from pubsub.client.restriction import Restriction
 from pubsub.grants.labels import LABELLED, read_label
 from pubsub.interfaces import (
     Identity,
-    IRestrictableLink,
+    ILink,
     IRestriction,
     PeerKind,
     Permissions,
@@ -23,7 +23,6 @@ from pubsub.interfaces import (
     ServiceRoute,
 )
 from pubsub.router.python.backend import PythonBackend
-from pubsub.router.python.link import PythonLink
 from pubsub.wire.headers import get_header
 from tests.client.conftest import Server
 from tests.router.importing import Prefix, Streams
@@ -82,7 +81,7 @@ def site(request):
 def test_interfaces(site):
     client = site.login(user()).protocol
     assert verifyObject(IRestriction, client.restriction)
-    assert verifyObject(IRestrictableLink, client.link)
+    assert verifyObject(ILink, client.link)
 
 
 @pytest.mark.parametrize("pattern", [b"_INBOX.x.y", b"_INBOX.x.*", b"_INBOX.>", b"_INBOX.*.y q"])
@@ -288,14 +287,6 @@ def test_a_second_connect_ends_the_restriction(site):
     seen, peer = site.watch(b"x"), site.login(user())
     peer.send(b"CONNECT {}\r\n" + pub(b"x", b"_INBOX.r"))
     assert seen == [(b"x", b"_INBOX.r", b"")]
-
-
-def test_a_router_without_namespaces_rejects_restricted_users(monkeypatch, log):
-    monkeypatch.delattr(PythonLink, "restrict")
-    site = Site(PythonBackend())
-    assert site.connect_as(user()).closing
-    assert not site.connect_as(Identity("admin")).closing
-    assert any("does not support" in line for line in log)
 
 
 def test_a_hold_names_the_inbox_as_the_consumer_knows_it(site):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
 
 import pytest
 from twisted.logger import capturedLogs, formatEvent
@@ -11,7 +10,6 @@ from twisted.logger import capturedLogs, formatEvent
 from pubsub.accounts.registry import Accounts
 from pubsub.interfaces import PeerKind
 from pubsub.jetstream.subscribers import is_catch_all
-from pubsub.router.adapters import complete_router
 from pubsub.values.accounts import AccountOptions, StreamExport, StreamImport
 from tests.jetstream.origins.worlds import add, fill, messages, wait
 from tests.jetstream.world import World
@@ -31,23 +29,8 @@ _SUBJECTS = [
 Subscribe = Callable[[str, int], None]
 
 
-class _Earlier:
-    """The router of another package, written before ``wildcard_interest``."""
-
-    def __init__(self, router: object) -> None:
-        self._router = router
-
-    def __getattr__(self, name: str) -> Any:
-        if name == "wildcard_interest":
-            raise AttributeError(name)
-        return getattr(self._router, name)
-
-
-@pytest.fixture(params=["current", "earlier"])
-def filled(world: World, request: pytest.FixtureRequest) -> World:
-    if request.param == "earlier":
-        world.router = complete_router(_Earlier(world.router))  # type: ignore[arg-type]
-        world.jetstream.subscribers._router = world.router
+@pytest.fixture
+def filled(world: World) -> World:
     world.stream()
     world.publish("S.a", b"1")
     return world

@@ -1,8 +1,8 @@
-"""Lists what programs may use: public names with their parameters, options, flags and pages.
+"""Lists what programs may use: the names, options, flags and pages that the user docs show.
 
-A release is recorded by running this file with the Python of an installation of it::
+A release is recorded in its checkout::
 
-    python tests/releases/surface.py > tests/releases/VERSION.txt
+    python tests/releases/surface.py > tests/releases/documented.txt
 
 Each line is a dotted name, and for what can be called its parameters. ``=`` marks a default.
 """
@@ -18,8 +18,11 @@ import re
 import sys
 import textwrap
 from collections.abc import Iterator
+from pathlib import Path
 
 from zope.interface.interface import InterfaceClass, Method
+
+import pubsub
 
 #: The modules that the manual and the examples import from, and the values that interfaces pass.
 MODULES = """
@@ -29,10 +32,46 @@ MODULES = """
     router.python.backend router.subjects router_interfaces server service steps store_interfaces
     tap testing.child testing.inprocess testing.plugin transport.inprocess values.accounts
     wire.headers embed testing.cluster transport.http_agent
-    jetstream.declarations jetstream.responses values.digests
+    jetstream.declarations jetstream.responses values.digests router.mqtt_interfaces
 """.split()  # noqa: SIM905
 #: Of their members, only those of their interfaces are public.
 _BEHIND_INTERFACES = ("PythonLink", "PythonRouter")
+
+
+#: code blocks, literals, and the headings of the API reference; in reStructuredText and Markdown
+_CODE = re.compile(
+    r"^( *)(?:\.\. code-block:: \w+|.*::)\n(?:\1 +.*\n|\n)+|^```(?s:.*?)^```"
+    r"|``[^`]+``|`[^`\n<]+`(?!_)|^\w+\n~+$",
+    re.MULTILINE,
+)
+
+
+class Manual:
+    """The code in the user docs: the README, the examples, and the pages except internals."""
+
+    def __init__(self, root: Path) -> None:
+        pages = [
+            root / "README.md",
+            *root.glob("examples/*/README.md"),
+            *root.glob("docs/**/*.rst"),
+        ]
+        texts = [
+            "\n".join(found[0] for found in _CODE.finditer(page.read_text(encoding="utf-8")))
+            for page in pages
+            if not {"internals", "_build"} & {*page.relative_to(root).parts}
+        ]
+        programs = [*root.glob("examples/**/*.py"), *root.glob("examples/*.tac")]
+        texts += [path.read_text(encoding="utf-8") for path in programs]
+        self._pages = [{*re.findall(r"\w+", text)} for text in texts]
+        self._attributes = {*re.findall(r"[\w)\]]\.(\w+)", "\n".join(texts))}
+
+    def shows(self, *words: str) -> bool:
+        """Whether one page has all of these words."""
+        return any(page.issuperset(words) for page in self._pages)
+
+    def shows_member(self, owner: str, member: str) -> bool:
+        """Whether a page has both names, or any code reads an attribute with the member's name."""
+        return self.shows(owner, member) or member in self._attributes
 
 
 def parameters(signature: inspect.Signature) -> str:
@@ -108,25 +147,28 @@ def _assigned(function: object) -> set[str]:
     }
 
 
-def _names() -> Iterator[str]:
+def _names(manual: Manual) -> Iterator[str]:
     for short in MODULES:
-        try:
-            module = importlib.import_module(f"pubsub.{short}")
-        except ModuleNotFoundError:
-            continue
-        own = [
-            n for n, v in vars(module).items() if getattr(v, "__module__", "") == module.__name__
-        ]
-        for name in getattr(module, "__all__", [name for name in own if name[0] != "_"]):
+        module = importlib.import_module(f"pubsub.{short}")
+        for name in filter(manual.shows, module.__all__):
             value = getattr(module, name)
             # pubsub.interfaces has them, too
             if short == "router_interfaces" and name != "Batch":
                 yield f"{short}:{name}"
                 continue
-            yield f"{short}:{name}{call_of(value)}"
-            if name not in _BEHIND_INTERFACES:
-                for member, found in members(value).items():
-                    yield f"{short}:{name}.{member}{call_of(found)}"
+            shown = {
+                member: found
+                for member, found in members(value).items()
+                if name not in _BEHIND_INTERFACES and manual.shows_member(name, member)
+            }
+            if dataclasses.is_dataclass(value):
+                # Programs pass fields by keyword.
+                fields = call_of(value)[1:-1].split(", ")
+                kept = [each for each in fields if each.rstrip("=") in shown or each.isidentifier()]
+                yield f"{short}:{name}({', '.join(['*', *kept])})"
+            else:
+                yield f"{short}:{name}{call_of(value)}"
+            yield from (f"{short}:{name}.{each}{call_of(found)}" for each, found in shown.items())
 
 
 def settings() -> Iterator[str]:
@@ -147,5 +189,10 @@ def pages() -> Iterator[str]:
     return (f"page {path}" for path in re.findall(r'"(/[\w/]+)": self', inspect.getsource(pages)))
 
 
+def documented(root: Path) -> list[str]:
+    """The lines of the record for a checkout. Its reference lists all options, flags and pages."""
+    return sorted({*_names(Manual(root)), *settings(), *pages()})
+
+
 if __name__ == "__main__":
-    sys.stdout.writelines(f"{line}\n" for line in sorted({*_names(), *settings(), *pages()}))
+    sys.stdout.writelines(f"{line}\n" for line in documented(Path(pubsub.__file__).parents[1]))

@@ -1,9 +1,9 @@
-"""Programs that were written for a release keep working."""
+"""What the user docs of the last release show still exists, or has an upgrade step."""
 
 from __future__ import annotations
 
 import importlib
-import runpy
+import re
 from functools import cache
 from pathlib import Path
 
@@ -11,38 +11,40 @@ import pytest
 from zope.interface.interface import InterfaceClass
 
 from pubsub import interfaces, part_interfaces, store_interfaces
+from pubsub.router import mqtt_interfaces
 from tests.releases import surface
 
-#: the oldest first
-RELEASES = [
-    "480bba1f",
-    "09fdc4bc",
-    "7773f4eb",
-    "bde7eefa",
-    "0.3.0",
-    "0.4.0",
-    "0.4.1",
-    "0.5.0",
-    "0.5.1",
-    "0.6.0",
-]
+ROOT = Path(__file__).parents[2]
 #: The server implements these, and plugins call them: they may get members.
-PROVIDED = {"IAccounts", "IServerAccess", "IServerIdentity", "IUsers", "IInternalClient"}
-#: The second release had put new fields between the old ones. Only one order can hold.
-REORDERED = {
-    "AccountOptions", "GatewayOptions", "LeafNodeOptions", "Options", "RouterSettings",
-    "ServerPeer", "ServiceRoute", "TlsOptions",
+PROVIDED = {
+    "IAccounts", "IInternalClient", "ILinkHandler", "ILinkReports", "IMqttHandler", "IRestriction",
+    "IServerAccess", "IServerIdentity", "IUsers",
 }  # fmt: skip
-#: The links of this package take it, but those of the first release need not.
-OPTIONAL = {"interfaces:ILink.subscriptions": ["limit="]}
-#: The manual has never shown these.
-REMOVED = {"config.options:WebSocketOptions.trusts_any_page"}
 
 
 @cache
-def recorded(release: str) -> dict[str, list[str] | None]:
-    lines = Path(__file__).with_name(f"{release}.txt").read_text().splitlines()
+def recorded() -> dict[str, list[str] | None]:
+    lines = Path(__file__).with_name("documented.txt").read_text().splitlines()
     return {line.partition("(")[0]: split(line) for line in lines}
+
+
+def upgrade_steps() -> set[str]:
+    """The literals of the news fragments that have an upgrade step."""
+    texts = [path.read_text("utf-8") for path in ROOT.glob("newsfragments/*.removal.rst")]
+    steps = [text for text in texts if re.search(r"Upgrade\s+step", text)]
+    return {literal for text in steps for literal in re.findall(r"``([^`]+)``", text)}
+
+
+def has_step(name: str, steps: set[str]) -> bool:
+    """Whether a step names it, alone or with its module or class. A member goes with its class."""
+    if " " in name:
+        return name.partition(" ")[2].lstrip("-") in {each.lstrip("-") for each in steps}
+    module, owner, *member = re.split(r"[:.](?!.*:)", name)
+    if not member:
+        return bool({owner, f"{module}.{owner}"} & steps)
+    if not exists(f"{module}:{owner}"):
+        return has_step(f"{module}:{owner}", steps)
+    return f"{owner}.{member[0]}" in steps or {owner, *member} <= steps
 
 
 def split(text: str) -> list[str] | None:
@@ -52,17 +54,24 @@ def split(text: str) -> list[str] | None:
 
 @cache
 def find(name: str) -> object:
-    """Raises AttributeError or KeyError if the name is gone."""
+    """Raises AttributeError, ImportError or KeyError if the name is gone."""
     module, _, dotted = name.partition(":")
     first, _, member = dotted.partition(".")
     owner = getattr(importlib.import_module(f"pubsub.{module}"), first)
     if not member:
         return owner
-    extras = getattr(interfaces, f"{first}Extras", None)
-    return (surface.members(extras) | surface.members(owner))[member]
+    return surface.members(owner)[member]
 
 
-def accepts(new: list[str], old: list[str], *, in_order: bool = True) -> bool:
+def exists(name: str) -> bool:
+    try:
+        find(name)
+    except (AttributeError, ImportError, KeyError):
+        return False
+    return True
+
+
+def accepts(new: list[str], old: list[str]) -> bool:
     """Whether each call that fits the old parameters means the same with the new ones."""
 
     def positional(parts):
@@ -72,48 +81,64 @@ def accepts(new: list[str], old: list[str], *, in_order: bool = True) -> bool:
     kept = all(part in new or f"{part}=" in new for part in old if part != "*")
     optional = all(part in old or part[0] == "*" or part[-1] == "=" for part in new)
     before = positional(old)
-    return kept and optional and (positional(new)[: len(before)] == before or not in_order)
+    return kept and optional and positional(new)[: len(before)] == before
 
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_every_name_and_parameter_still_exists(release) -> None:
+@cache
+def broken() -> list[str]:
+    """The recorded names that are gone, or that no longer take their parameters."""
     present = {*surface.settings(), *surface.pages()}
-    broken = []
-    for name, old in recorded(release).items():
+
+    def works(name, old):
         if " " in name:
-            broken += [name] * (name not in present)
-            continue
-        try:
-            new = split(surface.call_of(find(name)))
-        except (AttributeError, KeyError):
-            broken += [name] * (name not in REMOVED)
-            continue
-        in_order = release != RELEASES[1] or name.partition(":")[2] not in REORDERED
-        if old is not None and not accepts(
-            (new or []) + OPTIONAL.get(name, []), old, in_order=in_order
-        ):
-            broken.append(f"{name}: {old} became {new}")
-    assert broken == []
+            return name in present
+        return exists(name) and (
+            old is None or accepts(split(surface.call_of(find(name))) or [], old)
+        )
+
+    return [name for name, old in recorded().items() if not works(name, old)]
 
 
-def test_this_version_can_be_recorded(capsys) -> None:
-    runpy.run_path(surface.__file__, run_name="__main__")
-    names = {line.partition("(")[0] for line in capsys.readouterr().out.splitlines()}
+def test_each_documented_name_works_or_has_an_upgrade_step() -> None:
+    steps = upgrade_steps()
+    assert [name for name in broken() if not has_step(name, steps)] == []
+
+
+def test_each_new_member_that_plugins_need_has_an_upgrade_step() -> None:
+    steps = upgrade_steps()
+    # a step tells where the members of a deleted interface are now
+    members = [name.rpartition(".") for name in broken() if re.search(r":\w+\.", name)]
+    moved = {member for owner, _, member in members if not exists(owner)}
+    grown = [
+        f"{key}.{member}"
+        for module in (interfaces, part_interfaces, store_interfaces, mqtt_interfaces)
+        for name, interface in vars(module).items()
+        if (key := f"{module.__name__.removeprefix('pubsub.')}:{name}") in recorded()
+        if isinstance(interface, InterfaceClass) and name not in PROVIDED
+        for member in {*interface.names(all=True)} - moved
+    ]
+    assert [name for name in grown if name not in recorded() and not has_step(name, steps)] == []
+
+
+def test_this_version_can_be_recorded() -> None:
+    names = {line.partition("(")[0] for line in surface.documented(ROOT)}
     assert {"embed:serve", "interfaces:Identity.user", "option port", "page /varz"} <= names
+    # in __all__, but on no page
+    assert "errors:go_quote" not in names
 
 
-def test_interfaces_of_plugins_require_no_new_member() -> None:
-    grown = []
-    for module in (interfaces, part_interfaces, store_interfaces):
-        for name, interface in vars(module).items():
-            key = f"{module.__name__.removeprefix('pubsub.')}:{name}"
-            first = next((recorded(each) for each in RELEASES if key in recorded(each)), None)
-            # each member of the extras is optional: ``pubsub.router.adapters`` stands in for it
-            is_required = name not in PROVIDED and not name.endswith("Extras")
-            if first and isinstance(interface, InterfaceClass) and is_required:
-                members = (f"{key}.{member}" for member in interface.names(all=True))
-                grown += [member for member in members if member not in first]
-    assert grown == []
+@pytest.mark.parametrize(
+    ("name", "step", "other"),
+    [
+        ("config.build:gone", "config.build.gone", "config.build"),
+        ("interfaces:IGone.member", "IGone", "member"),
+        ("interfaces:ILink.gone", "ILink.gone", "ILink"),
+        ("option cluster.gone", "cluster.gone", "cluster"),
+    ],
+)
+def test_check_notices_a_missing_step(name, step, other) -> None:
+    assert has_step(name, {step})
+    assert not has_step(name, {other})
 
 
 @pytest.mark.parametrize(

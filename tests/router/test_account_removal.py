@@ -9,7 +9,7 @@ import pytest
 from twisted.internet.task import Clock
 from zope.interface.verify import verifyObject
 
-from pubsub.interfaces import IAccountRemoval, PeerKind, ServerPeer, ServiceRoute
+from pubsub.interfaces import IRouter, PeerKind, ServerPeer, ServiceRoute
 from pubsub.steps import complete
 from tests.router.importing import Interest, Prefix, Streams
 from tests.router.recording import World
@@ -17,7 +17,7 @@ from tests.router.recording import World
 
 def remove(world: World, name: str = "A") -> bool:
     world.router.flush()
-    removed = IAccountRemoval(world.router).remove_account(name)
+    removed = world.router.remove_account(name)
     assert not (removed and name in world.router.accounts())
     return removed
 
@@ -29,7 +29,7 @@ def leave(world: World, name: str) -> None:
 
 def test_figures_of_a_removed_account_stay_in_the_totals(world: World) -> None:
     router = world.router
-    verifyObject(IAccountRemoval, router)
+    verifyObject(IRouter, router)
     world.attach("a", account="A")
     world.feed("a", b"SUB s 1\r\nPUB s 2\r\nhi\r\n")
     assert not remove(world)

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+from typing import Any
+
 import pytest
 from twisted.internet.task import Clock
 from zope.interface import implementer
 
 from pubsub.config.options import AuthorizationOptions, CalloutOptions, Options
 from pubsub.errors import BackendUnavailable
-from pubsub.interfaces import IRouter, IRouterBackend, RouterSettings
+from pubsub.interfaces import ILink, IRouter, IRouterBackend, RouterSettings
 from pubsub.router.choose import (
     better_backends,
     choose,
@@ -17,6 +20,8 @@ from pubsub.router.choose import (
     passed_over,
     router_settings,
 )
+from pubsub.router.completeness import check_router
+from pubsub.router.mqtt_interfaces import IMqttLink, ITickets
 from pubsub.router.python.backend import PythonBackend
 
 
@@ -126,3 +131,54 @@ def test_connect_may_be_longer_if_clients_send_jwts() -> None:
         (Options(operator=("x",), max_connect_line=5000), 5000),
     ):
         assert router_settings(options).max_connect_line == longest
+
+
+class Wrapper:
+    """An object of a plugin: it has all members of the Python router's, except ``lacking``."""
+
+    def __init__(self, inner: object, lacking: Collection[str]) -> None:
+        self._inner, self._lacking = inner, lacking
+
+    def __getattr__(self, name: str) -> Any:
+        if name in self._lacking:
+            raise AttributeError(name)
+        found = getattr(self._inner, name)
+        if name not in ("attach", "mqtt_link", "mqtt_tickets"):
+            return found
+        return lambda first, *rest: Wrapper(
+            found(getattr(first, "_inner", first), *rest), self._lacking
+        )
+
+
+def create_wrapped(monkeypatch: pytest.MonkeyPatch, *lacking: str) -> IRouter:
+    backend = Backend("mine", 0)
+    monkeypatch.setattr(backend, "create", lambda it: Wrapper(SLOW.create(it), lacking))
+    monkeypatch.setattr("pubsub.router.choose.installed", lambda _: [backend])
+    return create_router(Options(router="mine"), Clock())[0]
+
+
+def test_check_of_a_complete_router_leaves_nothing_behind(monkeypatch: pytest.MonkeyPatch) -> None:
+    router = create_wrapped(monkeypatch)
+    assert list(router.subscriptions()) == []
+    assert all(map(router.remove_account, list(router.accounts())))
+
+
+@pytest.mark.parametrize(
+    ("interface", "lacking"),
+    [
+        (IRouter, ("advance_delivery", "header_editors", "mqtt_link")),
+        (ILink, ("filter_senders", "restrict", "set_guard")),
+        (IMqttLink, ("reservations",)),
+        (ITickets, ("suspend",)),
+    ],
+)
+def test_router_that_lacks_members_is_refused(
+    monkeypatch: pytest.MonkeyPatch, interface: Any, lacking: tuple[str, ...]
+) -> None:
+    text = f"router mine lacks members of {interface.__name__}: {', '.join(lacking)}$"
+    with pytest.raises(BackendUnavailable, match=text):
+        create_wrapped(monkeypatch, *lacking)
+
+
+def test_routers_of_this_package_pass_the_check(backend: IRouterBackend) -> None:
+    check_router(backend.create(RouterSettings()), backend.name)

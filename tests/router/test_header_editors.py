@@ -10,7 +10,7 @@ from zope.interface import implementer
 from zope.interface.verify import verifyObject
 
 from pubsub.errors import UnfitPlugin
-from pubsub.interfaces import IEditingRouter, IHeaderEditor, PeerKind, ServerPeer
+from pubsub.interfaces import IHeaderEditor, IRouter, PeerKind, ServerPeer
 from pubsub.router.subjects import matches
 from tests.router.recording import QUIET, World, play
 
@@ -60,7 +60,7 @@ def test_an_editor_gets_exactly_its_subjects_also_on_a_repeated_line(world):
     def joined(tokens):
         return [b".".join(row) for size in (1, 2, 3) for row in product(tokens, repeat=size)]
 
-    verifyObject(IEditingRouter, world.router)
+    verifyObject(IRouter, world.router)
     world.attach("a")
     subjects = joined([b"a", b"ab", b"*"])
     for pattern in [*joined([b"a", b"*", b"*a"]), b">", b"a.>", b"*.a.>", b">a"]:

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from pubsub.interfaces import IDeliverySteps, PeerKind
+from pubsub.interfaces import PeerKind
 from tests.router.recording import QUIET, World
 from tests.router.test_turns import Turns
 
@@ -65,7 +65,7 @@ def test_only_interrupted_deliveries_are_advanced(
         stepwise.feed(name, b"PUB a 1\r\nx\r\nPUB a 1\r\ny\r\nPING\r\n")
     if closes:
         stepwise.peers["one"].link.close()
-    while IDeliverySteps(stepwise.router).advance_delivery():
+    while stepwise.router.advance_delivery():
         stepwise.router.flush()
     assert [payload for _, payload in received(stepwise, "reader")] == [b"x"] * 10
     turns.finish()

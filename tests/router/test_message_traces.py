@@ -51,6 +51,13 @@ def test_interfaces_are_provided() -> None:
     assert verifyObject(IMessageTrace, Trace([], b"t", False))
 
 
+def test_traced_answer_reaches_the_tickets_of_mqtt(world: World) -> None:
+    tickets = world.router.mqtt_tickets("$G", b"tickets")
+    assert steps(world, written(TRACED, b"tickets.1")) == []
+    assert world.output("a") == b""
+    tickets.close()
+
+
 @pytest.mark.parametrize("headers", [TRACED, ONLY])
 def test_deliveries_and_reasons_against_them_are_reported(world: World, headers: bytes) -> None:
     world.attach("b").set_permissions(None, None, lambda subject, queue: not queue)

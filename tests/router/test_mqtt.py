@@ -15,12 +15,7 @@ from zope.interface.verify import verifyObject
 from pubsub.errors import MaximumPayloadViolation, SlowConsumer
 from pubsub.interfaces import IRouterBackend, ResponsePermission, RouterSettings
 from pubsub.router.mqtt_filters import MAX_DEEP_LEVELS, MAX_SHAPES
-from pubsub.router.mqtt_interfaces import (
-    IMqttRouter,
-    IPatientTickets,
-    IReservingLink,
-    IReservingTickets,
-)
+from pubsub.router.mqtt_interfaces import IMqttLink, ITickets
 from pubsub.router.mqtt_keepers import KEPT_BYTES, RETAINED, SESSIONS
 from pubsub.wire.mqtt.headers import parse_reply
 from pubsub.wire.mqtt.reasons import NotCommitted
@@ -43,10 +38,8 @@ def calls(fleet: Fleet, method: str) -> list[tuple[object, ...]]:
 
 def test_interfaces_are_provided(fleet: Fleet) -> None:
     # A declaration on the router would import MQTT into every server.
-    assert verifyObject(IMqttRouter, fleet.router, tentative=True)
-    assert verifyObject(IPatientTickets, fleet.tickets)
-    assert verifyObject(IReservingTickets, fleet.tickets)
-    assert verifyObject(IReservingLink, fleet.device().mqtt)
+    assert verifyObject(ITickets, fleet.tickets)
+    assert verifyObject(IMqttLink, fleet.device().mqtt)
 
 
 @pytest.mark.parametrize("piece", [1, 3, 100])

@@ -8,13 +8,11 @@ import pytest
 from twisted.internet.task import Clock
 
 from pubsub.interfaces import PeerKind, ResponseType, ServiceRoute
-from pubsub.router.adapters import complete_router
 from pubsub.router.requester_info import read_requester, with_reply, with_requester_info
 from pubsub.steps import complete
 from tests.router.importing import Prefix, Streams
 from tests.router.recording import QUIET, World
 from tests.router.serving import (
-    NAMES,
     Subscriptions,
     add_interest,
     gateway,
@@ -145,17 +143,6 @@ def test_subscriptions_with_wildcards_are_listed_unless_anything_else_listens(wo
 def test_asking_creates_no_account(world: World) -> None:
     assert not world.router.has_interest("unknown", b"x")
     assert "unknown" not in world.router.accounts()
-
-
-def test_an_earlier_router_sees_other_clusters_too(world: World) -> None:
-    class Earlier:
-        few_matching, use_gateways = world.router.few_matching, world.router.use_gateways
-
-    router, link = complete_router(Earlier), world.peers["out"].link
-    router.use_gateways(NAMES, [link])
-    add_interest(link, b"x.*")
-    answers = [router.has_interest("$G", each) for each in (b"ask", b"x.y", b"_R_.a.b", b"z")]
-    assert answers == [True, True, True, False]
 
 
 def test_a_mapped_message_of_a_leaf_node_reaches_a_group_in_another_cluster(world: World) -> None:

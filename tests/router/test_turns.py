@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.internet.task import Clock
 
-from pubsub.interfaces import IInputBacklog, IRouterBackend, LinkOptions, PeerKind, RouterSettings
+from pubsub.interfaces import IRouterBackend, LinkOptions, PeerKind, RouterSettings
 from tests.router.conversations import CALM_MEMBERS, CALM_SETTINGS, CHANGES, FEED, weighted
 from tests.router.player import Player, Step
 from tests.router.recording import World
@@ -60,7 +60,7 @@ def test_with_a_budget_of_one_each_operation_has_its_own_turn(world: World, turn
 def test_the_router_tells_when_it_is_behind(world: World, turns: Turns) -> None:
     world.attach("a")
     world.feed("a", b"PING\r\n" * 3)
-    assert IInputBacklog(world.router).has_input_backlog()
+    assert world.router.has_input_backlog()
     turns.finish()
     assert not world.router.has_input_backlog()
 

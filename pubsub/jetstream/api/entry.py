@@ -118,7 +118,7 @@ class ApiEntry:
 
     def __init__(self, clock: IReactorTime, limits: tuple[int, int], router: IRouter) -> None:
         self._clock = clock
-        is_behind = getattr(router, "has_input_backlog", bool)
+        is_behind = router.has_input_backlog
         self.admission = RequestAdmission(clock, self._begin, self._refuse, limits, is_behind)
         # An account that was evicted would be logged at each refusal.
         self._overloads: RecentEvents[str, _Overload]

@@ -46,7 +46,7 @@ class Fence:
     ) -> None:
         self._clock, self._warn, self._dropped = clock, warn, dropped
         self._pending: set[SourceConnection] = set()
-        self._unlogged, self._is_unsupported = 0, False
+        self._unlogged = 0
         for each in connections:
             self._pending.add(each)
             each.synchronize().addCallback(lambda _, connection: self.lift(connection), each)
@@ -75,16 +75,8 @@ class Fence:
                 sink.filter_senders(None)
             return True
 
-        if not (self.is_lifted or sink.filter_senders(admits) or self._is_unsupported):
-            self._is_unsupported = True
-            self._clock.callLater(_LOG_INTERVAL, self._warn_if_unprotected)
-
-    def _warn_if_unprotected(self) -> None:
         if not self.is_lifted:
-            self._warn(
-                "it may store messages twice: a connected server does not answer, and the router "
-                "plugin lacks ISenderFilter. Publish with a Nats-Msg-Id to prevent this"
-            )
+            sink.filter_senders(admits)
 
     def count_drop(self) -> None:
         """Count a dropped message, and log it soon."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 from itertools import chain
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 from pubsub.mqtt import names
 from pubsub.mqtt.clients.copies import PendingCopies
@@ -15,7 +15,6 @@ from pubsub.mqtt.clients.store_channel import StoreChannel
 from pubsub.mqtt.clients.takeovers import Takeovers
 from pubsub.mqtt.publisher import Publisher, StreamSubjects
 from pubsub.mqtt.takeover_rights import may_take_over
-from pubsub.router.mqtt_interfaces import IReservingTickets
 from pubsub.transport.admission import is_overtaken
 from pubsub.wire.mqtt.headers import correlation_line, parse_reply, with_lines
 from pubsub.wire.mqtt.reasons import MqttFault, Reason
@@ -27,7 +26,7 @@ if TYPE_CHECKING:
     from pubsub.mqtt.channel import Operation
     from pubsub.mqtt.clients.protocol import MqttProtocol
     from pubsub.mqtt.clients.session import ClientSession
-    from pubsub.router.mqtt_interfaces import IMqttRouter
+    from pubsub.router.mqtt_interfaces import ITickets
 
 __all__ = ["MqttAccount"]
 
@@ -68,13 +67,12 @@ class MqttAccount:
             context.faults,
             lambda: context.options.max_payload,
         )
-        self.tickets = cast("IMqttRouter", router).mqtt_tickets(name, self.publisher.prefix + b".t")
+        self.tickets: ITickets = router.mqtt_tickets(name, self.publisher.prefix + b".t")
         self.tickets.sessions, self.tickets.retained = names.MESSAGES, names.RETAINED
         # until the streams are known, any message may be for one
         self.tickets.set_streams(lambda subject: True)
         self.channel = StoreChannel(context, self.publisher, self._received, self._lost)
         self._copies = PendingCopies(context, self.tickets, self.publisher, self.channel)
-        self.channel.reserves = IReservingTickets.providedBy(self.tickets)
         #: whether the log says that the store makes no reservations
         self.lacks_reservations = False
         #: whether it says that the store ignores ``max_sessions_per_user``

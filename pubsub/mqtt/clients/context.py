@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from dataclasses import replace
 from operator import attrgetter
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 from pubsub.client.context import ClientContext
 from pubsub.client.listeners import ListenerContext, listener_options
@@ -16,7 +16,6 @@ from pubsub.mqtt.clients.first_messages import FirstMessages
 if TYPE_CHECKING:
     from pubsub.config.options import Options
     from pubsub.interfaces import IAuthenticator, IMessageHook
-    from pubsub.router.mqtt_interfaces import IMqttRouter
 
 __all__ = ["Broker", "MqttContext", "mqtt_options"]
 
@@ -46,7 +45,7 @@ class Broker:
         self._clients = clients
         self._started = clients.clock.seconds()
         self.hook = hook
-        self.router = cast("IMqttRouter", clients.router)
+        self.router = clients.router
         #: one flush for the answers to many clients
         self.flush = EndOfTurnCall(clients.clock, clients.router.flush)
         #: kept here, since the option looks at all users

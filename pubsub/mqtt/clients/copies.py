@@ -6,10 +6,10 @@ can get another leader, and only while new clients would wait for the store, too
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 from pubsub.mqtt.names import RETAINED_STREAM, STATE_STREAM
-from pubsub.router.mqtt_interfaces import IPatientTickets, ITickets
+from pubsub.router.mqtt_interfaces import ITickets
 from pubsub.router.mqtt_keepers import RETAINED, SESSIONS
 
 if TYPE_CHECKING:
@@ -30,8 +30,8 @@ class PendingCopies:
         self, context: ClientContext, tickets: ITickets, publisher: Publisher, channel: StoreChannel
     ) -> None:
         self._context, self._publisher, self._channel = context, publisher, channel
-        self._tickets = cast("IPatientTickets", tickets)
-        self._can_wait = context.options.has_links and IPatientTickets.providedBy(tickets)
+        self._tickets = tickets
+        self._can_wait = context.options.has_links
         self._since_expiry = 0
         if self._can_wait:
             publisher.subscribe(_ELECTED + STATE_STREAM.encode(), self._store_elected)

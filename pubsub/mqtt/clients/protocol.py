@@ -373,7 +373,7 @@ class MqttProtocol(ClientProtocol):
 
     def _edited(self, will: WillMessage | None) -> WillMessage | None:
         """Apply the header editors to a will now, since the client is gone when it is published."""
-        link, editors = self.link, getattr(self.context.router, "header_editors", None)
+        link, editors = self.link, self.context.router.header_editors
         if will is None or editors is None or link is None:
             return will
         subject = self.context.accounts.mapped(link.account, will.subject)

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import partial
 from math import ceil
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 from twisted.logger import LogLevel
 
@@ -34,7 +34,6 @@ if TYPE_CHECKING:
     from pubsub.mqtt.channel import Operation, WillMessage
     from pubsub.mqtt.clients.account import MqttAccount
     from pubsub.mqtt.clients.protocol import MqttProtocol
-    from pubsub.router.mqtt_interfaces import IReservingLink
     from pubsub.wire.mqtt.packets import Connect
     from pubsub.wire.mqtt.topics import Filter
 
@@ -459,7 +458,7 @@ class ClientSession:
 
     @property
     def _reservations(self) -> dict[int, int]:
-        reservations: dict[int, int] = cast("IReservingLink", self.mqtt).reservations
+        reservations: dict[int, int] = self.mqtt.reservations
         return reservations
 
     def reserved(self, packet_ids: bytes, numbers: Sequence[int]) -> None:

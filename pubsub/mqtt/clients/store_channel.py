@@ -104,8 +104,8 @@ class StoreChannel:
         self._lost = lost
         self.is_open = self.is_nearby = self.is_refused = self.knows_denied = False
         self.is_moving = self.keeps_members = False
-        #: whether the router makes reservations, and whether the store does
-        self.reserves = self.knows_reserve = self.bounds_users = False
+        #: whether the store makes reservations
+        self.knows_reserve = self.bounds_users = False
         self.problem, self.domain = "JetStream has not answered yet", ""
         self.retained = self._store = self._subject = b""
         self._closed_since, self._moved = context.clock.seconds(), -inf
@@ -184,7 +184,7 @@ class StoreChannel:
         own = options.jetstream
         is_own = self.domain == own.domain and (own.enabled or not options.leafnodes.remotes)
         is_direct = is_own or self._context.leads_to_sessions(publisher.link.account, self.domain)
-        self._publish([("ping", IS_DIRECT * is_direct | RESERVES * self.reserves)])
+        self._publish([("ping", IS_DIRECT * is_direct | RESERVES)])
 
     def relocate_retained(self) -> None:
         """Look for the retained messages again: their stream may have been deleted."""

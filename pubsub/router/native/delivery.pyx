@@ -206,7 +206,7 @@ cdef int send_without_prefix(Core* core, Conn* origin, Conn* dest, Sub* sub, Mes
 
 
 cdef bint admits_sender(Conn* sink, Conn* origin) except -1:
-    """See ``ISenderFilter``. The handler only switches the filter, so no link ends."""
+    """See ``ILink.filter_senders``. The handler only switches the filter, so no link ends."""
     if origin == NULL or not origin.capabilities & SERVER:
         return True
     if not sink.has_sender or sink.sender != origin.cid:

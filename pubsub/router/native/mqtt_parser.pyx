@@ -16,7 +16,7 @@ from zope.interface import classImplements
 from pubsub.errors import ClientFault, MaximumPayloadViolation
 from pubsub.router.mqtt_faults import bad_alias, check_levels
 from pubsub.router.mqtt_filters import MqttFilters
-from pubsub.router.mqtt_interfaces import IReservingLink
+from pubsub.router.mqtt_interfaces import IMqttLink
 from pubsub.router.mqtt_reservations import LOOKAHEAD, begin_reservation
 from pubsub.wire.mqtt import packets
 from pubsub.wire.mqtt.fields import MAX_VARINT
@@ -102,7 +102,7 @@ cdef class NativeMqttLink(MqttPublisher):
         self.held_bytes = 0
 
 
-classImplements(NativeMqttLink, IReservingLink)
+classImplements(NativeMqttLink, IMqttLink)
 
 
 # --- PUBLISH ----------------------------------------------------------------------------

@@ -18,7 +18,7 @@ from zope.interface import classImplements
 from pubsub.errors import MaximumPayloadViolation, PublishPermissionViolation
 from pubsub.interfaces import PeerKind
 from pubsub.router.mqtt_faults import not_committed, not_kept, wrong_packet
-from pubsub.router.mqtt_interfaces import IPatientTickets, IReservingTickets
+from pubsub.router.mqtt_interfaces import ITickets
 from pubsub.router.mqtt_keepers import COPY_OVERHEAD, KEPT_BYTES, is_final, is_over_quota
 from pubsub.wire.mqtt.headers import retained_headers, with_message_id
 from pubsub.wire.mqtt.reasons import MqttFault, Reason
@@ -114,6 +114,12 @@ cdef class NativeTickets:
             self.streams = Decisions(listens, False)
             self.streams.key = self.account.core.hash_key
 
+    def peer_name(self):
+        return ""
+
+    def trace_message(self, trace, headers):
+        return headers
+
     def batch_received(self, MessageBatch batch not None):
         cdef dict owners = {}
         cdef Entry* entry
@@ -186,7 +192,7 @@ cdef class NativeTickets:
         self.link.close()
 
 
-classImplements(NativeTickets, IPatientTickets, IReservingTickets)
+classImplements(NativeTickets, ITickets)
 
 
 cdef class MqttPublisher(MqttOutput):

@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""Is anybody listening? See ``IRouterExtras.has_interest``.
+"""Is anybody listening? See ``IRouter.has_interest``.
 
 This takes the ways of a message without sending one: a new way of delivery belongs here, too.
 """
@@ -126,7 +126,7 @@ cdef bint is_far(Core* core, Result* result, bytes queue) except -1:
 
 
 def wildcard_interest(size_t address, bytes subject not None, bytes queue not None):
-    """See ``IRouterExtras.wildcard_interest``; ``address`` is that of the account."""
+    """See ``IRouter.wildcard_interest``; ``address`` is that of the account."""
     cdef Account* account = <Account*>address
     cdef Core* core = account.core
     cdef PendingRequest pending

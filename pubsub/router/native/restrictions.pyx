@@ -52,8 +52,8 @@ cdef class NativeRestriction:
         self.allowed = tuple(map(bytes, source.allowed))
         self.denied = tuple(map(bytes, source.denied))
         self.plain_headers = tuple(map(bytes, source.plain_headers))
-        self.id_scope = bytes(getattr(source, "id_scope", b""))
-        self.deliveries = tuple(map(bytes, getattr(source, "deliveries", ())))
+        self.id_scope = bytes(source.id_scope)
+        self.deliveries = tuple(map(bytes, source.deliveries))
         if len(self.allowed) > FEW_PATTERNS:
             self.by_prefix = by_literal_prefix(self.allowed)
 

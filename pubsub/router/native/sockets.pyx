@@ -143,7 +143,7 @@ cdef int read_descriptor(Conn* conn) except? -1:
         # input has to be processed first. The kernel keeps the new input.
         return 0
     if conn.mqtt != NULL and conn.paused & PAUSED_BY_HANDLER:
-        # see IMqttRouter.mqtt_link
+        # see IRouter.mqtt_link
         (<object>conn.handler).throttle(True)
         return 0
     begin_slice(conn.core)

@@ -439,7 +439,7 @@ cdef struct Conn:
     bint leaf_origins
     bint optimistic
     bint old_replies
-    # see ISenderReports
+    # see ILink.report_senders
     bint reports_senders
     bint has_sender
     # input: ``tail`` is the beginning of a verb, or of the argument of ``verb``; or the input that

@@ -8,7 +8,7 @@ from zope.interface import implementer
 
 from pubsub.errors import ClientFault, MaximumPayloadViolation, SlowConsumer
 from pubsub.router.mqtt_faults import bad_alias, check_levels
-from pubsub.router.mqtt_interfaces import IMqttHandler, IReservingLink, ITickets, MqttSettings
+from pubsub.router.mqtt_interfaces import IMqttHandler, IMqttLink, ITickets, MqttSettings
 from pubsub.router.mqtt_reservations import LOOKAHEAD, begin_reservation
 from pubsub.router.python.message import Message
 from pubsub.router.python.message_traces import untraced
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 __all__ = ["PythonMqttLink"]
 
 
-@implementer(IReservingLink)
+@implementer(IMqttLink)
 class PythonMqttLink(MqttPublisher):
     """See :class:`~pubsub.router.mqtt_interfaces.IMqttLink`."""
 

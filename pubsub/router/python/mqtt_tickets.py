@@ -39,7 +39,7 @@ from zope.interface import implementer
 from pubsub.errors import ClientFault, MaximumPayloadViolation, PublishPermissionViolation
 from pubsub.interfaces import ILinkHandler, IRouter, PeerKind
 from pubsub.router.mqtt_faults import not_committed, not_kept, wrong_packet
-from pubsub.router.mqtt_interfaces import IMqttHandler, IPatientTickets, IReservingTickets
+from pubsub.router.mqtt_interfaces import IMqttHandler, ITickets
 from pubsub.router.mqtt_keepers import (
     COPY_OVERHEAD,
     KEPT_BYTES,
@@ -98,7 +98,7 @@ def _may_repeat(answer: _Answer, keeper: int) -> bool:
     return keeper == RETAINED or answer.kind == PUBACK or answer.is_held
 
 
-@implementer(IPatientTickets, IReservingTickets)
+@implementer(ITickets)
 class PythonTickets:
     """See :class:`~pubsub.router.mqtt_interfaces.ITickets`. It is the handler of a SINK link."""
 
@@ -193,6 +193,17 @@ class PythonTickets:
             elif not _may_repeat(answer, keeper):
                 self._forget(answer, keeper)
         return True
+
+    def peer_name(self) -> str:
+        """Return ``""``: the server itself has no name in traces."""
+        return ""
+
+    def trace_message(self, trace: object, headers: bytes) -> bytes:
+        """Keep the headers of a traced answer, which nothing stores."""
+        return headers
+
+    def throttle(self, on: bool) -> None:
+        """Do nothing: the link has no input."""
 
     def batch_received(self, messages: Sequence[tuple[bytes, bytes, bytes, bytes, bytes]]) -> None:
         """Process the answers of keepers. NATS services see tickets, too, and may send others."""

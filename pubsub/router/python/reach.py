@@ -1,4 +1,4 @@
-"""Is anybody listening? See :meth:`pubsub.interfaces.IRouterExtras.has_interest`.
+"""Is anybody listening? See :meth:`pubsub.interfaces.IRouter.has_interest`.
 
 This takes the ways of a message without sending one: a new way of delivery belongs here, too.
 """
@@ -76,7 +76,7 @@ def _is_far(router: Router, account: Account, subject: bytes, queue: bytes) -> b
 def wildcard_interest(
     router: Router, account: Account, subject: bytes, queue: bytes
 ) -> set[tuple[bytes, bytes]] | None:
-    """See :meth:`pubsub.interfaces.IRouterExtras.wildcard_interest`."""
+    """See :meth:`pubsub.interfaces.IRouter.wildcard_interest`."""
     found: set[tuple[bytes, bytes]] = set()
     for _ in range(MAX_HOPS):
         if not _add_wildcards(found, account.index, subject, queue):

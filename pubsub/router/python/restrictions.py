@@ -66,7 +66,7 @@ def is_visible(
         # A leading wildcard matches the inboxes of others, whose own consumers can have any name.
         # So can the consumers of an exporting account.
         is_direct = sub.primary is None and literal_prefix(sub.subject)
-        if is_direct and any(matches(reply, p) for p in getattr(restriction, "deliveries", ())):
+        if is_direct and any(matches(reply, p) for p in restriction.deliveries):
             return True
     elif message.subject.startswith(HIDDEN):
         return False

@@ -8,7 +8,6 @@ import pytest
 
 from pubsub.cluster.gateways.modes import SPARE_ACCOUNTS, InterestMode
 from pubsub.errors import ClosedState
-from pubsub.interfaces import IAccountRemoval
 from tests.cluster.gateways.raw import INFO, OLD_INFO, a_server, command, inbound, outbound
 from tests.cluster.gateways.world import Server
 from tests.cluster.network import Client
@@ -206,7 +205,7 @@ def test_interest_can_be_copied(info: dict[str, object], lines: list[bytes]) -> 
 
 def test_accounts_that_are_gone_are_forgotten_and_can_return() -> None:
     sender = Sender(INFO)
-    router = IAccountRemoval(sender.server.router)
+    router = sender.server.router
     for name in ("kept", *map(str, range(3 * SPARE_ACCOUNTS))):
         encoded = b64encode(name.encode()).decode()
         sender.raw.send(command(2, encoded), b"RS+ %b s" % name.encode(), command(3, encoded))

@@ -8,7 +8,6 @@ from contextlib import contextmanager
 
 import pytest
 from twisted.internet.task import deferLater
-from zope.interface import Interface
 
 from pubsub.connection.keepalive import send_ping
 from pubsub.consensus.group import RaftGroup
@@ -194,16 +193,12 @@ def test_the_answers_to_keepalives_do_not_lift_the_fence():
         assert outcome(cluster, sent) == (set(), set())
 
 
-def test_a_router_plugin_that_cannot_fence_is_logged():
-    class Missing(Interface):
-        pass
-
+def test_without_the_filter_of_senders_delayed_copies_are_stored_twice():
     with prepared(4) as (cluster, operator, successor, sender):
-        cluster.patch.setattr("pubsub.router.internal.ISenderFilter", Missing)
+        cluster.patch.setattr("pubsub.router.internal.MessageSink.filter_senders", lambda *_: None)
         sent = delay_copies(cluster, operator, sender)
         hand_over(cluster, operator, successor)
         assert outcome(cluster, sent) == ({sender}, set())
-        assert sum("plugin lacks ISenderFilter" in each for each in cluster.log) == 1
 
 
 # The partition begins before the invitation, before the marker, and before the cut.
