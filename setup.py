@@ -89,7 +89,9 @@ LEVELS = {
             batches deferred_free index interest literal_index mqtt_codec output restrictions
             subscribing trie turns verbs
         """,
-        "jetstream": "answers chains headers index_tail intake log_tail subject_tree subjects",
+        "jetstream": """
+            answers chains headers id_table index_tail intake log_tail subject_tree subjects
+        """,
     },
     # in the path of messages, but with a small share of its time, or mostly calling Python
     "-O1": {

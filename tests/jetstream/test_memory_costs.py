@@ -97,17 +97,3 @@ def test_a_stream_in_memory_holds_just_its_messages_and_subjects(monkeypatch):
         assert store.message_index.table.text_size == sum(map(len, subjects))
         for seq, (subject, time) in model.items() if action >= 0.9 else ():
             assert store.load(seq) == (seq, time, subject, b"h" * (time % 2), b"%d" % time)
-
-
-def test_the_bytes_of_ids_follow_expiry_and_reverts():
-    random, ids, seq = Random(1), Duplicates(50), 0
-    for now in range(2000):
-        seq += 1
-        ids.add(b"%0*d" % (random.randrange(5, 30), now), seq, now)
-        if random.random() < 0.2:
-            ids.forget(now)
-        if random.random() < 0.05:
-            ids.revert(seq := max(seq - 3, 0), b"")
-        if random.random() < 0.3:
-            kept = ids.between(0, seq + 1).ids
-            assert ids.measure() == (len(kept), sum(map(len, kept)))

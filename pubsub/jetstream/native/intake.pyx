@@ -19,7 +19,6 @@ from pubsub.jetstream.streams.config import INTEREST, NEW
 from pubsub.jetstream.streams.headers import MSG_ID, read_ttl
 from pubsub.jetstream.streams.schedules import first_firing, is_target
 
-from cpython.array cimport array, resize_smart
 from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_Resize
 from cpython.list cimport PyList_GET_SIZE
 from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
@@ -29,6 +28,7 @@ from pubsub.jetstream.native.answers cimport PackedAnswers
 from pubsub.jetstream.native.atomic_batches cimport AtomicTail
 from pubsub.jetstream.native.fast_batches cimport FastTail, is_fast
 from pubsub.jetstream.native.headers cimport Wishes, read_wishes
+from pubsub.jetstream.native.id_table cimport IdTable
 from pubsub.jetstream.native.index_tail cimport IndexTail
 from pubsub.jetstream.native.log_tail cimport LogTail, MemoryTail
 from pubsub.jetstream.native.prefixes cimport PrefixTable
@@ -37,7 +37,6 @@ from pubsub.jetstream.native.republishing cimport RepublishedMessages
 from pubsub.jetstream.native.subjects cimport Subject, SubjectTable
 from pubsub.router.native.batches cimport Entry, MessageBatch, text_of
 from pubsub.router.native.engine cimport NativeLink
-from pubsub.router.native.large_dicts cimport HashParts
 
 cdef enum:
     # as in ``streams/headers.py``
@@ -102,14 +101,6 @@ cdef inline bint is_storable(Record* record) noexcept:
     )
 
 
-cdef inline int append_number(array numbers, uint64_t number) except -1:
-    """Append to an array of the type ``Q``."""
-    cdef Py_ssize_t at = len(numbers)
-    resize_smart(numbers, at + 1)
-    numbers.data.as_ulonglongs[at] = number
-    return 0
-
-
 cdef class CompiledIntake:
     """Stores the messages of one stream, in files or in memory.
 
@@ -143,13 +134,9 @@ cdef class CompiledIntake:
     # the memory that messages may still take in this turn; the intake checks those that need more
     cdef int64_t free_memory
     cdef bint in_memory
-    # the Duplicates of the intake; None until a message of the turn has an id
-    cdef object duplicates
-    cdef HashParts known_ids
-    cdef object stored_ids
-    cdef array id_seqs
-    cdef array id_times
-    cdef list ids
+    # the ids of recent messages, None until a message of the turn has one; and whether any count
+    cdef IdTable known_ids
+    cdef bint has_window
     # whether new messages are discarded at a limit of the stream, instead of old ones
     cdef bint refuses
     # whether they are discarded at ``max_msgs_per_subject``, instead of replacing the oldest one
@@ -450,19 +437,16 @@ cdef class CompiledIntake:
         return 0
 
     cdef int forget_duplicates(self) except -1:
-        """Drop the references, as other code may change the ids."""
-        self.duplicates = self.known_ids = self.id_seqs = self.id_times = self.ids = None
-        self.stored_ids = None
+        """Drop the reference, as other code may replace the ids."""
+        self.known_ids = None
         return 0
 
     cdef int find_duplicates(self) except -1:
         """Load the ids of recent messages. That may read the stream, so it ends the run."""
         self.end_run()
-        self.duplicates = self.intake.known_ids()
-        self.duplicates.forget(self.now)
-        self.known_ids, self.stored_ids = self.duplicates._known, self.duplicates._stored
-        self.id_seqs, self.id_times = self.duplicates._seqs, self.duplicates._times
-        self.ids = self.duplicates._ids
+        duplicates = self.intake.known_ids()
+        duplicates.forget(self.now)
+        self.known_ids, self.has_window = duplicates.table, duplicates.window > 0
         return 0
 
     cdef int convert(self, const char* subject, int length) except -1:
@@ -689,10 +673,8 @@ cdef class CompiledIntake:
         """Whether no recent message has this id."""
         if self.known_ids is None:
             self.find_duplicates()
-        if self.stored_ids is not None and self.stored_ids.get(message_id):
-            # Python code checks whether it has expired
-            return False
-        return self.known_ids.find(message_id, None) is None and self.duplicates.window > 0
+        # Python code checks whether a known one has expired
+        return self.has_window and not self.known_ids.row_of(message_id)
 
     cdef Reached reached(self, size_t counted, Subject* known) noexcept:
         """The limits that the stream exceeds with one more message.
@@ -736,10 +718,7 @@ cdef class CompiledIntake:
         if limits.of_subject:
             self.crowded[record.subject[:record.slen]] = None
         if message_id:
-            self.known_ids.put(message_id, record.seq)
-            append_number(self.id_seqs, record.seq)
-            append_number(self.id_times, self.now)
-            self.ids.append(message_id)
+            self.known_ids.append(message_id, record.seq, self.now)
         return 0
 
     # TTLs, schedules and counters

@@ -21,6 +21,7 @@ from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.blocks import BLOCK
 from pubsub.jetstream.store.indexed import IndexedStream
 from pubsub.jetstream.store.memory import MemoryStream
+from pubsub.jetstream.streams.duplicates import ID_BYTES
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.duplicates import Duplicates
@@ -32,7 +33,7 @@ __all__ = ["ID", "KEY", "MESSAGE", "TTL", "Holdings"]
 #: A subject in the index, and a node of its tree: ``devices.ID.state`` takes one for each id.
 KEY, _BRANCH = (126, 40) if COMPILED else (450, 400)
 #: A ``Nats-Msg-Id`` in the duplicate window.
-ID = 210
+ID = ID_BYTES
 #: The expiry time of a message with ``Nats-TTL``.
 TTL = 160
 #: A row in a block of the index. Only a store in memory cannot freeze its blocks.
@@ -60,8 +61,7 @@ class Holdings(NamedTuple):
         store, ids, ttls = self
         size = _store_cost(store, budget) if isinstance(store, IndexedStream) else 0
         if ids is not None:
-            count, text_size = ids.measure()
-            size += ID * count + text_size
+            size += ids.nbytes
         if ttls is not None:
             size += TTL * (len(ttls.ends) + len(ttls.kept))
         return size

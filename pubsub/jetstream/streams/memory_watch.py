@@ -135,9 +135,9 @@ class MemoryWatch:
         try:
             for number, share in enumerate([*shares], 1):
                 while share in shares and (ids := share.holdings().ids) is not None:
-                    before = ids.measure()
+                    before = len(ids)
                     ids.forget(self._now())
-                    if ids.measure() == before:
+                    if len(ids) == before:
                         break
                     yield
                 share.count()

@@ -40,6 +40,9 @@ _FEW = 1024
 _SPAN = 2048
 
 _Result = TypeVar("_Result")
+#: Columns whose ids are joined like lines of headers. As objects, those that a start reads would
+#: take more memory than their table.
+_Packed = tuple[Sequence[int], Sequence[int], bytes]
 
 
 class MessageTtls:
@@ -223,7 +226,7 @@ def read_ids(
     :param seqs: from the first message in the window to the last one whose id is wanted.
     :param pages: returns the ids in the records.
     """
-    spans: dict[int, list[IdColumns]] = {}
+    spans: dict[int, list[_Packed]] = {}
     timeline = Timeline(store)
 
     def add(seqs: Sequence[int], times: Sequence[int], ids: Sequence[bytes]) -> None:
@@ -238,21 +241,24 @@ def read_ids(
         end = bisect_left(page.seqs, seqs.stop)
         add(page.seqs[:end], page.times[:end], page.ids[:end])
         yield
-    count = sum(len(part.ids) for parts in spans.values() for part in parts)
+    count = sum(len(part[0]) for parts in spans.values() for part in parts)
     stored, oldest = Duplicates(window, count), max(now() - window, 0)
     for number in sorted(spans):
-        stored.add_stored(_in_order(spans.pop(number), oldest))
+        parts = [
+            IdColumns(own, times, text.split(b"\r\n")) for own, times, text in spans.pop(number)
+        ]
+        stored.add_all(_in_order(parts, oldest))
         yield
     return stored
 
 
-def _divide(columns: IdColumns, spans: dict[int, list[IdColumns]]) -> None:
+def _divide(columns: IdColumns, spans: dict[int, list[_Packed]]) -> None:
     """Add ids to the spans of their sequences."""
     (seqs, times, ids), start = columns, 0
     while start < len(seqs):
         number = seqs[start] // _SPAN
         end = bisect_left(seqs, (number + 1) * _SPAN, start)
-        part = IdColumns(seqs[start:end], times[start:end], ids[start:end])
+        part = seqs[start:end], times[start:end], b"\r\n".join(ids[start:end])
         spans.setdefault(number, []).append(part)
         start = end
 

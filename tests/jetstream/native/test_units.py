@@ -48,7 +48,7 @@ COVERS = {
     "runs": "jetstream/store/files/test_runs.py",
     "progress": "jetstream/consumers/test_progress.py",
     "dropping": "jetstream/store/files/test_hints.py",
-    "id_table": "jetstream/streams/test_duplicates.py",
+    "id_table": "jetstream/streams/test_id_table.py",
     "stored_headers": "jetstream/streams/test_stored_headers.py",
     "keys": "jetstream/consumers/test_keys.py",
     "answers": "jetstream/streams/test_answers.py",

@@ -80,7 +80,8 @@ def test_growth_stops_at_the_budget_and_only_if_there_is_one(world, kind, most):
     world.stream(**config)
     assert (fill(world, message) is None) == (most < 0)
     if most > 0:
-        assert 0.9 * most < budget.used < 1.03 * most
+        # the last id can double the only page of its table
+        assert 0.9 * most < budget.used < (2 if "ids" in kind else 1.03) * most
         world.request("STREAM.DELETE.S")
         assert (budget.used, budget.shares) == (0, {})
 
