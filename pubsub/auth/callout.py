@@ -216,7 +216,7 @@ class CalloutAuthenticator:
         """Whether this server's connections fill the account of a known client, so that the
         service need not be asked. The registration also counts those of other servers."""
         is_sentinel = callout.claims is not None and callout.allowed_accounts
-        if attempt.connected or attempt.kind is PeerKind.LEAF or is_sentinel:
+        if attempt.connected or attempt.kind == PeerKind.LEAF or is_sentinel:
             return False
         accounts, name = self._server.accounts, user.account
         account = accounts.find(name)
@@ -231,7 +231,7 @@ class CalloutAuthenticator:
             return self._callout_of_account(result.account if isinstance(result, Identity) else "")
         account = result.account if isinstance(result, Identity) else GLOBAL_ACCOUNT
         delegated = self._configured.allowed_accounts
-        if attempt.kind is PeerKind.LEAF or account == GLOBAL_ACCOUNT or not delegated:
+        if attempt.kind == PeerKind.LEAF or account == GLOBAL_ACCOUNT or not delegated:
             return self._configured
         return self._configured if account in delegated else None
 

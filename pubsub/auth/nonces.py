@@ -21,5 +21,5 @@ def check_key(key: str, attempt: ConnectionAttempt, allowed: AllowedAlgorithms) 
     algorithm = algorithm_of(key)
     if algorithm is not None and not allowed.allows(algorithm):
         raise AuthenticationFailed(f"user nkey algorithm {algorithm.value} not allowed")
-    context = LEAF_NONCE if attempt.kind is PeerKind.LEAF else CLIENT_NONCE
+    context = LEAF_NONCE if attempt.kind == PeerKind.LEAF else CLIENT_NONCE
     verify_nonce(key, attempt.nonce, attempt.connect.get("sig", ""), context)

@@ -88,14 +88,14 @@ class MessageTracer:
             options = self._find(account)
             if options is None or options.trace is None:
                 return None
-            first = link.kind is PeerKind.CLIENT
+            first = link.kind == PeerKind.CLIENT
             if first and self._chance() * 100 >= options.trace.sampling:
                 return disable_trace(headers)
             destination = options.trace.destination.encode("utf-8", "surrogateescape")
         if not is_publishable(destination) or ORIGIN_ACCOUNT in fields:
             # A message that should only be traced must not be delivered.
             return MessageTrace(self._bus, account, b"", True, {}, "") if only else None
-        hop = "" if link.kind is PeerKind.CLIENT else fields.get(HOP, [""])[0]
+        hop = "" if link.kind == PeerKind.CLIENT else fields.get(HOP, [""])[0]
         event = {"request": {"header": dict(sorted(fields.items())), "msgsize": size}}
         if is_reserved_destination(destination):
             # Our routers refuse the message; with that of a plugin, there is no report.

@@ -90,7 +90,7 @@ class OidcAuthenticator:
         if (named := self._issuer_and_key(attempt)) is None:
             return None
         url, key_id = named
-        if attempt.kind is not PeerKind.CLIENT:
+        if attempt.kind != PeerKind.CLIENT:
             raise self._rejected(attempt, "a leaf node cannot log in with OIDC")
         keys = self._keys[url]
 
