@@ -28,8 +28,8 @@ signal                         meaning
 ``done,NUMBER,FLAGS``          the answer to a request
 =============================  ====================================================================
 
-A signal ends the interest of a queue group in an invalid subject. No client can cause such a line,
-and a server that does not know signals ignores it.
+:mod:`pubsub.cluster.fences` has further ones. A signal ends the interest of a queue group in an
+invalid subject. No client can cause such a line, and a server that does not know it ignores it.
 """
 
 from __future__ import annotations
@@ -43,6 +43,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from twisted.internet.defer import ensureDeferred
 from twisted.internet.task import deferLater
 
+from pubsub.cluster.fences import HOPS
 from pubsub.interfaces import PeerKind
 from pubsub.steps import wait_until
 
@@ -62,14 +63,12 @@ _SILENCE, _ROUNDS = 2.0, 10
 _ONWARD: Final = 0.1
 #: Seconds for which a token is kept: the longest handover.
 _LIFETIME: Final = 60.0
-#: The servers that a request may pass. Leaf connections of different accounts can form a cycle.
-_HOPS: Final = 6
 #: What a leaf node may have at a time: requests in flight, and the tokens of all its streams.
 _REQUESTS, _TOKENS = 1 << 10, 1 << 14
 #: All fields are bounded, as they are stored and passed on.
 _VALID: Final = re.compile(
     rb"(flush|mark),\d{1,18},\d,\w{0,32}|path,[\d.]{0,99}|marker,[\d.]{0,99},\w{1,12},\w{1,32}"
-    rb"|done,\d{1,18},[01]{2}"
+    rb"|done,\d{1,18},[01]{2}|fence,\d{1,18},\d|(fencing|fenced|late),\d{1,18}"
 )
 
 
@@ -128,7 +127,7 @@ class MarkerRelay:
         token: bytes = b"",
         *,
         marks: bool = False,
-        hops: int = _HOPS,
+        hops: int = HOPS,
     ) -> Flushed:
         """Make a round trip to some servers and all upstream of them, and to ``near`` ones."""
         if marks:
@@ -195,7 +194,12 @@ class MarkerRelay:
                 connection.knows_signals, connection.path = True, path
                 for each in self._receivers:
                     if connection.feeds(each):
-                        _report_senders(each, on=True)
+                        each.renew_sender_reports()
+            case b"fence", number, hops:
+                sources = [each for each in self.sources() if each.feeds(connection)]
+                connection.received_fences.add(int(number), sources, min(int(hops), HOPS))
+            case b"fencing" | b"fenced" | b"late" as verb, number:
+                connection.sent_fences.received(verb, int(number))
             case b"marker", path, server, token if connection.is_source:
                 self._pass_on(connection, path, server, token)
             case b"done", number, flags if connection.is_source and number in self._answers:
@@ -224,7 +228,7 @@ class MarkerRelay:
                 self._add_receiver(requester, token)
             upstream = [each for each in self.sources() if each.feeds(requester)]
             requester.requests += 1
-            result = await self.flush(upstream, (), token, marks=marks, hops=min(hops, _HOPS) - 1)
+            result = await self.flush(upstream, (), token, marks=marks, hops=min(hops, HOPS) - 1)
             requester.requests -= 1
         requester.signal(b"done,%b,%d%d" % (number, result[0], result.has_markers and bool(token)))
 
@@ -237,15 +241,16 @@ class MarkerRelay:
         if connection not in (receivers := self._tokens[token].receivers):
             receivers[connection] = None
             self._receivers[connection] = self._receivers.get(connection, 0) + 1
-            _report_senders(connection, on=True)
+            connection.gets_paths = True
+            connection.renew_sender_reports()
 
     def _forget(self, token: bytes) -> None:
         for each in self._tokens.pop(token).receivers:
             self._receivers[each] -= 1
             if not self._receivers[each]:
                 del self._receivers[each]
-                _report_senders(each, on=False)
-                each.sender_changed(None)
+                each.gets_paths = False
+                each.renew_sender_reports()
 
     def _mark(self, token: bytes) -> None:
         if token in self._tokens and not self._tokens[token].is_marked:
@@ -260,10 +265,5 @@ class MarkerRelay:
             self.watchers[token](source, path, server)
         onward = b"" if source is None else source.path_through(path)
         for each in self._tokens.get(token, _Token()).receivers:
-            if source is None or (source.feeds(each) and path.count(b".") < _HOPS):
+            if source is None or (source.feeds(each) and path.count(b".") < HOPS):
                 each.signal(b"marker,%b,%b,%b" % (onward, server, token))
-
-
-def _report_senders(connection: SynchronizedConnection, *, on: bool) -> None:
-    if connection.link is not None:
-        connection.link.report_senders(on)

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
 from twisted.internet.defer import Deferred
+from twisted.internet.protocol import connectionDone
 
+from pubsub.cluster.fences import HOPS, FenceRequest, ReceivedFences, SentFences
 from pubsub.connection.backpressure import FULL, READS, FullSignals, RemoteQueues
 from pubsub.connection.base import Connection
 from pubsub.connection.read_window import READS_SIZE, ReadWindow
@@ -16,6 +19,8 @@ from pubsub.overloads import Bottleneck
 from pubsub.transport.tcp import input_silence, is_unreachable, output_moves
 
 if TYPE_CHECKING:
+    from twisted.python.failure import Failure
+
     from pubsub.cluster.relay import MarkerRelay
 
 __all__ = ["SIGNAL", "SynchronizedConnection"]
@@ -40,6 +45,8 @@ class SynchronizedConnection(Connection):
     knows_signals, requests = False, 0
     #: the path of the messages that arrive now, and of those that are sent
     path = sent_path = b""
+    #: whether a handover needs the latter
+    gets_paths = False
     #: The least ``rtt`` so far. Longer ones include the load of either server.
     shortest_rtt = 0.0
 
@@ -55,6 +62,31 @@ class SynchronizedConnection(Connection):
         self.unanswered.append(Deferred())
         self.send(b"PING\r\n")
         return self.unanswered[-1]
+
+    @cached_property
+    def sent_fences(self) -> SentFences:
+        """The requests of this server to tell late messages from new ones."""
+        return SentFences(self)
+
+    @cached_property
+    def received_fences(self) -> ReceivedFences:
+        """Those of the other server."""
+        return ReceivedFences(self)
+
+    def fence(self, changed: Callable[[], object], *, is_far: bool) -> FenceRequest:
+        """See :class:`~pubsub.jetstream.interfaces.SourceConnection`."""
+        is_relayed = self.kind.peer == PeerKind.LEAF or (is_far and self.leads_to_gateways)
+        return self.sent_fences.send(changed, HOPS if is_relayed else 0)
+
+    def connectionLost(self, reason: Failure = connectionDone) -> None:
+        """Also end the fences that wait for this connection."""
+        super().connectionLost(reason)
+        self.sent_fences.close()
+
+    @property
+    def leads_to_gateways(self) -> bool:
+        """Whether this is a route in a cluster with gateways."""
+        return False
 
     @property
     def is_overdue(self) -> bool:
@@ -154,10 +186,19 @@ class SynchronizedConnection(Connection):
         """Extend a path by this connection."""
         return b"%b.%d" % (path, self.cid)
 
+    def renew_sender_reports(self) -> None:
+        """Let the router report the sender of the next message, if the other server needs that."""
+        is_needed = self.gets_paths or bool(self.received_fences)
+        if self.link is not None:
+            self.link.report_senders(is_needed)
+        if not is_needed:
+            self.sender_changed(None)
+
     def sender_changed(self, sender: object) -> None:
-        """Name the path of the next messages: :meth:`~pubsub.interfaces.ILink.report_senders`."""
+        """Label the next messages; see :meth:`~pubsub.interfaces.ILink.report_senders`."""
+        self.received_fences.sender_changed(sender)
         path = b""
-        if isinstance(sender, SynchronizedConnection) and sender.feeds(self):
+        if self.gets_paths and isinstance(sender, SynchronizedConnection) and sender.feeds(self):
             path = sender.path_through(sender.path)
         if path != self.sent_path:
             self.sent_path = path

@@ -85,7 +85,7 @@ class ClusteredJetStream:
         self.meta = meta
         self._is_silent, self._is_leaving = True, False
         self._service, self._server, self._slices = service, server, slices
-        self._unannounced: dict[tuple[str, str], list[Callable[[], object]]] = {}
+        self._unannounced: dict[tuple[str, str, bool], list[Callable[[], object]]] = {}
         self._announcing = EndOfTurnCall(server.clock, self._announce_all)
         self._accounts = accounts = service.accounts
         system, domain = server.system_account, service.domain
@@ -173,7 +173,8 @@ class ClusteredJetStream:
             self._log.warn(line, account=account.name, stream=stream, text=text)
 
         sources = self._handovers.links.sources(is_far=True)
-        return Fence(account.clock, sources, warn, lambda: account.late_drops.add(stream))
+        dropped = partial(account.late_drops.add, stream)
+        return Fence(account.clock, sources, warn, dropped, is_far=True)
 
     @property
     def is_suspended(self) -> bool:
@@ -193,9 +194,11 @@ class ClusteredJetStream:
         for account in self._accounts.values():
             account.cluster, account.level = self.meta.cluster, self.meta.level
 
-    def announce(self, account: str, cluster: str, then: Callable[[], object]) -> None:
+    def announce(
+        self, account: str, cluster: str, has_hub: bool, then: Callable[[], object]
+    ) -> None:
         """Call a function after :meth:`announced`. The calls of a turn share their round trips."""
-        self._unannounced.setdefault((account, cluster), []).append(then)
+        self._unannounced.setdefault((account, cluster, has_hub), []).append(then)
         self._announcing.plan()
 
     def _announce_all(self) -> None:
@@ -205,9 +208,12 @@ class ClusteredJetStream:
                 lambda _, calls: self._slices.start(for_each(calls, lambda call: call())), calls
             )
 
-    def announced(self, account: str, cluster: object) -> Deferred[Any]:
+    def announced(self, account: str, cluster: object, has_hub: bool) -> Deferred[Any]:
         """Fires when a client can reach new subscriptions of this server through any server of its
-        cluster, which is the argument, and of this one."""
+        cluster, which is the argument, and of this one.
+
+        :param has_hub: whether the client may be behind a hub, and has to pass a new fence.
+        """
         flush, servers = self._service.flush, self.meta.catalog.servers
         if flush is None:
             return succeed(None)
@@ -220,7 +226,7 @@ class ClusteredJetStream:
                     [flush.gateways(), self._slices.begin(self.members.perform("flush", near))]
                 )
             )
-        return done
+        return gatherResults([done, flush.behind_hubs()]) if has_hub else done
 
     def _conceal(self, account: JetStreamAccount, hosted: HostedStream) -> Deferred[Any]:
         """Fires when the other servers send nothing more to a stream, and all has arrived."""

@@ -81,6 +81,18 @@ class RelayedMarkers(Protocol):
     watchers: dict[bytes, Callable[[Any, bytes, bytes], object]]
 
 
+class FencedSource(Protocol):
+    """One fence on one connection; see :mod:`pubsub.cluster.fences`."""
+
+    #: whether the other server has answered, and whether the messages that arrive now may be older
+    has_pong: bool
+    is_late: bool
+
+    @property
+    def is_open(self) -> bool:
+        """Whether that server, or one behind it, may still deliver older messages."""
+
+
 class SourceConnection(Protocol):
     """A connection to a server that can send one message to several servers of this cluster."""
 
@@ -94,6 +106,13 @@ class SourceConnection(Protocol):
     def synchronize(self) -> Deferred[None]:
         """Send a PING; the Deferred fires at its PONG, in order with the messages."""
 
+    def fence(self, changed: Callable[[], object], *, is_far: bool) -> FencedSource:
+        """Begin to tell older messages from newer ones, also behind a hub.
+
+        :param changed: called when the result has changed.
+        :param is_far: also behind the gateways of the other server.
+        """
+
 
 class LinkFlush(Protocol):
     """Tells when other servers know the subscriptions that this one has made, or are too slow."""
@@ -103,6 +122,9 @@ class LinkFlush(Protocol):
 
     def gateways(self) -> Deferred[Any]:
         """Wait for the servers of other clusters that have a gateway to this one."""
+
+    def behind_hubs(self) -> Deferred[Any]:
+        """Wait for the hubs, and the servers that send through them."""
 
     def everywhere(
         self, token: bytes = b"", *, is_far: bool = False, marks: bool = False

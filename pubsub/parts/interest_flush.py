@@ -35,6 +35,8 @@ class InterestFlush:
         self._state = state
         self._clock = clock
         self._slow: WeakSet[ServerConnection] = WeakSet()
+        #: the hubs for which :meth:`behind_hubs` has given up
+        self._late: WeakSet[SynchronizedConnection] = WeakSet()
         self._far = DeferredSemaphore(_AT_ONCE)
 
     @property
@@ -91,6 +93,22 @@ class InterestFlush:
         """Fires when the servers with a gateway to this one have all interest that it knows."""
         table = self._state.gateways.table
         return self._all(table.inbound.values() if table is not None else ())
+
+    def behind_hubs(self) -> Deferred[Any]:
+        """Fires when the servers behind the hubs have all interest, and have passed all fences."""
+        return DeferredList([self._behind(each) for each in self.hubs() if each not in self._late])
+
+    def _behind(self, hub: SynchronizedConnection) -> Deferred[None]:
+        done: Deferred[None] = Deferred()
+
+        def changed() -> None:
+            if not request.is_open:
+                self._late.discard(hub)
+                if not done.called:
+                    done.callback(None)
+
+        request = hub.fence(changed, is_far=True)
+        return done.addTimeout(_PATIENCE, self._clock, lambda *_: self._late.add(hub))
 
     def conceal(self, account: str, subject: bytes, queue: bytes) -> None:
         """Tell the other servers already that a subscription of this one ends."""

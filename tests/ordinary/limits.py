@@ -101,6 +101,7 @@ OUT_OF_REACH = {
     "jetstream.store.files.commit: _COMPACTION": "It applies only just before a disk is full.",
     "jetstream.replicas.handover: _STEP_TIMEOUT _BACKLOG _MAX_PULLS": _OPERATION,
     "jetstream.replicas.handover_buffer: _BACKLOG_TIMEOUT": _OPERATION,
+    "cluster.fences: _MAX_OPEN": _OPERATION,
     "cluster.relay: _SILENCE _REQUESTS _TOKENS": _OPERATION,
     "client.reauthentication: IN_FLIGHT GRACE": _OPERATION,
     "parts.jetstream: _INTRODUCTION": _OPERATION,

@@ -467,6 +467,11 @@ class RouteProtocol(CompressibleConnection, ServerConnection):
     def _interest(self) -> list[SubscriptionInfo]:
         return list(self.link.subscriptions()) if self.link is not None else []
 
+    @property
+    def leads_to_gateways(self) -> bool:
+        """Whether this cluster has gateways."""
+        return self.context.gateways is not None
+
     def _forget(self, subscription: SubscriptionInfo) -> None:
         """Drop an interest for all its origins."""
         assert self.link is not None

@@ -3,22 +3,25 @@
 A stream is a plain subscriber, so a stalled connection can bring it a copy of a message that an
 earlier leader has stored. A new leader therefore sends a PING on each server connection, and its
 stream drops what precedes the PONG. No earlier leader can commit a message that follows the PONG.
+Hubs and the servers with gateways do the same on their own connections, and label what precedes
+those answers: see :mod:`pubsub.cluster.fences`.
 
 The only exception is a handover, whose buffer knows exactly what the old leader has taken.
 
-Precondition: the copies part at the other end of the connection. A delay behind a hub or behind a
-gateway is not fenced.
+Precondition: the connections exist at the election. A delay behind a nats-server or an earlier
+release is not fenced.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
-    from pubsub.jetstream.interfaces import SourceConnection
+    from pubsub.jetstream.interfaces import FencedSource, SourceConnection
     from pubsub.router.internal import MessageSink
 
 __all__ = ["Fence"]
@@ -28,13 +31,14 @@ _LOG_INTERVAL = 2.5
 
 
 class Fence:
-    """Contains the connections that have not answered since it was created.
+    """Contains the connections whose current messages may be older than it.
 
     Create it before the stream subscribes. Then a message that was sent because of that
     subscription follows the PONG, and a healthy failover loses nothing more.
 
     :param warn: logs a text about the stream.
     :param dropped: called for each dropped message.
+    :param is_far: whether to look behind routes, because other clusters may have had a leader.
     """
 
     def __init__(
@@ -43,26 +47,45 @@ class Fence:
         connections: Iterable[SourceConnection],
         warn: Callable[[str], object],
         dropped: Callable[[], object],
+        *,
+        is_far: bool = False,
     ) -> None:
         self._clock, self._warn, self._dropped = clock, warn, dropped
-        self._pending: set[SourceConnection] = set()
         self._unlogged = 0
-        for each in connections:
-            self._pending.add(each)
-            each.synchronize().addCallback(lambda _, connection: self.lift(connection), each)
+        self._filters: dict[MessageSink, Callable[[object], bool]] = {}
+        self._open: dict[object, FencedSource] = {
+            each: each.fence(partial(self._changed, each), is_far=is_far) for each in connections
+        }
+
+    def _changed(self, connection: SourceConnection) -> None:
+        if connection in self:
+            # The router remembers that it has admitted the connection.
+            for sink, admits in self._filters.items():
+                sink.filter_senders(admits)
+        elif connection in self._open and not self._open[connection].is_open:
+            self.lift(connection)
 
     def __contains__(self, connection: object) -> bool:
-        return connection in self._pending
+        return connection in self._open and self._open[connection].is_late
+
+    def lacks_pong(self, connection: object) -> bool:
+        """Whether the server at the other end has not answered."""
+        return connection in self._open and not self._open[connection].has_pong
+
+    def is_open(self, connection: object) -> bool:
+        """Whether that server, or one behind it, has not answered."""
+        return connection in self._open
 
     @property
     def is_lifted(self) -> bool:
-        """Whether each connection has answered or ended."""
-        self._pending = {each for each in self._pending if each.link is not None}
-        return not self._pending
+        """Whether each connection has answered or ended, and those behind it."""
+        return not self._open
 
     def lift(self, connection: SourceConnection) -> None:
         """Admit all further messages of a connection."""
-        self._pending.discard(connection)
+        self._open.pop(connection, None)
+        if self.is_lifted:
+            self._filters.clear()
 
     def protect(self, sink: MessageSink) -> None:
         """Keep the messages of the fenced connections from a sink."""
@@ -76,6 +99,7 @@ class Fence:
             return True
 
         if not self.is_lifted:
+            self._filters[sink] = admits
             sink.filter_senders(admits)
 
     def count_drop(self) -> None:

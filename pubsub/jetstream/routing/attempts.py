@@ -54,8 +54,10 @@ class Attempt(ApiRequest):
     def when_stored(self, send: Callable[[], object], lost: Callable[[Any], object]) -> None:
         """Also wait until the client can reach the subscriptions that the request has made."""
         if self.has_subscribed:
-            cluster = str(self.routed.describe().get("cluster") or "")
-            send = partial(self.router.announce, self.account.name, cluster, send)
+            client = self.routed.describe()
+            cluster = str(client.get("cluster") or "")
+            has_hub = self.row.type.startswith("stream") and client.get("kind") != "Client"
+            send = partial(self.router.announce, self.account.name, cluster, has_hub, send)
         if self.hosted is None:
             send()
         else:

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 import pytest
 from twisted.internet.task import deferLater
 
+from pubsub.cluster.fences import ReceivedFences
 from pubsub.connection.keepalive import send_ping
 from pubsub.consensus.group import RaftGroup
 from pubsub.health import HealthCheck
@@ -321,12 +322,16 @@ def test_the_connection_to_a_hub_is_fenced(has_markers):
         assert (twice, lost - {hub}, cluster.leader_of()) == (set(), set(), successor)
 
 
-def test_a_delay_behind_a_hub_loses_nothing_and_its_duplicates_are_logged():
+@pytest.mark.parametrize("is_fenced", [True, False])
+def test_a_delay_behind_a_hub_is_fenced_or_its_duplicates_are_logged(is_fenced):
     with behind("cluster") as (cluster, hubs):
         operator, successor, third = prepare(cluster)
         silent, healthy = (hubs[cluster.machines.index(each)] for each in (third, successor))
+        if not is_fenced:
+            # as at a hub of release 0.6.0
+            cluster.patch.setattr(ReceivedFences, "add", lambda *_: None)
         cluster.block([silent], [healthy])
         step_down(operator, successor)
         sent = publish(cluster, [operator.machine, silent], 6) | publish(cluster, [healthy], 0.1)
-        assert outcome(cluster, sent) == ({silent}, set())
-        assert is_duplicate_logged(cluster)
+        assert outcome(cluster, sent) == ((set(), {silent}) if is_fenced else ({silent}, set()))
+        assert is_duplicate_logged(cluster) != is_fenced
