@@ -211,12 +211,8 @@ class IReplication(Interface):
     def describe() -> dict[str, Any]:
         """``ClusterInfo``, as answers contain it."""
 
-    def memory_room(size: int, excess: float) -> MemoryRoom:
-        """The least room in the memory budgets of the other replicas.
-
-        :param size: the memory that the stream takes here at present.
-        :param excess: the share of a budget by which it may be exceeded.
-        """
+    def memory_room(size: int, with_reserve: bool) -> MemoryRoom:
+        """The least room in the other replicas' memory budgets; the stream takes ``size`` here."""
 
     def consumer_added(name: str) -> None:
         """Announce the leader of a new consumer."""

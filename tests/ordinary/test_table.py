@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 from pubsub.jetstream.extensions import COMPILED
-from pubsub.jetstream.streams import memory_costs
 from pubsub.jetstream.streams.memory_budget import budget_for
 from tests.ordinary.deployments import SMALL
 from tests.ordinary.limits import NEAR, OUT_OF_REACH
@@ -52,10 +51,11 @@ def test_each_row_has_a_layout():
     "row", [row for row in ROWS if "small" in row.layout], ids=lambda r: r.name
 )
 def test_the_rows_of_a_small_container_are_just_below_its_budget(row):
+    # the bytes in the table of docs/topics/overload.rst, each with a row of 20
     each = {
-        "registry": memory_costs.KEY + len(f"$KV.{row.name}.device-{0:012}"),
-        "cache": memory_costs.MESSAGE + 16 + len(f"{row.name}.999") + 100,
-        "invoices": memory_costs.ID + len(f"invoice-{0:014}"),
+        "registry": 104 + 48 + 20,
+        "cache": 88 + len(f"{row.name}.999") + 100,
+        "invoices": 40 + len(f"invoice-{0:014}") + 20,
     }
     budget = budget_for(SMALL, is_member=row.layout.startswith("cluster"))
     assert 0.9 < row.sizes["count"] * each[row.client] / budget < 0.97

@@ -15,20 +15,20 @@ from tests.jetstream.catalog.kit import logged
 from tests.simulation.cluster import Cluster
 
 _MIB = 1 << 20
-_HARD = {"memory.max": 768 * _MIB}
+_HARD = {"memory.max": 704 * _MIB}
 
 
 @pytest.mark.parametrize(
     ("files", "text", "is_embedded", "most"),
     [
-        (_HARD, "", False, 448 * _MIB),
-        ({"memory.limit_in_bytes": 768 * _MIB}, "", False, 448 * _MIB),
-        (_HARD, "workers: 2", False, 384 * _MIB),
-        (_HARD, "memory_limit: 384MB", False, 192 * _MIB),
+        (_HARD, "", False, 480 * _MIB),
+        ({"memory.limit_in_bytes": 704 * _MIB}, "", False, 480 * _MIB),
+        (_HARD, "workers: 6", False, 240 * _MIB),
+        (_HARD, "memory_limit: 384MB", False, 240 * _MIB),
         (_HARD, "memory_limit: -1", False, -1),
         (_HARD, "", True, -1),
-        (_HARD, "memory_limit: 384MB", True, 192 * _MIB),
-        ({"memory.max": "max", "memory.high": 768 * _MIB}, "", False, -1),
+        (_HARD, "memory_limit: 384MB", True, 240 * _MIB),
+        ({"memory.max": "max", "memory.high": 704 * _MIB}, "", False, -1),
         ({"memory.limit_in_bytes": 2**63 - 4096}, "", False, -1),
     ],
 )
@@ -63,7 +63,7 @@ def test_a_start_logs_the_budget_and_names_a_large_stream(monkeypatch):
         cluster.until(lambda: not cluster["n2"].is_up)
         cluster["n2"].start()
         cluster.settle()
-        assert logged(cluster, "have a budget of 168 MiB") == ["n1", "n2", "n2", "n3"]
+        assert logged(cluster, "have a budget of 222 MiB") == ["n1", "n2", "n2", "n3"]
         assert cluster["n2"].meta.host.limits.memory == 48 * _MIB
         assert logged(cluster, "Opening the large stream") == ["n2"]
         assert logged(cluster, "Opening the large stream A > S") == ["n2"]

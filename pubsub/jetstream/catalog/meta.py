@@ -111,7 +111,7 @@ class Report(NamedTuple):
     is_full: bool = False
     #: the accounts in which it has a connection to a hub, one on each line
     hubs: str = ""
-    #: see :mod:`pubsub.jetstream.memory_budget`; the budget is -1 if it has none
+    #: see :mod:`pubsub.jetstream.streams.memory_budget`; the budget is -1 if it has none
     memory_budget: int = -1
     memory_used: int = 0
 

@@ -26,8 +26,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.store.capabilities import files_of
 from pubsub.jetstream.store.interfaces import IMarkableStream
 from pubsub.jetstream.streams import protection
-from pubsub.jetstream.streams.memory_budget import MemoryShare
-from pubsub.jetstream.streams.memory_costs import Holdings
+from pubsub.jetstream.streams.memory_budget import Holdings, MemoryShare
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:

@@ -69,3 +69,7 @@ cdef inline uint32_t first_with(const Chains* chains, uint32_t h) noexcept:
 cdef inline uint32_t next_with(const Chains* chains, uint32_t id) noexcept:
     """The next id with the same hash; 0 if there is none."""
     return with_hash(chains, link_of(chains, id).next, link_of(chains, id).hash)
+
+
+cdef inline size_t chains_nbytes(const Chains* chains) noexcept:
+    return chains.heads.room * 4 + chains.links.room * sizeof(Link)

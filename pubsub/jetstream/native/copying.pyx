@@ -5,21 +5,19 @@ An ordinary message is the next one of its consumer, has no headers with instruc
 limit. All others are left to ``OriginReader``.
 """
 
-from libc.stdint cimport INT64_MAX, int64_t, uint64_t
+from libc.stdint cimport int64_t, uint64_t
 from libc.string cimport memchr, memcmp, memcpy
 
 from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_Resize
 
-from pubsub.jetstream.streams import memory_costs
 from pubsub.jetstream.streams.config import NEW
 
-from pubsub.jetstream.native.index_tail cimport IndexTail
+from pubsub.jetstream.native.index_tail cimport IndexTail, memory_bound
 from pubsub.jetstream.native.log_tail cimport LogTail, MemoryTail
 from pubsub.jetstream.native.records cimport Record
 from pubsub.jetstream.native.subjects cimport Subject
 from pubsub.router.native.batches cimport Entry, MessageBatch, text_of
 
-cdef int64_t KEY_COST = memory_costs.KEY, MESSAGE_COST = memory_costs.MESSAGE
 
 cdef extern from "string.h" nogil:
     void* memmem(const void*, size_t, const void*, size_t)
@@ -221,8 +219,7 @@ cdef class CompiledCopies:
         self.max_msgs_per_subject = config.max_msgs_per_subject or -1
         self.refuses = config.discard == NEW
         self.ceiling = self.intake.space.ceiling()
-        memory = self.stream.memory
-        self.free_memory = max(memory.free(), 0) if memory.budget.is_active else INT64_MAX
+        self.free_memory = self.stream.memory.free_bytes(in_memory=True)
         return 0
 
     cdef int begin_run(self, size_t expected) except -1:
@@ -287,13 +284,6 @@ cdef class CompiledCopies:
             or (self.max_msg_size >= 0 and record.hlen + <int64_t>record.plen > self.max_msg_size)
         )
 
-    cdef inline int64_t cost_of(self, Record* record, Subject* known, size_t counted) noexcept:
-        """The memory that a message takes if it replaces none, as in ``Space``."""
-        return (
-            (KEY_COST + record.slen if known == NULL else 0)
-            + (MESSAGE_COST + <int64_t>counted if self.in_memory else 0)
-        )
-
     cdef bint append(
         self, Entry* entry, Delivery* delivery, size_t left, uint64_t now
     ) except -1:
@@ -342,7 +332,7 @@ cdef class CompiledCopies:
         if <int64_t>(self.index.size + counted) > self.ceiling or (full and self.refuses):
             return False
         known = self.index.find(record.subject, record.slen)
-        cost = self.cost_of(&record, known, counted)
+        cost = memory_bound(counted, self.in_memory or known == NULL)
         if cost > self.free_memory:
             return False
         if (

@@ -1,5 +1,5 @@
 # cython: language_level=3
-from libc.stdint cimport uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from pubsub.jetstream.native.index_parts cimport BlockFields
 from pubsub.jetstream.native.subjects cimport Subject, SubjectTable
@@ -35,3 +35,9 @@ cdef class IndexTail:
     cdef int append(
         self, Subject* known, const char* subject, int length, uint32_t size, uint64_t place
     ) except -1
+
+
+cdef inline int64_t memory_bound(size_t counted, bint adds) noexcept:
+    """At most what a message takes if it adds more than a row. When such bounds have used up the
+    room in the budget, ``Space`` measures again."""
+    return <int64_t>counted + 512 if adds else 0

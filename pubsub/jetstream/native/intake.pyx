@@ -14,14 +14,13 @@ This is one file because all steps of a run share those fields, without a call b
 
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import render_moment
-from pubsub.jetstream.streams import memory_costs
 from pubsub.jetstream.streams.config import INTEREST, NEW
 from pubsub.jetstream.streams.headers import MSG_ID, read_ttl
 from pubsub.jetstream.streams.schedules import first_firing, is_target
 
 from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_Resize
 from cpython.list cimport PyList_GET_SIZE
-from libc.stdint cimport INT64_MAX, int64_t, uint32_t, uint64_t
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memchr, memcmp, memcpy, memset
 
 from pubsub.jetstream.native.answers cimport PackedAnswers
@@ -29,7 +28,7 @@ from pubsub.jetstream.native.atomic_batches cimport AtomicTail
 from pubsub.jetstream.native.fast_batches cimport FastTail, is_fast
 from pubsub.jetstream.native.headers cimport Wishes, read_wishes
 from pubsub.jetstream.native.id_table cimport IdTable
-from pubsub.jetstream.native.index_tail cimport IndexTail
+from pubsub.jetstream.native.index_tail cimport IndexTail, memory_bound
 from pubsub.jetstream.native.log_tail cimport LogTail, MemoryTail
 from pubsub.jetstream.native.prefixes cimport PrefixTable
 from pubsub.jetstream.native.records cimport UNCOUNTED, Record
@@ -63,8 +62,6 @@ cdef enum:
 REMEMBERED = 100_000
 # Any increment of ``Wishes`` can be added to a total up to this one without an overflow.
 cdef int64_t LARGEST_TOTAL = 8_000_000_000_000_000_000
-cdef int64_t KEY_COST = memory_costs.KEY, ID_COST = memory_costs.ID, TTL_COST = memory_costs.TTL
-cdef int64_t MESSAGE_COST = memory_costs.MESSAGE
 cdef bytes ROLLUP_END = b"Nats-Rollup: sub\r\n\r\n"
 
 
@@ -282,7 +279,7 @@ cdef class CompiledIntake:
                     self.batches.release()
                     self.waiting.release()
                     text = self.leave_to_intake(entry)
-                    self.load_memory()
+                    self.free_memory = self.stream.memory.free_bytes(in_memory=True)
                     if entry.rlen and text:
                         answers.add(reply, entry.rlen, 0, text, len(text))
                     if self.intake.held is not None or seconds() >= end:
@@ -336,18 +333,12 @@ cdef class CompiledIntake:
         """Read what may have changed since the last turn."""
         self.ceiling = self.intake.space.ceiling()
         self.free_space = self.ceiling - <int64_t>self.stream.counted
-        self.load_memory()
+        self.free_memory = self.stream.memory.free_bytes(in_memory=True)
         if self.scheduled:
             self.schedules = self.intake.scheduler.subjects
         if self.wanted is not None and self.selection != self.stream.selection:
             self.wanted.clear()
             self.selection = self.stream.selection
-        return 0
-
-    cdef int load_memory(self) except -1:
-        """Read the room in the memory budgets."""
-        memory = self.stream.memory
-        self.free_memory = max(memory.free(), 0) if memory.budget.is_active else INT64_MAX
         return 0
 
     cdef const char* look_ahead(self, const char* at, const char* end) except NULL:
@@ -566,8 +557,6 @@ cdef class CompiledIntake:
         cdef size_t counted
         cdef Subject* known
         cdef bytes message_id = b""
-        cdef Reached limits
-        cdef int64_t cost
         ttl = firing = None
         if wishes.ttl.length and (ttl := self.find_ttl(wishes)) is None:
             return False
@@ -590,12 +579,15 @@ cdef class CompiledIntake:
             if fast or not self.add_increment(record, wishes, known):
                 return False
         counted = self.log.counted(record)
-        cost = self.cost_of(record, known, counted, len(message_id), ttl is not None)
-        if <int64_t>(self.index.size + counted) > self.ceiling or cost > self.free_memory:
+        cdef bint adds = self.in_memory or known == NULL or len(message_id) or ttl is not None
+        cdef int64_t cost = memory_bound(counted, adds)
+        cdef Reached limits = self.reached(counted, known)
+        if cost > self.free_memory and (adds or not (limits.any or limits.of_subject)):
+            return False
+        if <int64_t>(self.index.size + counted) > self.ceiling:
             return False
         if firing is None and self.ends_schedule(known):
             return False
-        limits = self.reached(counted, known)
         # in a fast batch, a message must not replace an older one of its subject
         if self.refuses and (
             limits.size or (self.refuses_each if limits.of_subject else limits.any)
@@ -622,17 +614,6 @@ cdef class CompiledIntake:
         if wishes.has_increment:
             self.cache_total(self.index.recent, self.total)
         return True
-
-    cdef inline int64_t cost_of(
-        self, Record* record, Subject* known, size_t counted, size_t id_length, bint has_ttl
-    ) noexcept:
-        """The memory that a message takes if it replaces none, as in ``Space``."""
-        return (
-            (KEY_COST + record.slen if known == NULL else 0)
-            + (MESSAGE_COST + <int64_t>counted if self.in_memory else 0)
-            + (ID_COST + <int64_t>id_length if id_length else 0)
-            + (TTL_COST if has_ttl else 0)
-        )
 
     cdef inline bint needs_new_run(self, Record* record, Wishes* wishes) except -1:
         """Whether a message depends on the work at the end of the run, or that is much already."""
@@ -867,7 +848,7 @@ cdef class CompiledIntake:
         """
         cdef size_t total = 0
         cdef size_t count = 0
-        cdef size_t counted, id_length
+        cdef size_t counted
         cdef int64_t cost = 0
         cdef Subject* known
         cdef Record record
@@ -895,8 +876,7 @@ cdef class CompiledIntake:
                 ):
                     return 0
             counted = self.log.counted(&record)
-            id_length = len(given_of(message).get(MSG_ID, b"")) if ids else 0
-            cost += self.cost_of(&record, known, counted, id_length, False)
+            cost += memory_bound(counted, self.in_memory or known == NULL or bool(ids))
             total += counted
             count += 1
         # Python code applies the limits after each of these messages. The result differs if a later

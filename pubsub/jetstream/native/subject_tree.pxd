@@ -42,7 +42,7 @@ cdef class TokenTree:
     cdef uint32_t used
     cdef uint32_t top
     cdef uint32_t top_node
-    # the bytes of all subjects
+    # the bytes of all subjects, each rounded up to 16 as by the allocator
     cdef size_t text_size
     # what all subjects begin with; None before the first one
     cdef bytes shared

@@ -585,7 +585,7 @@ cdef class TokenTree:
             raise MemoryError("no memory for subjects")
         memcpy(leaf.text, text, length)
         leaf.length = <uint32_t>length
-        self.text_size += length
+        self.text_size += (length + 15) & ~15
         link(&self.by_text, slot, h)
         if self.by_last.count:
             prefetch_memory(link_of(&self.by_last, head_of(&self.by_last, last)[0]))
@@ -601,7 +601,7 @@ cdef class TokenTree:
             remove_from_node(self, slot)
             remove_from_alike(self, slot)
             PyMem_Free(leaf.text)
-            self.text_size -= leaf.length
+            self.text_size -= (<size_t>leaf.length + 15) & ~15
             if is_sparse(self.by_token.count + ROOT, self.top_node):
                 shrink_nodes(self)
         memset(leaf, 0, sizeof(Leaf))

@@ -14,14 +14,14 @@ from libc.stdint cimport UINT64_MAX, uint32_t, uint64_t
 from pubsub.store_interfaces import SubjectState
 
 from pubsub.jetstream.native.chains cimport (
-    free_chains, free_pages, head_of, link, link_of, relink, reserve, reserve_link, trim_chains,
-    trim_pages, unlink,
+    chains_nbytes, free_chains, free_pages, head_of, link, link_of, relink, reserve, reserve_link,
+    trim_chains, trim_pages, unlink,
 )
 from pubsub.jetstream.native.columns cimport (
     Column, close_column, count_below, number_at, number_in, open_column,
 )
 from pubsub.jetstream.native.subject_tree cimport (
-    Leaf, hash_of, is_match, is_sparse, leaf_at, oldest_free_slot, text_at,
+    Leaf, Node, hash_of, is_match, is_sparse, leaf_at, oldest_free_slot, text_at,
 )
 from pubsub.router.native.hashing cimport prefetch_memory
 
@@ -274,16 +274,14 @@ cdef class SubjectTable:
         return self.by_number.count != self.tree.by_text.count
 
     @property
-    def text_size(self):
-        return self.tree.text_size
-
-    @property
-    def vacant(self):
-        return self.tree.top - self.tree.used
-
-    @property
-    def branches(self):
-        return self.tree.by_token.count
+    def nbytes(self):
+        cdef TokenTree tree = self.tree
+        return (
+            tree.text_size + tree.leaves.room * sizeof(Leaf) + tree.nodes.room * sizeof(Node)
+            + self.states.room * sizeof(Subject) + chains_nbytes(&self.by_number)
+            + chains_nbytes(&tree.by_text) + chains_nbytes(&tree.by_last)
+            + chains_nbytes(&tree.by_token)
+        )
 
     def get(self, bytes text not None):
         return shown(self, self.find(text, len(text), 0))

@@ -8,8 +8,7 @@ from typing import TYPE_CHECKING
 from pubsub.gojson import InvalidJson, decode_object
 from pubsub.jetstream.fields import InvalidField
 from pubsub.jetstream.streams.config import StreamConfig
-from pubsub.jetstream.streams.memory_budget import MemoryShare
-from pubsub.jetstream.streams.memory_costs import Holdings
+from pubsub.jetstream.streams.memory_budget import Holdings, MemoryShare
 from pubsub.jetstream.streams.notes import MessageNotes, as_long_as
 from pubsub.store_interfaces import ICompressingStore, StoreFailed
 

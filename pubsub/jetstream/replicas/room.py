@@ -131,19 +131,15 @@ class ReplicaBudgets:
         #: by server: its last report, and the memory of the stream when that was first seen
         self._seen: dict[int, tuple[Report, int]] = {}
 
-    def room(self, size: int, excess: float) -> MemoryRoom:
+    def room(self, size: int, with_reserve: bool) -> MemoryRoom:
         """See :meth:`pubsub.jetstream.interfaces.IReplication.memory_room`."""
         site, least = self._replica.site, MemoryRoom()
         for key in self._replica.servers:
-            report = site.report_of(key)
-            if report is None or (most := report.memory_budget) < 0:
-                continue
-            seen = self._seen.get(key)
-            if seen is None or seen[0] is not report:
-                seen = self._seen[key] = report, size
-            free = most + int(most * excess) - report.memory_used - (size - seen[1])
-            if free < least.free:
-                least = MemoryRoom(free, site.name_of(key))
+            if (report := site.report_of(key)) is not None and report.memory_budget >= 0:
+                if (seen := self._seen.get(key)) is None or seen[0] is not report:
+                    seen = self._seen[key] = report, size
+                used, name = report.memory_used + size - seen[1], site.name_of(key)
+                least = min(least, MemoryRoom.of(report.memory_budget, used, with_reserve, name))
         return least
 
 

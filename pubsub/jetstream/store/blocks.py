@@ -32,7 +32,7 @@ from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.columns import Column, expand, expand_positions, live_rows
 from pubsub.jetstream.store.compressed import CompressedColumn
 
-__all__ = ["BLOCK", "Block", "Removed", "RemovedPart", "constant", "subject_array"]
+__all__ = ["BLOCK", "Block", "Meter", "Removed", "RemovedPart", "constant", "subject_array"]
 
 #: The sequences in one block: few enough that the last block of a stream takes only 80 KB.
 BLOCK = 4096
@@ -44,7 +44,16 @@ FEW_ROWS = 64
 #: Up to this number of subjects, a separate search for each one is faster.
 _FEW = 64
 
+#: The bytes of the objects of a block, without the numbers in its columns.
+_OBJECTS = 720
+
 _serials = count()
+
+
+class Meter:
+    """The sum of the bytes of the blocks of an index."""
+
+    nbytes = 0
 
 
 @lru_cache(256)
@@ -110,7 +119,9 @@ class Block(_Fields):
     :ivar serial: tells the block from others that were made for the same sequences.
     """
 
-    __slots__ = ("__weakref__", "compressed", "counted", "counts", "group", "serial")
+    __slots__ = (
+        "__weakref__", "compressed", "counted", "counts", "group", "meter", "nbytes", "serial",
+    )  # fmt: skip
 
     def __init__(self) -> None:
         self.positions = None
@@ -125,6 +136,14 @@ class Block(_Fields):
         self.counted = -1
         self.group: tuple[list[tuple[int, int, int]], array[int] | None] | None = None
         self.serial = next(_serials)
+        self.meter: Meter | None = None
+        self.nbytes = 0
+
+    def measure(self) -> None:
+        """Report other columns to the meter. The server's cache limits decoded ones itself."""
+        if self.meter is not None:
+            size = _OBJECTS + sum(_nbytes(c, self.frozen) for c in (self.positions, *self.columns))
+            self.meter.nbytes, self.nbytes = self.meter.nbytes + size - self.nbytes, size
 
     @property
     def state(self) -> tuple[int, int]:
@@ -266,11 +285,13 @@ class Block(_Fields):
         for each in self.columns:
             each.frombytes(bytes(each.itemsize * (room - self.room)))
         self.room = room
+        self.measure()
 
     def widen(self) -> None:
         """Make room for subject numbers of 64 bits."""
         if self.subject.itemsize < 8:
             self.subject = expand(self.subject, 0, True)
+            self.measure()
 
     def add_row(self, at: int, number: int) -> int:
         """Give a position without a message a subject, and if necessary a row; return the row."""
@@ -293,6 +314,7 @@ class Block(_Fields):
             each.insert(row, 0)
         self.positions.insert(row, at)
         self.room += 1
+        self.measure()
         return row
 
     # forms
@@ -309,6 +331,7 @@ class Block(_Fields):
         self.base = base
         self.room = len(self.subject)
         self.frozen, self.compressed = True, ()
+        self.measure()
 
     def copy(self) -> Block:
         """A copy whose columns are arrays."""
@@ -328,6 +351,7 @@ class Block(_Fields):
         self.place = expand(self.place, self.base, True)
         self.base = 0
         self.frozen, self.compressed = False, ()
+        self.measure()
 
     def packed(self) -> Block:
         """A new block with only the rows that have messages."""
@@ -350,6 +374,13 @@ class Block(_Fields):
         for column, numbers in zip(self.columns, packed, strict=True):
             for at, number in zip(positions, numbers, strict=True):
                 column[at] = number
+
+
+def _nbytes(column: Column | None, is_frozen: bool) -> int:
+    """The bytes of a column. A formula has none, and a :func:`constant` one is shared."""
+    if isinstance(column, array):
+        return 0 if is_frozen and len(column) == BLOCK else len(column) * column.itemsize
+    return getattr(column, "nbytes", 0)
 
 
 def _position(numbers: range, number: int) -> int:

@@ -103,6 +103,11 @@ class CompressedColumn:
         if block is not None and getattr(block, name) is old:
             setattr(block, name, new)
 
+    @property
+    def nbytes(self) -> int:
+        """The bytes of the compressed numbers and their objects."""
+        return len(self._data) + _OBJECTS // 2
+
     def __len__(self) -> int:
         return self._count
 

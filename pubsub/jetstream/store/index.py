@@ -21,7 +21,7 @@ from itertools import accumulate, compress, islice
 from typing import TYPE_CHECKING, Any
 
 from pubsub.jetstream.store import queries
-from pubsub.jetstream.store.blocks import BLOCK, Block, RemovedPart
+from pubsub.jetstream.store.blocks import BLOCK, Block, Meter, RemovedPart
 from pubsub.jetstream.store.columns import FARTHEST
 from pubsub.jetstream.store.selection import SelectedNumbers
 from pubsub.jetstream.store.subjects import IndexedSubject, SubjectTable
@@ -54,6 +54,7 @@ class MessageIndex:
         self.messages = 0
         self.size = 0
         self._blocks: dict[int, Block] = {}
+        self._meter = Meter()
         #: the block that was last prepared for new messages; it is shrunk when another one is
         self._tail = -1
         #: the subjects of the messages; another table replaces it when all are removed at once
@@ -79,14 +80,9 @@ class MessageIndex:
         return self.messages == self.last_seq - self.first_seq + 1
 
     @property
-    def gaps(self) -> int:
-        """The sequences without a message in the blocks, besides those of one block."""
-        return max((len(self._blocks) - 1) * BLOCK - self.messages, 0)
-
-    @property
-    def vacant_rows(self) -> int:
-        """At most how many of those have a row: a block is packed when half of its rows do."""
-        return min(self.gaps, self.messages)
+    def nbytes(self) -> int:
+        """The bytes of the blocks and the subjects on the heap."""
+        return self._meter.nbytes + self.table.nbytes
 
     # changes
 
@@ -120,14 +116,25 @@ class MessageIndex:
         self._end_with(number)
         block = self._blocks.get(number)
         if block is None:
-            block = self._blocks[number] = Block()
+            block = self._put(number, Block())
         elif block.frozen or block.positions is not None:
             # a revert may need the rows of this one as they are
-            block = self._blocks[number] = block.copy()
+            block = self._put(number, block.copy())
             block.unpack()
         if at >= block.room:
             block.grow(at)
         return block
+
+    def _put(self, number: int, block: Block) -> Block:
+        """Add a block, or replace one."""
+        self._delete(number)
+        self._blocks[number], block.meter = block, self._meter
+        block.measure()
+        return block
+
+    def _delete(self, number: int) -> None:
+        if (block := self._blocks.pop(number, None)) is not None:
+            self._meter.nbytes, block.meter = self._meter.nbytes - block.nbytes, None
 
     def _end_with(self, number: int) -> None:
         """Note which block gets new messages, and shrink the one that has got them so far."""
@@ -141,9 +148,9 @@ class MessageIndex:
         if block is None:
             return
         if not block.live:
-            del self._blocks[number]
+            self._delete(number)
         elif block.is_thin:
-            self._blocks[number] = block.packed()
+            self._put(number, block.packed())
 
     def _writable(self, number: int) -> Block | None:
         """The block with this number, ready for changes."""
@@ -215,7 +222,7 @@ class MessageIndex:
         block, start = self._blocks[number], number * BLOCK
         is_last = number == self.last_seq // BLOCK
         if len(seqs) == block.live and not is_last:
-            del self._blocks[number]
+            self._delete(number)
             numbers = block.numbers()
         else:
             self._writable(number)
@@ -273,7 +280,7 @@ class MessageIndex:
         self._discard(self.__dict__)
         self.first_seq = self.last_seq + 1
         self.messages = self.size = 0
-        self._blocks, self.table = {}, SubjectTable(self.table.numbers)
+        self._blocks, self._meter, self.table = {}, Meter(), SubjectTable(self.table.numbers)
 
     def _discard(self, state: Mapping[str, Any]) -> None:
         """Free the dictionaries of an earlier state."""
@@ -288,7 +295,7 @@ class MessageIndex:
         """Add a removed message again."""
         block = self._writable(seq // BLOCK)
         if block is None:
-            block = self._blocks[seq // BLOCK] = Block().packed()
+            block = self._put(seq // BLOCK, Block().packed())
         known = self.table.get(subject)
         if known is None:
             known = self.table.add(subject, seq)

@@ -28,9 +28,11 @@ class IndexedStream:
     """
 
     _index: MessageIndex
-    #: The most bytes that the memory budget has counted since the store last had no gaps. It is
-    #: kept here, since the store outlasts a change of the leader.
-    peak_memory = 0
+
+    @property
+    def nbytes(self) -> int:
+        """The bytes on the heap that grow with the stored messages."""
+        return self._index.nbytes
 
     @property
     def message_index(self) -> MessageIndex:

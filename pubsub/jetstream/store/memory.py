@@ -40,6 +40,8 @@ __all__ = ["MemoryBackend", "MemoryConsumer", "MemoryStore", "MemoryStream"]
 
 #: the bytes that nats-server counts for each message in addition to its text
 _OVERHEAD = 16
+#: The head of a ``bytes``, and its usual padding. ``_HEAD`` is as long as ``_OVERHEAD``.
+_OBJECT = 33 + 11
 _UNLIMITED = 2**30
 #: The time of a message, and the lengths of its subject and its headers; the three texts follow.
 #: ``native/packed.pxd`` has the same.
@@ -113,9 +115,10 @@ class MemoryStream(ReplicatedStream):
         self._index.discard = discard
 
     @property
-    def holes(self) -> int:
-        """About how many removed messages have left a gap between others, which is still empty."""
-        return min(len(self._vacant), self._index.gaps)
+    def nbytes(self) -> int:
+        """The bytes of the index and the messages on the heap."""
+        index, places = self._index, 8 * len(self._messages) + 4 * len(self._vacant)
+        return index.nbytes + index.size + _OBJECT * index.messages + places
 
     # changes
 

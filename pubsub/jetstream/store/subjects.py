@@ -25,6 +25,8 @@ __all__ = ["IndexedSubject", "PackedSubjects", "SubjectTable"]
 _QUICK = 16
 #: The number of subjects that are compared with a filter in one step.
 _SLOW_STEP = 256
+#: The objects and dictionary entries of a subject, and of a node of the tree, in CPython.
+_SUBJECT_SIZE, _NODE_SIZE = 450, 400
 
 
 class PackedSubjects(NamedTuple):
@@ -69,10 +71,6 @@ class SubjectTable:
     :ivar numbers: the highest number so far. A subject that returns gets a new one.
     """
 
-    #: The number of removed subjects whose memory only new subjects of this table can use again.
-    #: The compiled version has those.
-    vacant = 0
-
     def __init__(self, numbers: int = 0) -> None:
         self.numbers = numbers
         self._by_text: dict[bytes, IndexedSubject] = {}
@@ -89,14 +87,9 @@ class SubjectTable:
         return len(self._by_number) != len(self._by_text)
 
     @property
-    def text_size(self) -> int:
-        """The bytes of all subjects."""
-        return self._tree.text_size
-
-    @property
-    def branches(self) -> int:
-        """The number of nodes in their tree."""
-        return self._tree.branches
+    def nbytes(self) -> int:
+        """The bytes of the table on the heap."""
+        return _SUBJECT_SIZE * len(self) + _NODE_SIZE * self._tree.branches + self._tree.text_size
 
     def get(self, text: bytes) -> IndexedSubject | None:
         """The subject with a text."""

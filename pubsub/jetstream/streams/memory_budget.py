@@ -3,6 +3,7 @@
 Under a hard limit, the kernel kills a server that grows beyond it, and again at each start while it
 opens the same streams. So streams have a budget, as their bytes on disk do. Each stream and replica
 counts its share; only a running stream refuses messages (:mod:`pubsub.jetstream.streams.space`).
+The resident size would be no measure, since it hardly falls after a purge.
 """
 
 from __future__ import annotations
@@ -11,17 +12,16 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.streams.memory_costs import Holdings
+    from pubsub.jetstream.streams.duplicates import Duplicates
+    from pubsub.jetstream.streams.notes import MessageTtls
+    from pubsub.store_interfaces import IStreamStore
 
-__all__ = ["OVERDRAFT", "UNLIMITED", "MemoryBudget", "MemoryRoom", "MemoryShare", "budget_for"]
+__all__ = ["UNLIMITED", "Holdings", "MemoryBudget", "MemoryRoom", "MemoryShare", "budget_for"]
 
-#: The share of a budget by which overwrites, deletions and dead letters may exceed it. They can be
-#: larger than what they replace, or have an id.
-OVERDRAFT = 0.1
-#: The memory of a process without streams.
-_PROCESS = 64 * 1024 * 1024
-#: What the Raft library and the recent entries of its logs add to that.
-_MEMBER = 24 * 1024 * 1024
+#: The reserve above a budget, as a share of it. Writes that free memory may need some first.
+RESERVE = 1 / 16
+#: The memory of a process without streams, and what Raft and its recent entries add to that.
+_PROCESS, _MEMBER = 64 << 20, 24 << 20
 #: More bytes than any machine has.
 UNLIMITED = 2**62
 
@@ -29,13 +29,24 @@ UNLIMITED = 2**62
 def budget_for(limit: int, processes: int = 1, *, is_member: bool = False) -> int:
     """The budget under a hard limit, which all workers share; -1 if the limit is 0.
 
-    A third stays free for connections, for messages in flight, and for a filtered purge, which
-    needs memory before it frees any. Under a tight limit, small streams still have to work.
-
-    :param is_member: whether the server may replicate streams.
+    A quarter of what the processes leave is for the reserve, for connections, and for blocks that
+    overwrites or a filtered purge thaw. Under a tight limit, small streams still have to work.
     """
     own = _PROCESS * processes + _MEMBER * is_member
-    return max(limit * 2 // 3 - own, limit // 16) if limit else -1
+    return max((limit - own) * 3 // 4, limit // 16) if limit else -1
+
+
+class Holdings(NamedTuple):
+    """What a stream or a replica keeps in memory. Each part knows its bytes on the heap."""
+
+    store: IStreamStore
+    ids: Duplicates | None = None
+    ttls: MessageTtls | None = None
+
+    @property
+    def nbytes(self) -> int:
+        """Their sum. The store of a plugin does not count."""
+        return sum([getattr(each, "nbytes", 0) for each in self])
 
 
 class MemoryRoom(NamedTuple):
@@ -44,6 +55,11 @@ class MemoryRoom(NamedTuple):
     free: int = UNLIMITED
     #: ``""`` for this one
     server: str = ""
+
+    @classmethod
+    def of(cls, most: int, used: int, with_reserve: bool, server: str = "") -> MemoryRoom:
+        """What is left of a budget, which is -1 if the server has none."""
+        return cls() if most < 0 else cls(most + int(most * RESERVE * with_reserve) - used, server)
 
 
 class MemoryBudget:
@@ -75,11 +91,9 @@ class MemoryBudget:
         for share in self.shares if self.is_active and not was_active else ():
             share.count()
 
-    def room(self, excess: float = 0.0) -> MemoryRoom:
-        """What is left, if the budget may be exceeded by a share of it."""
-        if self.most < 0:
-            return MemoryRoom()
-        return MemoryRoom(self.most + int(self.most * excess) - self.used)
+    def room(self, with_reserve: bool = False) -> MemoryRoom:
+        """What is left."""
+        return MemoryRoom.of(self.most, self.used, with_reserve)
 
 
 class MemoryShare:
@@ -87,8 +101,6 @@ class MemoryShare:
 
     :ivar size: its bytes at the last :meth:`count`.
     """
-
-    __slots__ = ("account", "budget", "holdings", "name", "size")
 
     def __init__(
         self, budget: MemoryBudget, account: str, name: str, holdings: Callable[[], Holdings]
@@ -101,7 +113,7 @@ class MemoryShare:
         """Report the change of the size to the budget."""
         budget = self.budget
         if self in budget.shares:
-            size, before = self.holdings().cost(budget.most), budget.used
+            size, before = self.holdings().nbytes, budget.used
             budget.used += size - self.size
             self.size = size
             if before <= budget.most < budget.used:

@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.config import MEMORY
-from pubsub.jetstream.streams.memory_budget import OVERDRAFT, UNLIMITED, MemoryRoom, MemoryShare
-from pubsub.jetstream.streams.memory_costs import Holdings
+from pubsub.jetstream.streams.memory_budget import UNLIMITED, Holdings, MemoryRoom, MemoryShare
 
 if TYPE_CHECKING:
     from pubsub.jetstream.interfaces import IStreamAccount
@@ -25,49 +24,40 @@ _EXCEEDED = errors.INSUFFICIENT_RESOURCES._replace(
 
 
 class StreamMemory(MemoryShare):
-    """The memory of one running stream.
+    """The memory of one running stream."""
 
-    :ivar expiry: has the TTLs; it sets this itself.
-    """
-
-    __slots__ = ("_stream", "expiry")
+    #: has the TTLs; it sets this itself
+    expiry: Expiry | None = None
 
     def __init__(self, stream: StreamContext) -> None:
-        self._stream = stream
-        self.expiry: Expiry | None = None
-        account = stream.account
+        self._stream, account = stream, stream.account
         super().__init__(account.memory, account.name, stream.config.name, self._holdings)
 
     def _holdings(self) -> Holdings:
-        stream = self._stream
-        ttls = None if self.expiry is None else self.expiry.ttls
+        stream, ttls = self._stream, None if self.expiry is None else self.expiry.ttls
         return Holdings(stream.store, stream.ids.recent, ttls)
 
     def count(self) -> None:
         """Report the change of the size to the budget."""
         if (replication := self._stream.replication) is not None and self.size:
             # The reports that have arrived so far cannot include this change.
-            replication.memory_room(self.size, 0.0)
+            replication.memory_room(self.size, False)
         super().count()
 
-    def room(self, excess: float = 0.0) -> MemoryRoom:
-        """The least room of all replicas, if budgets may be exceeded by a share of them."""
+    def room(self, with_reserve: bool = False) -> MemoryRoom:
+        """The least room of all replicas."""
         self.count()
-        own, replication = self.budget.room(excess), self._stream.replication
-        return own if replication is None else min(own, replication.memory_room(self.size, excess))
+        own, others = self.budget.room(with_reserve), self._stream.replication
+        return own if others is None else min(own, others.memory_room(self.size, with_reserve))
 
-    def free(self) -> int:
-        """The bytes by which the stream may grow; negative above a budget."""
-        return self.room().free
-
-    def free_bytes(self) -> int:
-        """The bytes of messages that a service may add, which checks no single key. In files, most
-        messages take no memory, so these stop only when the overdraft is used up, too."""
+    def free_bytes(self, *, in_memory: bool = False) -> int:
+        """The bytes that may be added without a check of each message; -1 beyond the reserve.
+        Messages in files take only rows of the index, so they have no limit until then."""
         if not self.budget.is_active:
             return UNLIMITED
-        if self._stream.config.storage == MEMORY:
-            return self.free()
-        return UNLIMITED if self.room(OVERDRAFT).free > 0 else 0
+        if (free := self.room().free) <= 0 and self.room(True).free <= 0:
+            return -1
+        return max(free, 0) if in_memory or self._stream.config.storage == MEMORY else UNLIMITED
 
 
 def out_of_memory(account: IStreamAccount, server: str = "") -> ApiError:

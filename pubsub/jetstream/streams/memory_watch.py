@@ -119,8 +119,7 @@ class MemoryWatch:
 
     def _largest(self) -> str:
         """The end of a warning. Without a budget, no share knows its size."""
-        shares, most = self._budget.shares, self._budget.most
-        sizes = ((each.holdings().cost(most), each.account, each.name) for each in shares)
+        sizes = ((each.holdings().nbytes, each.account, each.name) for each in self._budget.shares)
         named = [
             f"{account} > {name} ({size / _MIB:.1f} MiB)"
             for size, account, name in heapq.nlargest(_NAMED, sizes)

@@ -39,6 +39,9 @@ _FEW = 1024
 #: The number of sequences whose ids are put in order together, in about a millisecond.
 _SPAN = 2048
 
+#: The bytes of an entry in ``ends`` (a tuple, two numbers and a pointer), and of one in ``kept``.
+_END_SIZE, _KEPT_SIZE = 152, 82
+
 _Result = TypeVar("_Result")
 #: Columns whose ids are joined like lines of headers. As objects, those that a start reads would
 #: take more memory than their table.
@@ -64,6 +67,11 @@ class MessageTtls:
     def of(cls, config: StreamConfig, store: IStreamStore) -> MessageTtls:
         """Those of a store whose messages were not read."""
         return cls(range(store.first_seq, store.last_seq + 1)) if config.allow_msg_ttl else cls()
+
+    @property
+    def nbytes(self) -> int:
+        """The bytes of the TTLs on the heap."""
+        return _END_SIZE * len(self.ends) + _KEPT_SIZE * len(self.kept)
 
     def add(self, seq: int, stored: int, ttl: int) -> None:
         """Add a message; ``stored`` and ``ttl`` are nanoseconds."""

@@ -15,11 +15,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.store.indexed import IndexedStream
-from pubsub.jetstream.store.memory import MemoryStream
 from pubsub.jetstream.streams import headers as h
-from pubsub.jetstream.streams import memory_costs
-from pubsub.jetstream.streams.config import NEW
-from pubsub.jetstream.streams.memory_budget import OVERDRAFT
+from pubsub.jetstream.streams.config import MEMORY, NEW
 from pubsub.jetstream.streams.memory_share import out_of_memory
 from pubsub.jetstream.streams.overdraft import may_overdraw_memory
 from pubsub.jetstream.streams.prefix_index import is_delete_marker
@@ -100,70 +97,47 @@ class Space:
     def check_memory(
         self, messages: Sequence[NewMessage], skipped: Sequence[Mapping[bytes, bytes]] = ()
     ) -> None:
-        """Check that messages fit into the memory budgets of all replicas.
+        """Check that messages fit into the memory budgets of all replicas, or add nothing.
 
         :param skipped: the instructions of messages that no consumer needs, whose ids are kept.
-        :raises pubsub.jetstream.errors.ApiError: a budget would be exceeded.
+        :raises pubsub.jetstream.errors.ApiError: a budget is used up.
         """
-        stream, store = self._stream, self._stream.store
-        subjects = {message.subject for message in messages}
-        new = [each for each in subjects if store.subject_state(each) is None]
-        growth = self._cost(messages, new, skipped)
-        if not growth or growth <= (room := stream.memory.room()).free:
+        stream, in_memory = self._stream, self._stream.config.storage == MEMORY
+        size = sum([each.size for each in messages]) * in_memory
+        if size < (room := stream.memory.room()).free:
             return
-        replaces = False
-        for freed in islice(self._freed(messages, subjects), _REPLACED * len(messages)):
-            growth, replaces = growth - freed, True
-            if growth <= max(room.free, 0):
-                return
-        overwrites = bool(messages) and not new and stream.config.max_msgs_per_subject > 0
-        if replaces or overwrites or self._relieve(messages, adds_keys=bool(new)):
-            room = stream.memory.room(OVERDRAFT)
-        if growth > room.free:
-            raise out_of_memory(stream.account, room.server)
-
-    def _cost(
-        self,
-        messages: Sequence[NewMessage],
-        new_subjects: Sequence[bytes],
-        skipped: Sequence[Mapping[bytes, bytes]],
-    ) -> int:
-        """The memory that messages take if they replace none."""
-        store, size = self._stream.store, 0
-        if isinstance(store, IndexedStream):
-            size += memory_costs.KEY * len(new_subjects) + sum(map(len, new_subjects))
-        for message in messages:
-            if isinstance(store, MemoryStream):
-                size += memory_costs.MESSAGE + message.size
-            if message.given.get(h.TTL) and not is_delete_marker(message.headers):
-                size += memory_costs.TTL
-        for given in chain([message.given for message in messages], skipped):
-            if message_id := given.get(h.MSG_ID):
-                size += memory_costs.ID + len(message_id)
-        return size
-
-    def _freed(self, messages: Sequence[NewMessage], subjects: set[bytes]) -> Iterator[int]:
-        """The memory of each message that the new ones remove, with its subject if that goes."""
-        store, removed = self._stream.store, Counter[bytes]()
-        outcome = _Outcome(self._stream, messages, store.size + sum(each.size for each in messages))
-        size = outcome.size
-        for seq in outcome.remove_replaced():
-            freed, size = size - outcome.size, outcome.size
-            freed = freed + memory_costs.MESSAGE if isinstance(store, MemoryStream) else 0
-            subject = store.subject_of(seq) if isinstance(store, IndexedStream) else b""
-            if subject and subject not in subjects and (known := store.subject_state(subject)):
-                removed[subject] += 1
-                if removed[subject] == known.messages:
-                    freed += memory_costs.KEY + len(subject)
-            yield freed
-
-    def _relieve(self, messages: Sequence[NewMessage], *, adds_keys: bool) -> bool:
-        """Whether all messages delete a key, or are dead letters that take a job's place."""
-        return bool(messages) and all(
-            (not adds_keys and is_delete_marker(headers))
-            or may_overdraw_memory(self._stream, headers)
+        has_notes = any(each.get(h.MSG_ID) for each in skipped) or any(
+            given.get(h.MSG_ID) or (given.get(h.TTL) and not is_delete_marker(headers))
+            for *_, given, headers in messages
+        )
+        rows, keys, size = self._memory_growth(messages, in_memory)
+        if max(rows, keys, size, has_notes) <= 0:
+            return
+        is_row_only = keys <= 0 and not (in_memory or has_notes)
+        is_relief = bool(messages) and all(
+            (keys <= 0 and is_delete_marker(headers)) or may_overdraw_memory(stream, headers)
             for *_, headers in messages
         )
+        if is_relief or is_row_only or 0 <= rows < len(messages):
+            room = stream.memory.room(True)
+        if max(size, 0) >= room.free:
+            raise out_of_memory(stream.account, room.server)
+
+    def _memory_growth(self, new: Sequence[NewMessage], in_memory: bool) -> tuple[int, int, int]:
+        """The rows, keys and bytes that messages add, less those of the messages they replace."""
+        store, subjects, gone = self._stream.store, {each.subject for each in new}, Counter[bytes]()
+        if not isinstance(store, IndexedStream):
+            return -1, 0, 0
+        rows, keys = len(new), sum([store.subject_state(each) is None for each in subjects])
+        outcome = _Outcome(self._stream, new, store.size + sum([each.size for each in new]))
+        for seq in islice(outcome.remove_replaced(), _REPLACED * len(new)):
+            rows, subject = max(rows - 1, 0), store.subject_of(seq)
+            if subject not in subjects and (known := store.subject_state(subject)):
+                gone[subject] += 1
+                keys -= gone[subject] == known.messages
+            if max(rows, keys, (outcome.size - store.size) * in_memory) <= 0:
+                break
+        return rows, keys, (outcome.size - store.size) * in_memory
 
 
 class _Outcome:

@@ -11,7 +11,8 @@ from tests.simulation.cluster import Cluster
 
 pytestmark = needs_engine
 
-_MOST = 20_000
+#: Between the steps in which the tables of an index grow, at 16 and at 64 rows.
+_MOST = 140_000
 
 
 def _budget(machine):
@@ -25,7 +26,7 @@ def _limit(cluster, machine):
 
 def _fill(client, prefix="S.a"):
     """Return the first error. All this takes less than the time between two reports."""
-    answers = (client.publish(f"{prefix}.{i:0900}") for i in range(60))
+    answers = (client.publish(f"{prefix}.{i:03000}") for i in range(100))
     return next((each["error"]["description"] for each in answers if "error" in each), "")
 
 
@@ -43,7 +44,7 @@ def test_a_leader_without_a_budget_stops_at_that_of_a_follower(monkeypatch, stor
         error = _fill(client)
         state = converge(cluster)
         if is_control:
-            assert (error, len(state.messages)) == ("", 60)
+            assert (error, len(state.messages)) == ("", 100)
             assert _budget(small).used > 2 * _MOST
             return
         assert error.endswith(f"the memory budget of server {small.name}")
@@ -58,7 +59,7 @@ def test_a_leader_without_a_budget_stops_at_that_of_a_follower(monkeypatch, stor
         client.request("STREAM.LEADER.STEPDOWN.S")
         cluster.advance(2)
         assert client.request("STREAM.PURGE.S", {"filter": "S.a.>"})["purged"]
-        assert "error" not in client.publish(f"S.c.{0:0900}")
+        assert "error" not in client.publish(f"S.c.{0:03000}")
         client.request("STREAM.DELETE.S")
         cluster.advance(2)
         assert (_budget(small).used, _budget(small).shares) == (0, {})

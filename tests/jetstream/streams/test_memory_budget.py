@@ -5,15 +5,16 @@ from twisted.logger import capturedLogs, formatEvent
 
 from pubsub.jetstream.store.blocks import BLOCK
 from pubsub.jetstream.store.indexed import IndexedStream
-from pubsub.jetstream.streams import memory_costs
 from pubsub.jetstream.streams.intake import Intake
-from pubsub.jetstream.streams.memory_budget import budget_for
+from pubsub.jetstream.streams.memory_budget import RESERVE, budget_for
 from tests.jetstream.backups.copies import back_up, restore
 from tests.jetstream.consumers import test_dead_letters as jobs
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import SlowClock, World, file_store
 
 _MIB = 1 << 20
+#: The tables of an index grow in steps, at 256 and at 1,024 rows. Most tests end between those.
+_MOST = 900_000
 _VALUE = b"v" * 50
 _BUCKET = {"max_msgs_per_subject": 1, "discard": "new", "allow_rollup_hdrs": True}
 _REFUSAL = {
@@ -30,13 +31,13 @@ def world(backend):
     return World(files=file_store)
 
 
-def limit(world, most=20_000):
+def limit(world, most=_MOST):
     world.jetstream.usage.memory.configure(256 * _MIB, most)
     return world.jetstream.usage.memory
 
 
 def key(i):
-    return f"S.{i % 2}.{i:04}", _VALUE
+    return f"S.{i % 2}.{i:01000}", _VALUE
 
 
 def fill(world, message=key):
@@ -59,23 +60,25 @@ def state(world, name="S"):
 
 
 _GROWTH = {
-    "keys": (_BUCKET, key),
-    "long keys": ({}, lambda i: (f"S.{i:01000}", b"")),
-    "messages in memory": ({"storage": "memory"}, lambda i: ("S.a", _VALUE)),
-    "ids": ({}, lambda i: ("S.a", b"", f"Nats-Msg-Id: {i:04}")),
-    "long ids": ({}, lambda i: ("S.a", b"", f"Nats-Msg-Id: {i:01000}")),
+    "keys": (_BUCKET, lambda i: (f"S.{i:030}", _VALUE), 150_000),
+    "long keys": ({}, key, _MOST),
+    "messages in memory": ({"storage": "memory"}, lambda i: ("S.a", _VALUE), 80_000),
+    "ids": ({}, lambda i: ("S.a", b"", f"Nats-Msg-Id: {i:036}"), 80_000),
+    "long ids": ({}, lambda i: ("S.a", b"", f"Nats-Msg-Id: {i:01000}"), _MOST),
     "ids without interest": (
         {"retention": "interest"},
-        lambda i: ("S.a", b"", f"Nats-Msg-Id: {i}"),
+        lambda i: ("S.a", b"", f"Nats-Msg-Id: {i:01000}"),
+        _MOST,
     ),
-    "TTLs": ({"allow_msg_ttl": True}, lambda i: ("S.a", b"", "Nats-TTL: 1h")),
+    "TTLs": ({"allow_msg_ttl": True}, lambda i: ("S.a", b"", "Nats-TTL: 1h"), 80_000),
 }
 
 
-@pytest.mark.parametrize("most", [20_000, -1])
+@pytest.mark.parametrize("has_budget", [True, False])
 @pytest.mark.parametrize("kind", _GROWTH)
-def test_growth_stops_at_the_budget_and_only_if_there_is_one(world, kind, most):
-    config, message = _GROWTH[kind]
+def test_growth_stops_at_the_budget_and_only_if_there_is_one(world, kind, has_budget):
+    config, message, most = _GROWTH[kind]
+    most = most if has_budget else -1
     budget = limit(world, most)
     world.stream(**config)
     assert (fill(world, message) is None) == (most < 0)
@@ -86,7 +89,7 @@ def test_growth_stops_at_the_budget_and_only_if_there_is_one(world, kind, most):
         assert (budget.used, budget.shares) == (0, {})
 
 
-def test_all_streams_share_it_but_messages_in_files_need_none(world):
+def test_all_streams_share_it_but_messages_in_files_may_use_the_reserve(world):
     world.stream(**_BUCKET)
     world.stream("T", max_msgs=3)
     world.publish("T.a")
@@ -94,6 +97,14 @@ def test_all_streams_share_it_but_messages_in_files_need_none(world):
     fill(world)
     assert world.publish(f"T.{'b' * 20}")["error"] == _REFUSAL
     assert fill(world, lambda i: ("T.a", bytes(1000))) is None
+
+
+def test_the_rows_of_messages_in_files_end_with_the_reserve(world):
+    world.stream()
+    limit(world, 10_000)
+    assert fill(world, lambda i: ("S.a", b"")) is not None
+    world.request("STREAM.PURGE.S")
+    assert "error" not in world.publish("S.a")
 
 
 @pytest.mark.parametrize("storage", ["file", "memory"])
@@ -104,20 +115,20 @@ def test_reads_acknowledgements_overwrites_and_deletions_go_on(world, storage):
     count = fill(world)
     (delivered,) = world.pull()
     assert world.send(delivered.reply, b"+ACK")
-    for i in range(count):
+    for i in range(count // 4):
         assert "error" not in world.publish(*key(i))
     assert "error" not in world.publish(key(0)[0], 4 * _VALUE, "Nats-Msg-Id: 1")
     assert "error" not in world.publish(key(1)[0], b"", "KV-Operation: PURGE", "Nats-Rollup: sub")
-    assert world.publish("S.new", b"", "KV-Operation: DEL")["error"] == _REFUSAL
+    assert world.publish(key(count)[0], _VALUE, "KV-Operation: DEL")["error"] == _REFUSAL
     assert world.request("STREAM.MSG.DELETE.S", {"seq": state(world)["first_seq"]})["success"]
 
 
-def test_growing_overwrites_end_at_the_overdraft_and_others_never(world):
+def test_growing_overwrites_end_with_the_reserve_and_others_never(world):
     world.stream(storage="memory", **_BUCKET)
     budget = limit(world)
     count = fill(world)
     assert 0 < fill(world, lambda i: (key(i % count)[0], 10 * _VALUE)) < count
-    assert budget.most < budget.used <= 1.1 * budget.most
+    assert budget.most < budget.used <= (1 + RESERVE) * budget.most
     limit(world, 1000)
     assert "error" not in world.publish(*key(count - 1))
 
@@ -130,7 +141,7 @@ def test_seldom_written_keys_among_overwrites_in_memory_stay_within_the_budget(w
             client.publish(key(0)[0].encode(), _VALUE)
         world.advance()
         assert "error" not in world.publish(*key(i))
-    assert 2 * memory_costs._BLOCK < budget.used < budget.most / 2
+    assert 4 * 720 < budget.used < 20 * BLOCK + 30_000
 
 
 @pytest.mark.parametrize("storage", ["file", "memory"])
@@ -167,20 +178,20 @@ def test_a_filtered_purge_makes_room_whatever_stays_and_also_far_above_the_budge
     world.stream("T")
     budget, client = limit(world, 100 * _MIB), world.client()
     # Messages leave gaps only if others keep their blocks of the index.
-    for subject, payload in map(_small_among_large, range(9000)):
+    for subject, payload in map(_small_among_large, range(30_000)):
         client.publish(subject.encode(), payload)
     world.advance()
     limit(world, int(budget.used * share))
     assert world.publish("T.a")["error"] == _REFUSAL
-    assert world.request("STREAM.PURGE.S", {"filter": "S.1.>"})["purged"] == 8910
+    assert world.request("STREAM.PURGE.S", {"filter": "S.1.>"})["purged"] == 29_700
     assert budget.used < 0.85 * budget.most
     assert "error" not in world.publish("T.a")
     assert "error" not in world.publish("S.1.new")
 
 
 def test_a_batch_is_stored_or_refused_as_a_whole(world):
-    world.stream(allow_atomic=True)
-    limit(world, 2000)
+    world.stream(allow_atomic=True, storage="memory")
+    limit(world, 3000)
 
     def batch(name, count):
         for number in range(1, count + 1):
@@ -189,7 +200,7 @@ def test_a_batch_is_stored_or_refused_as_a_whole(world):
             answers = world.send(f"S.{name}{number}", b"", headers + commit)
         return answers[0].json
 
-    assert batch("a", 30)["error"] == _REFUSAL
+    assert batch("a", 60)["error"] == _REFUSAL
     assert batch("b", 2)["seq"] == 2
 
 
@@ -198,7 +209,7 @@ def test_a_copy_pauses_and_then_misses_nothing(world, kind):
     world.stream()
     for i in range(100):
         world.publish("S.a", b"%d" % i)
-    limit(world, 3000)
+    limit(world, 10_000)
     origin = {"mirror": {"name": "S"}} if kind == "mirror" else {"sources": [{"name": "S"}]}
     world.request("STREAM.CREATE.C", {"name": "C", "storage": "memory", **origin})
     for _ in range(5):
@@ -230,7 +241,7 @@ def test_a_server_that_starts_above_its_budget_serves_reads_and_purges():
     assert fill(world) is None
     world.close()
     world = World(files=lambda clock: file_store(clock, disk), clock=SlowClock())
-    assert limit(world).used > 5 * 20_000
+    assert limit(world, 20_000).used > 5 * 20_000
     assert world.publish("S.new")["error"] == _REFUSAL
     assert world.request("STREAM.MSG.GET.S", {"last_by_subj": key(7)[0]})["message"]["seq"] == 8
     assert "error" not in world.publish(*key(7))
@@ -242,7 +253,7 @@ def test_the_expired_ids_of_an_idle_stream_make_room(world):
     world.stream()
     world.stream("T")
     limit(world)
-    fill(world, _GROWTH["ids"][1])
+    fill(world, _GROWTH["long ids"][1])
     for seconds, is_refused in (100, True), (30, False):
         world.advance(seconds)
         world.jetstream.memory.tick(0, 0)
@@ -284,7 +295,7 @@ def test_the_log_warns_early_and_once_and_names_the_largest_streams(world):
 @pytest.mark.parametrize("backend", ["native"], indirect=True)
 def test_compiled_code_stores_what_fits_and_overwrites_above_the_budget(world, monkeypatch):
     world.stream(**_BUCKET)
-    limit(world, _MIB)
+    limit(world, 4 * _MIB)
     monkeypatch.setattr(Intake, "answer", None)
     monkeypatch.setattr(IndexedStream, "subject_state", None)
     assert fill(world) is None
@@ -293,10 +304,10 @@ def test_compiled_code_stores_what_fits_and_overwrites_above_the_budget(world, m
 
 
 @pytest.mark.parametrize(
-    ("limit_", "workers", "most"), [(768, 1, 448), (768, 3, 320), (96, 1, 6), (256, 8, 16)]
+    ("limit_", "workers", "most"), [(384, 1, 240), (512, 3, 240), (64, 1, 4), (256, 8, 16)]
 )
 @pytest.mark.parametrize("backend", ["python"], indirect=True)
-def test_a_third_of_the_limit_stays_free_besides_the_processes(limit_, workers, most):
+def test_a_part_of_the_limit_stays_free_besides_the_processes(limit_, workers, most):
     assert budget_for(limit_ * _MIB, workers) == most * _MIB
     assert budget_for(0, workers) == -1
 
@@ -318,8 +329,7 @@ def test_a_failed_job_can_leave_its_queue_at_the_budget(world, queue, dead, move
     for _ in range(3):
         world.publish("ORDERS.new", bytes(10))
     world.stream()
-    # A tenth of this holds three letters, also with the larger keys of pure Python.
-    budget = limit(world, 60_000)
+    budget = limit(world)
     assert fill(world)
     limit(world, budget.used)
     for job in world.pull({"batch": 3}, stream="ORDERS"):

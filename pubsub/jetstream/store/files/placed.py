@@ -248,9 +248,9 @@ class PlacedIndex(RevocableIndex):
             self._put_part(own, number, at, each.length)
         elif own.is_thin:
             # version 1 of the hints has all rows
-            self._blocks[number] = own.packed()
+            self._put(number, own.packed())
         else:
-            self._blocks[number] = own
+            self._put(number, own)
             if own.room <= blocks.FEW_ROWS:
                 own.thaw()
             else:
