@@ -53,7 +53,6 @@ from pubsub.consensus.memory import MemoryRaftLog
 from pubsub.consensus.peers import RaftPeer
 from pubsub.consensus.requests import ReplicaRequests
 from pubsub.end_of_turn import EndOfTurnCall
-from pubsub.values.levels import LEVEL
 
 _FLUSH: Final = RECORD.pack(Command.FLUSH, 0, 0, 0, 0, 0, 0)
 #: the bytes that state machines get before the reactor has its turn: a few milliseconds
@@ -111,7 +110,6 @@ class RaftHost:
     ) -> None:
         self.server, self.clock, self.random = server, clock, random
         self.limits = limits or HostLimits()
-        self.level: int = LEVEL
         self.started = 0
         self._network, self._disk_log = network, log
         self._memory_log = MemoryRaftLog(log.identity)

@@ -332,7 +332,6 @@ class IHost(Interface):
     """All groups of one server."""
 
     server = Attribute("int: the key of this server")
-    level = Attribute("int: that of the cluster, which the owner sets; see pubsub.values.levels")
     started = Attribute(
         "int: the time of the start in milliseconds since 1970, which the owner sets. It orders "
         "the terms of servers that are restored from snapshots; nothing else depends on it"

@@ -5,13 +5,11 @@ from __future__ import annotations
 import json
 
 import pytest
-from twisted.logger import capturedLogs, formatEvent
 
 from pubsub.client import login_notices
 from pubsub.config.build import configure
 from pubsub.jetstream.api import labelled
-from pubsub.jetstream.routing import earlier_levels, router
-from pubsub.values.levels import LEVEL
+from pubsub.jetstream.routing import router
 from tests.consensus.kit import needs_engine
 from tests.jetstream.clustered.test_topologies import _edit, _link_by_gateways, _start, _turn_off
 from tests.simulation.cluster import Cluster
@@ -187,16 +185,6 @@ def test_leaf_node(domain):
         _begin(cluster, num_replicas=2)
         _use(cluster, leaf)
         _change_roles(cluster, leaf)
-
-
-def test_cluster_with_an_earlier_release_rejects_labelled_requests(monkeypatch):
-    monkeypatch.setattr(earlier_levels, "LEVEL_4", LEVEL + 1)
-    with Cluster(2, start=False) as cluster, capturedLogs() as events:
-        _begin(cluster, num_replicas=1)
-        for each in [*cluster] * 2:
-            error = cluster.client(each, "a").request("STREAM.INFO.S")["error"]
-            assert "until all servers are upgraded" in error["description"]
-    assert sum("until all servers are upgraded" in formatEvent(each) for each in events) == 2
 
 
 @pytest.mark.parametrize("knows_grants", [True, False])

@@ -5,8 +5,6 @@ from __future__ import annotations
 import pytest
 
 from pubsub.grants.consumers import REQUESTED
-from pubsub.jetstream.api import restriction
-from pubsub.values.levels import LEVEL
 from tests.grants.shop import User
 from tests.jetstream.world import World
 
@@ -80,10 +78,10 @@ def test_connection_with_other_grants_does_not_take_a_live_watch(roles):
     assert [each.subject for each in got] == ["S.a.1"]
 
 
-def test_consumer_from_before_level_5_widens_after_its_next_update(roles, monkeypatch):
+def test_consumer_of_release_0_4_widens_after_its_next_update(roles, monkeypatch):
     customer, support = roles
     with monkeypatch.context() as patch:
-        patch.setattr(restriction, "LEVEL_5", LEVEL + 1)
+        patch.setattr("pubsub.grants.consumers._note_request", lambda *_: None)
         customer.create()
     assert REQUESTED not in customer.world.request("CONSUMER.INFO.S.mine")["config"]["metadata"]
     assert _create(customer, "create")["filter_subject"] == "S.a.>"

@@ -238,22 +238,25 @@ def test_server_without_grants_carries_out_no_request(holder, release, request, 
 
 @needs_engine
 @pytest.mark.parametrize("release", ["41a81a87"])
-def test_cluster_with_an_old_member_carries_out_no_request(release, previous, tmp_path_factory):  # noqa: F811
-    ports = free_port(), free_port()
+def test_cluster_of_an_old_release_carries_out_no_request(release, previous, tmp_path_factory):  # noqa: F811
+    """The new server is suspended, and its users' requests must not reach the others unchecked."""
+    ports = free_port(), free_port(), free_port()
     routes = json.dumps([f"nats://127.0.0.1:{port}" for port in ports])
-    members = ("old", previous, ""), ("new", OWN_COMMAND, USERS)
+    members = ("old", previous, ""), ("other", previous, ""), ("new", OWN_COMMAND, USERS)
+    servers = []
     with ExitStack() as stack:
         for port, (name, command, users) in zip(ports, members, strict=True):
-            config = f"{users}server_name: {name}, server_tags: [{name}]\n"
+            config = f"{users}server_name: {name}\n"
             config += f'cluster {{ name: C, listen: "127.0.0.1:{port}", routes: {routes} }}'
             server = ChildServer(tmp_path_factory.mktemp(name), config, (), command, jetstream=True)
             stack.enter_context(server)
-        admin, user = (stack.enter_context(closing(Nats(server.port, u))) for u in ("admin", "py"))
+            servers.append(server)
+        wait_for(lambda: "too old for a rolling upgrade" in server.log)
+        admin = stack.enter_context(closing(Nats(servers[0].port)))
+        user = stack.enter_context(closing(Nats(server.port, "py")))
         bucket = {"name": "KV_carts", "subjects": ["$KV.carts.>"], "allow_direct": True}
-        bucket["placement"] = {"tags": ["old"]}
         wait_for(lambda: "config" in admin.request("$JS.API.STREAM.CREATE.KV_carts", bucket))
-        assert user.request("$KV.carts.py.1", {"own": 1})["seq"] == 1
-        assert user.request("$JS.API.DIRECT.GET.KV_carts.$KV.carts.py.1") == {"own": 1}
+        wait_for(lambda: user.request("$KV.carts.py.1", {"own": 1}))
         for subject, body in REQUESTS.items():
             answer = user.request(f"$JS.API.{subject}", body)
             assert not answer or answer["error"]["err_code"] == 10008, subject

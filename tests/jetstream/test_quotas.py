@@ -18,7 +18,6 @@ from pubsub.jetstream.streams.context import StreamContext
 from pubsub.jetstream.streams.prefixes import PlainPrefixTable
 from pubsub.jetstream.streams.quota_rule import MAX_KEYS, MAX_MSGS, PREFIX_TOKENS
 from pubsub.store_interfaces import IStore
-from pubsub.values.levels import LEVEL_4
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Threads
 from tests.jetstream.streams.test_space import limit
@@ -431,13 +430,11 @@ def test_a_message_that_the_store_drops_frees_its_place(world: World) -> None:
         ({PREFIX_TOKENS: "1"}, "needs pubsub.max_msgs_per_prefix"),
         ({MAX_KEYS: "1"}, "needs a bucket"),
         (quota(1) | {MAX_KEYS: "1"}, "cannot be combined"),
-        (quota(1), "cluster level 5"),
     ],
 )
 def test_an_invalid_quota_is_rejected_with_the_reason(metadata: Any, reason: str) -> None:
     world = World()
     world.stream()
-    world.jetstream.accounts["A"].level = LEVEL_4
     created = world.request("STREAM.CREATE.N", {"name": "N", "metadata": metadata})
     for answer in (created, update(world, metadata=metadata)):
         assert answer["error"]["err_code"] == 10052

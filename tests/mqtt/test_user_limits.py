@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from pubsub.mqtt.channel import BOUNDS_USERS
 from pubsub.mqtt.clients import retained
+from pubsub.mqtt.names import STATE_STREAM
 from pubsub.mqtt.store import readings
-from pubsub.values.levels import LEVEL_5, LEVEL_6
 from tests.mqtt.test_store import _running
 from tests.patience import wait_for
 
@@ -76,12 +77,12 @@ def test_the_limit_of_a_leaf_node_applies_on_a_hub_without_mqtt(start, free_port
     assert _warnings(hub) == ""
 
 
-def test_no_server_sends_the_new_operation_before_all_can_read_it(tmp_path):
+def test_no_server_sends_the_new_operation_to_a_store_that_cannot_read_it(tmp_path, monkeypatch):
     permissions = {"publish": ["$GRANT.NONE"]}
     users = [{"user": "ann", "password": "secret", "permissions": permissions}]
 
-    def set_level(server, level):
-        server.jetstream.accounts["$G"].level = level
+    def announce(server):
+        server.jetstream.accounts["$G"].streams[STATE_STREAM].service._announced = -1
 
     def code(client_id):
         with inside.device(client_id, 5, clean=False, user="ann", password="secret") as device:
@@ -91,9 +92,11 @@ def test_no_server_sends_the_new_operation_before_all_can_read_it(tmp_path):
     with _running(tmp_path, {"max_sessions_per_user": 1}, **more) as inside:
         assert [code("a"), code("b")] == [0, QUOTA]
         account = inside.call(lambda server: server.mqtt.broker.account("$G"))
-        for level, name, expected in (LEVEL_5, "b", 0), (LEVEL_6, "c", QUOTA):
-            inside.call(lambda server, level=level: set_level(server, level))
-            wait_for(lambda level=level: account.channel.bounds_users == (level == LEVEL_6))
+        # The store of an older hub does not announce this flag.
+        for flag, name, expected in (0, "b", 0), (BOUNDS_USERS, "c", QUOTA):
+            monkeypatch.setattr("pubsub.mqtt.store.service.BOUNDS_USERS", flag)
+            inside.call(announce)
+            wait_for(lambda flag=flag: account.channel.bounds_users == bool(flag))
             assert code(name) == expected
         assert account.lacks_bounds
 

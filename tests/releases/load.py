@@ -146,7 +146,7 @@ class Load:
         self._pool = ThreadPoolExecutor(len(self.done))
         self._work = {name: self._pool.submit(self._run, name) for name in self.done}
 
-    def use_level_4(self, caller: Caller) -> None:
+    def protect(self, caller: Caller) -> None:
         """Protect the streams that have consumers, and delay the retries of these."""
         for name in ("LOG", "JOBS"):
             config = caller.api(f"STREAM.INFO.{name}")["config"]
@@ -156,7 +156,7 @@ class Load:
             config["metadata"]["pubsub.retry_delays"] = "100ms"
             caller.api(f"CONSUMER.CREATE.{name}.c", stream_name=name, config=config)
 
-    def use_level_5(self, caller: Caller) -> None:
+    def add_quotas(self, caller: Caller) -> None:
         """Give quotas to streams that an earlier release has filled."""
         for name, quota in _QUOTAS.items():
             config = caller.api(f"STREAM.INFO.{name}")["config"]

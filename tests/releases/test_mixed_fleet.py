@@ -19,7 +19,7 @@ from tests.mqtt.device import Nats
 from tests.patience import wait_for
 from tests.ports import free_port
 from tests.releases.load import Caller
-from tests.releases.test_rolling_upgrade import previous  # noqa: F401
+from tests.releases.test_rolling_upgrade import RELEASES, previous  # noqa: F401
 from tests.simulation.fleet import template
 from tests.simulation.fleet.template import DOWN, UP
 
@@ -136,7 +136,7 @@ def fleet(tmp_path: Path) -> Iterator[MixedFleet]:
 
 @pytest.fixture
 def release() -> str:
-    return "bde7eefa"
+    return RELEASES[-1][1]
 
 
 def test_a_hub_is_upgraded_and_serves_sites_of_all_kinds(

@@ -1,5 +1,5 @@
-"""A busy cluster of an earlier release is upgraded one server at a time, and rolled back if that
-release has the current cluster level.
+"""A busy cluster of the previous minor release is upgraded one server at a time, and rolled back if
+that release has the current cluster level. An older cluster stops, and starts together.
 
 ``PUBSUB_RELEASE_<commit>`` is the path of that release's ``pubsub-server``. Without it, the release
 is built from the history of the repository, with its own Raft library and no compiled modules.
@@ -23,6 +23,7 @@ from functools import partial
 from itertools import count
 from pathlib import Path
 from threading import Event
+from urllib.error import HTTPError
 from urllib.request import urlopen
 
 import pytest
@@ -30,7 +31,7 @@ import pytest
 from pubsub._release import VERSION
 from pubsub.testing.child import OWN_COMMAND, ServerFailed
 from pubsub.testing.cluster import ChildCluster, ClusterServer
-from pubsub.values.levels import LEVEL, LEVEL_1, LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_6
+from pubsub.values.levels import LEVEL, OLDEST
 from tests.consensus.kit import needs_engine
 from tests.jetstream.processes.edge import WAYS, Edge
 from tests.mqtt.device import Device
@@ -41,25 +42,9 @@ from tests.releases.surge import QUEUE_LIMIT, create_consumers
 
 pytestmark = [needs_engine, pytest.mark.slow, pytest.mark.time_limit(900)]
 
-#: the version, commit and level of each release, oldest first
-RELEASES = [
-    ("0.1.0", "7773f4eb", LEVEL_1),
-    ("0.2.0", "bde7eefa", LEVEL_2),
-    ("0.3.0", "41a81a87", LEVEL_3),
-    ("0.4.0", "e140adc9", LEVEL_4),
-    ("0.4.1", "4a5ac086", LEVEL_4),
-    ("0.5.0", "e1977a9b", LEVEL_5),
-    ("0.5.1", "5e06e0d0", LEVEL_5),
-    ("0.6.0", "c4c69534", LEVEL_6),
-]
-#: CI upgrades from this release, and the release gate from all others.
-_LAST_MINOR = [version for version, _, _ in RELEASES if version.endswith(".0")][-1]
-_CASES = [
-    pytest.param(commit, level, id=version, marks=[pytest.mark.gate] * (version != _LAST_MINOR))
-    for version, commit, level in RELEASES
-]
-#: The last release in which servers other than the leader take changes from elsewhere.
-_BEFORE_6 = [each for each in RELEASES if each[2] < LEVEL_6][-1]
+#: The version, commit and level of a release that is too old, and of the previous minor release.
+RELEASES = [("0.5.1", "5e06e0d0", 5), ("0.6.0", "c4c69534", 6)]
+_TOO_OLD, _PREVIOUS = (pytest.param(commit, level, id=name) for name, commit, level in RELEASES)
 ROOT = Path(__file__).parents[2]
 _CONFIG = 'mqtt { listen: "127.0.0.1:-1", stream_replicas: 3 }'
 _QUEUE = f"\njetstream {{ request_queue_limit: {QUEUE_LIMIT} }}"
@@ -114,10 +99,15 @@ def _build(release: str, tree: Path) -> None:
 
 
 def level_of(server: ClusterServer) -> int:
-    """The level of the cluster; a release of level 1 does not show it."""
+    """The level of the cluster."""
     with urlopen(f"{server.http_url}/metrics") as answer:
         found = re.search(rb"(?m)^pubsub_meta_level\S* (\d+)", answer.read())
-    return int(found[1]) if found else LEVEL_1
+    return int(found[1]) if found else 0
+
+
+def _start(server: ClusterServer, command: Sequence[str]) -> None:
+    server._command, server._foreign = command, command != OWN_COMMAND
+    server.start()
 
 
 class Upgrade:
@@ -177,8 +167,7 @@ class Upgrade:
         self.work()
         if wipe:
             shutil.rmtree(server.directory / "jetstream")
-        server._command, server._foreign = command, command != OWN_COMMAND
-        server.start()
+        _start(server, command)
         self.settle()
 
     def lead(self, server: ClusterServer, *names: str) -> None:
@@ -230,13 +219,12 @@ class Upgrade:
         answered, and one that is refused has had no effect."""
         self.caller.api("STREAM.CREATE.SURGE", name="SURGE", num_replicas=3, storage="memory")
         created: set[str] = set()
-        # An old leader reports no ends, so its requests keep no places, and need not be refused.
         for number, (entry, leader) in enumerate([(new, old), (old, new), (new, new)]):
             if self.cluster.leader("SURGE") is not leader:
                 self.lead(leader, "SURGE")
             accepted, refused = create_consumers(entry.port, "SURGE", f"c{number}")
             assert len(accepted) >= QUEUE_LIMIT
-            assert refused or old in (entry, leader)
+            assert refused
             created |= accepted
         self.load.advance(5)
         assert {*self.caller.api("CONSUMER.NAMES.SURGE")["consumers"]} == created
@@ -299,9 +287,10 @@ def _roll_back(upgrade: Upgrade, previous: Sequence[str]) -> None:
         upgrade.work()
 
 
-@pytest.mark.parametrize(("release", "level"), _CASES)
+@pytest.mark.parametrize(("release", "level"), [_PREVIOUS])
 def test_nothing_is_lost_or_repeated(upgrade: Upgrade, previous: Sequence[str], level: int) -> None:
     one, two, three = upgrade.cluster.servers
+    assert level == OLDEST
     wait_for(lambda: level_of(one) == level, "the level of the earlier release")
     # a server can go back, also after it has led
     for command in (OWN_COMMAND, previous, OWN_COMMAND):
@@ -321,8 +310,8 @@ def test_nothing_is_lost_or_repeated(upgrade: Upgrade, previous: Sequence[str], 
     assert level_of(one) == level_of(two) == level
     upgrade.replace(three, OWN_COMMAND)
     wait_for(lambda: {*map(level_of, (one, two, three))} == {LEVEL}, "the next level")
-    upgrade.load.use_level_4(upgrade.caller)
-    upgrade.load.use_level_5(upgrade.caller)
+    upgrade.load.protect(upgrade.caller)
+    upgrade.load.add_quotas(upgrade.caller)
     upgrade.work()
 
     if level < LEVEL:
@@ -333,9 +322,9 @@ def test_nothing_is_lost_or_repeated(upgrade: Upgrade, previous: Sequence[str], 
     upgrade.check()
 
 
-@pytest.mark.parametrize(("release", "level"), [_BEFORE_6[1:]], ids=[_BEFORE_6[0]])
+@pytest.mark.parametrize(("release", "level"), [_PREVIOUS])
 def test_no_change_from_elsewhere_runs_twice(tmp_path, previous, level):
-    """Its clients never retry. Once the level has risen, a restart loses none of their changes."""
+    """Its clients never retry. The upgrade loses none of their changes."""
     with ExitStack() as stack:
         edge, numbers = Edge(tmp_path, stack).begin(OWN_COMMAND, previous), count()
         assert edge.client("a", "n1").create(num_replicas=3) == 0
@@ -360,8 +349,7 @@ def test_no_change_from_elsewhere_runs_twice(tmp_path, previous, level):
                 try:
                     for server in servers:
                         server.stop()
-                        server._command, server._foreign = OWN_COMMAND, False
-                        server.start()
+                        _start(server, OWN_COMMAND)
                         edge.settle()
                     wait_for(lambda: {*map(level_of, edge.members)} == {LEVEL}, "the next level")
                     goal = len(sent) + 20
@@ -385,19 +373,71 @@ def test_no_change_from_elsewhere_runs_twice(tmp_path, previous, level):
         runs, answers = Counter(), Counter()
         for way, client in clients.items():
             client.send(f"SUB {way[0]}.* 1")
-        # Below level 6, a restart repeats changes from hubs, also if no server is upgraded.
-        assert {max(counts) for way, *counts in restart(edge.members) if way == "p"} <= {0, 1}
-        sent.clear()
         assert restart(edge.members) == {("p", 1, 1), ("s", 1, 1)}
 
 
-def test_the_same_holds_while_a_cluster_gets_a_domain(tmp_path: Path) -> None:
+def _health(server: ClusterServer) -> str:
+    """The text of a failure of ``/healthz``; ``""`` for a success."""
+    try:
+        urlopen(f"{server.http_url}/healthz").close()
+    except HTTPError as error:
+        with error:
+            return error.read().decode()
+    return ""
+
+
+@pytest.mark.parametrize(("release", "level"), [_TOO_OLD])
+def test_an_older_cluster_serves_beside_a_new_server_and_is_upgraded_together(
+    tmp_path: Path, previous: Sequence[str], level: int
+) -> None:
+    with ChildCluster(tmp_path, command=previous) as cluster, ExitStack() as stack:
+        one, two, three = cluster.servers
+        caller = stack.enter_context(closing(Caller([two.port])))
+        sent = Counter[str]()
+
+        def work(replicas: int) -> None:
+            """Add a stream, and a message to each stream."""
+            name = f"S{len(sent)}"
+            caller.api(f"STREAM.CREATE.{name}", name=name, num_replicas=replicas)
+            sent.update({*sent, name})
+            for name, seq in sent.items():
+                assert caller.ask(name, seq, f"Nats-Msg-Id: {seq}")["seq"] == seq
+
+        wait_for(lambda: level_of(one) == level, "the level of the earlier release")
+        work(3)
+        one.stop()
+        _start(one, OWN_COMMAND)
+        cause = "the release of n2, n3 is too old for a rolling upgrade"
+        wait_for(lambda: cause in one.log and cause in _health(one), "the refusal")
+        # Streams would be placed on the new server, too, if the others took it for online.
+        for _ in range(3):
+            work(2)
+        assert [(level_of(each), _health(each)) for each in (two, three)] == [(level, "")] * 2
+
+        one.stop()
+        _start(one, previous)
+        cluster.wait_until_ready(timeout=PATIENCE)
+        work(3)
+
+        for server in cluster.servers:
+            server.stop()
+        for server in cluster.servers:
+            _start(server, OWN_COMMAND)
+        cluster.wait_until_ready(timeout=PATIENCE)
+        wait_for(lambda: {*map(level_of, cluster.servers)} == {LEVEL}, "the next level")
+        work(3)
+        for name, last in sent.items():
+            assert caller.api(f"STREAM.INFO.{name}")["state"]["messages"] == last
+        assert [_misread(each.log) for each in cluster.servers] == [[]] * 3
+
+
+def test_nothing_is_lost_while_a_cluster_gets_a_domain(tmp_path: Path) -> None:
     with ChildCluster(tmp_path, _CONFIG) as cluster, ExitStack() as stack:
         upgrade = Upgrade(cluster, stack)
         # Each domain has its queue group for gets, and a handover between two joins both briefly.
         upgrade.load.repeats_gets = True
-        upgrade.load.use_level_4(upgrade.caller)
-        upgrade.load.use_level_5(upgrade.caller)
+        upgrade.load.protect(upgrade.caller)
+        upgrade.load.add_quotas(upgrade.caller)
         for server in cluster.servers:
             path = server.directory / "server.conf"
             path.write_text(path.read_text() + "jetstream { domain: hub }\n")

@@ -12,11 +12,12 @@ from typing import Any
 
 import pytest
 
+from pubsub.jetstream.catalog import founding, upgrade
 from pubsub.jetstream.origins.positions import StoredPosition
 from pubsub.mqtt.store.checkpoint import Checkpoint
-from pubsub.values.levels import LEVEL
+from pubsub.values.levels import LEVEL, OLDEST
 from tests.consensus.kit import needs_engine
-from tests.jetstream.catalog.kit import health
+from tests.jetstream.catalog.kit import health, logged
 from tests.mqtt.device import PUBLISH, text
 from tests.releases import contents
 from tests.simulation.cluster import Cluster
@@ -33,6 +34,7 @@ _EXHAUSTED = (
 )
 from_level_4 = pytest.mark.parametrize("cluster", RECORDED[3:], indirect=True)
 from_level_5 = pytest.mark.parametrize("cluster", RECORDED[4:], indirect=True)
+of_level_5 = pytest.mark.parametrize("cluster", ["cluster-5.tar.gz"], indirect=True)
 
 
 @pytest.fixture(params=RECORDED)
@@ -167,7 +169,7 @@ def test_quotas_scoped_ids_filters_and_exhausted_jobs_last(cluster: Cluster) -> 
     _check_level_5(cluster)
 
 
-@pytest.mark.parametrize("cluster", ["cluster-5.tar.gz"], indirect=True)
+@of_level_5
 @pytest.mark.parametrize(
     ("name", "value", "check"),
     [
@@ -203,6 +205,75 @@ def test_interrupted_handover_of_mqtt_sessions_is_read(cluster: Cluster) -> None
     assert any("this server has not buffered the traffic" in line for line in cluster.log)
     _mqtt(cluster, "reserving", (0x3C, text("MQTT/a") + b"\0\7once"), (0x62, b"\0\7"))
     assert cluster.client().publish("MQTT.a")["seq"] == 2
+
+
+def _start_only(cluster: Cluster, *names: str, level: int = LEVEL) -> None:
+    """Start some servers, which announce a release of that level."""
+    cluster.patch.setattr(founding, "LEVEL", level)
+    for name in names:
+        cluster[name].start()
+        cluster.until(lambda name=name: cluster[name].is_ready)
+
+
+@pytest.mark.parametrize("absent", ["n1", "n2", "n3"])
+def test_two_members_of_three_have_all_streams(cluster: Cluster, absent: str) -> None:
+    def states() -> Iterator[tuple[object, ...]]:
+        for name in client.request("STREAM.NAMES")["streams"]:
+            info = client.request(f"STREAM.INFO.{name}")
+            # In the oldest recording, the streams of MQTT have two replicas.
+            if info["config"]["num_replicas"] == 3:
+                assert info["cluster"]["leader"]
+                yield name, *map(info["state"].get, ("last_seq", "messages", "consumer_count"))
+
+    present = [each.name for each in cluster.others(absent)]
+    _start_only(cluster, *present)
+    cluster.settle()
+    cluster.advance(6)
+    assert min(cluster[name].meta.level for name in present) >= OLDEST
+    client = cluster.client(present[0])
+    for name in ("STORED", "LOGGED"):
+        answer = client.publish(f"{name}.c", b"", "Nats-Msg-Id: 6")
+        assert (answer["seq"], answer.get("duplicate")) == (6, True)
+        assert client.request(f"CONSUMER.INFO.{name}.c")["num_pending"] == 3
+    with_two = [*states()]
+    _start(cluster)
+    assert [*states()] == with_two
+
+
+with_control = pytest.mark.parametrize("has_rule", [True, False], ids=["", "control"])
+
+
+@of_level_5
+@with_control
+def test_no_stream_runs_until_a_majority_has_raised_the_level(cluster, has_rule):
+    """The control is a leader that waits for all members."""
+    if not has_rule:
+        cluster.patch.setattr(upgrade, "OLDEST", 0)
+    _start_only(cluster, "n1")
+    cluster.advance(6)
+    assert f"has level 5, and this release needs level {OLDEST}" in health(cluster["n1"])
+    assert logged(cluster, "this release needs level") == ["n1"]
+    _start_only(cluster, "n2")
+    cluster.advance(10)
+    assert (cluster["n1"].meta.level, len(cluster.serving("STORED"))) == (
+        (OLDEST, 1) if has_rule else (5, 0)
+    )
+
+
+@of_level_5
+@with_control
+def test_new_servers_raise_no_level_beside_an_old_one(cluster, has_rule):
+    if not has_rule:
+        cluster.patch.setattr(founding.Founding, "_too_old", lambda _: "")
+    _start_only(cluster, "n3", level=5)
+    _start_only(cluster, "n1", "n2")
+    cluster.advance(10)
+    new = cluster.others("n3")
+    assert {each.meta.level for each in new} == {5 if has_rule else OLDEST}
+    assert all("the release of n3 is too old" in health(each) for each in new) == has_rule
+    assert not cluster["n3"].meta.leader, "it gets no frames"
+    cluster["n3"].crash()
+    assert cluster.leader_of("STORED") in new
 
 
 def test_some_messages_are_only_in_the_raft_logs(cluster: Cluster) -> None:

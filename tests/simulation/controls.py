@@ -20,18 +20,22 @@ from pubsub.consensus.group import RaftGroup
 from pubsub.consensus.host import RaftHost
 from pubsub.consensus.interfaces import server_of
 from pubsub.consensus.peers import RaftPeer
-from pubsub.jetstream.catalog import founding
-from pubsub.jetstream.catalog.meta import MetaGroup
+from pubsub.jetstream.api.dispatcher import find_row
+from pubsub.jetstream.api.labelled import is_change
 from pubsub.jetstream.lifecycle.fence import Fence
 from pubsub.jetstream.replicas.leadership import Leadership
+from pubsub.jetstream.routing import arrivals, forwarding
+from pubsub.jetstream.routing.request import Mandate, RoutedRequest
+from pubsub.jetstream.routing.router import RequestRouter
 from pubsub.jetstream.routing.takers import ChangeTakers
 from pubsub.jetstream.store.commit_queue import Commit
 from pubsub.jetstream.store.files.committers import ReplicaCommitter
 from pubsub.jetstream.streams.commits import Commits
 from pubsub.store_interfaces import StoreFailed
-from pubsub.values.levels import LEVEL_5
 
 if TYPE_CHECKING:
+    import pytest
+
     from tests.simulation.hooks import Hooks
     from tests.simulation.simulation import Simulation
 
@@ -157,11 +161,23 @@ def store_late_copies(simulation: Simulation) -> None:
     hooks.around(Fence, "protect", lambda *_: None)
 
 
+def ignore_the_age_of_requests(patch: pytest.MonkeyPatch) -> None:
+    """A forwarded request does not expire on its way, and its receiver becomes its entry server."""
+    decode = forwarding._decode
+
+    def anew(*arguments: Any) -> RoutedRequest:
+        routed = decode(*arguments)
+        routed.deadline, routed.horizon, routed.entry = routed.deadline + 60, routed.horizon + 60, 0
+        return routed
+
+    patch.setattr(forwarding, "_decode", anew)
+
+
 def apply_late_requests(simulation: Simulation) -> None:
-    """Without tokens, the time of a forwarded request stands still while it is on its way."""
-    hooks, late = only(simulation, "step_down"), simulation.late
+    only(simulation, "step_down")
+    late = simulation.late
     late.is_chosen, late.kinds, late.has_origins = True, [late.frozen_server], False
-    hooks.around(MetaGroup, "note_token", lambda *_: None)
+    ignore_the_age_of_requests(simulation.cluster.patch)
 
 
 def _from_origin(simulation: Simulation, place: str) -> Hooks:
@@ -170,10 +186,31 @@ def _from_origin(simulation: Simulation, place: str) -> Hooks:
     return hooks
 
 
+def remove_takers(patch: pytest.MonkeyPatch) -> None:
+    """A remote change goes the way of a read, and any server has a mandate for it."""
+    route = RequestRouter.route
+
+    def with_mandate(
+        router: RequestRouter, routed: RoutedRequest, *more: Any, **named: Any
+    ) -> None:
+        found = find_row(routed.message.subject)
+        if (
+            (routed.hub or routed.is_imported)
+            and not routed.entry
+            and found
+            and is_change(found[0])
+        ):
+            routed.mandate = Mandate(lambda: True, needs_read=True)
+        route(router, routed, *more, **named)
+
+    patch.setattr(RequestRouter, "route", with_mandate)
+    patch.setattr(ChangeTakers, "applies", lambda *_: False)
+    patch.setattr(arrivals, "_WITHOUT_TAKER", arrivals._ALL)
+
+
 def let_any_server_take_changes_from_hubs(simulation: Simulation) -> None:
-    """As a cluster below level 6 does."""
     _from_origin(simulation, "hub")
-    simulation.cluster.patch.setattr(founding, "LEVEL", LEVEL_5)
+    remove_takers(simulation.cluster.patch)
 
 
 def let_any_server_take_imported_changes(simulation: Simulation) -> None:
@@ -181,7 +218,7 @@ def let_any_server_take_imported_changes(simulation: Simulation) -> None:
     late = simulation.late
     late.kinds, late.remote_kinds = [late.frozen_server], []
     late.changes = ["delete", "purge", "limit", "consumer"]
-    simulation.cluster.patch.setattr(founding, "LEVEL", LEVEL_5)
+    remove_takers(simulation.cluster.patch)
 
 
 def take_changes_without_a_fence(simulation: Simulation) -> None:

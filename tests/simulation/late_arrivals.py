@@ -16,7 +16,6 @@ from functools import partial
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from pubsub.values.levels import LEVEL_5
 from tests.jetstream.store.model import messages_of
 from tests.simulation.client import Connection
 from tests.simulation.model import require
@@ -153,7 +152,7 @@ class LateArrivals:
         It does not if the client's own server is frozen, which alone knows the request's age."""
         machine, end = origin or self._awake(), self.simulation.now + _REQUEST_TIMEOUT
         got: list[Received] = []
-        is_covered = bool(origin) or machine.meta.level >= LEVEL_5
+        is_covered = True
         if origin is not None:
             subject = subject.replace("$JS.API", self.origins.prefixes[origin])
             self.simulation.totals[f"requests from the {origin} server"] += 1

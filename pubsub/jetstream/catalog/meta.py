@@ -273,11 +273,8 @@ class MetaGroup:
         return self.server in self.catalog.removed
 
     def note_token(self, server: int, reading: float) -> None:
-        """Keep a reading of a server's clock; a negative one if its release sends none."""
-        if reading < 0:
-            self.tokens.pop(server, None)
-        else:
-            self.tokens[server] = ClockToken(reading, self._clock.seconds())
+        """Keep a reading of a server's clock."""
+        self.tokens[server] = ClockToken(reading, self._clock.seconds())
 
     def is_online(self, server: int) -> bool:
         """Whether a server has been heard lately."""
@@ -718,8 +715,6 @@ class MetaGroup:
     def changed(self) -> None:
         """Want all servers of the catalog, send waiting changes to the leader, and tell the
         listeners."""
-        if self.host is not None:
-            self.host.level = self.level
         if self.group is not None:
             is_member = self.leads or self.is_current or (self._has_read and self._is_removed)
             contacts = () if is_member else (self.server, *self._contacts)

@@ -31,7 +31,7 @@ __all__ = [
     "encode_change",
 ]
 
-#: In place of the summary of a copy, from level 3 on: an operator has removed this offline server
+#: In place of the summary of a copy: an operator has removed this offline server
 #: from a stream without a quorum. The server deletes the item if it returns in time.
 GONE = "--"
 
@@ -74,7 +74,7 @@ class StreamRecord(NamedTuple):
     copies: tuple[tuple[int, int, str], ...] = ()
     #: those of a stream in memory; see :mod:`~pubsub.jetstream.replicas.durables`
     consumers: str = ""
-    #: by server, the consumers of ``copies`` until one of them is the stream; from level 2 on
+    #: by server, the consumers of ``copies`` until one of them is the stream
     offered: tuple[tuple[int, str], ...] = ()
     #: while it is ``founding``: the id of the first replica of its group
     founder: int = 0

@@ -233,15 +233,14 @@ class Recovery:
         *,
         is_stable: bool,
         may_lose: bool = True,
-        gone: Collection[int] | None = None,
+        gone: Collection[int],
     ) -> Deferred[bool]:
         """Find out whether the group has ended, and this replica should begin the next one. That
         takes two calls; see :mod:`~pubsub.jetstream.replicas.survivors`.
 
         :param servers: all that may have a replica.
         :param may_lose: whether the next group may lack committed changes.
-        :param gone: the servers that an operator has removed; ``None`` if the level of the cluster
-            does not allow to go on without them.
+        :param gone: the servers that an operator has removed.
         """
 
         def is_able() -> bool:
@@ -264,7 +263,7 @@ class Recovery:
                 or (is_late and former and survivors.is_stranded(later, group, former))
             ):
                 return False
-            if gone is not None and survivors.is_abandoned(later, gone):
+            if survivors.is_abandoned(later, gone):
                 return survivors.most_current(later, may_lose=may_lose) == self._peers.here
             if may_lose:
                 return survivors.most_advanced(later) == self._peers.here

@@ -214,8 +214,8 @@ class State(NamedTuple):
 class Standing(NamedTuple):
     """What a replica could add to a quorum, or to a new group.
 
-    From level 3 on, its piece has the last term of the log in ``until``, ``is_doubtful`` while the
-    replica catches up or is rebuilt, and 1 in ``end`` if the disk predates the replica.
+    Its piece has the last term of the log in ``until``, ``is_doubtful`` while the replica
+    catches up or is rebuilt, and 1 in ``end`` if the disk predates the replica.
 
     :ivar replica: its id; 0 for a server that has none.
     :ivar leader: the one that it knows, or 0.

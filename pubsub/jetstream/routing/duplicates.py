@@ -1,7 +1,7 @@
 """A hub sends a request to each server of a cluster of leaf nodes, so it enters several times.
 
 Unless the request has a taker, these servers all pass it to the same one, which drops the
-duplicates. That can fail, so from cluster level 6 on only reads rely on it.
+duplicates. That can fail, so only reads rely on it.
 """
 
 from __future__ import annotations

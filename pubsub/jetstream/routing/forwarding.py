@@ -33,12 +33,12 @@ if TYPE_CHECKING:
     from pubsub.interfaces import IInternalClient
     from pubsub.jetstream.catalog.meta import MetaGroup
 
-__all__ = ["UNREADABLE", "Forwarding", "Return"]
+__all__ = ["Forwarding", "Return"]
 
 #: The bytes above which a batch takes no further request.
 _MAX_BATCH_BYTES = 32 * 1024
 _BATCH = b".BATCH"
-UNREADABLE = "Another server has passed on a request that is unreadable"
+_UNREADABLE = "Another server has passed on a request that is unreadable"
 
 
 class _Batch:
@@ -103,7 +103,7 @@ class Forwarding:
         return not self._batches
 
     def send(self, routed: RoutedRequest, server: int) -> bool:
-        """Forward a request to a server that sends tokens; return whether it is there."""
+        """Forward a request to a server whose token is known; return whether it is there."""
         token = self._meta.tokens[server]
         parts = *routed.message, routed.encode_client()
         sizes, batch = [*map(len, parts)], self._batches.get(server)
@@ -153,7 +153,7 @@ class Forwarding:
             requests = [_decode(sender, row, source) for row in rows]
             is_stale = rows and not self._is_valid(sender, token)
         except (ValueError, TypeError, OverflowError, RecursionError):
-            self._log.warn(UNREADABLE)
+            self._log.warn(_UNREADABLE)
             return
         for routed in requests:
             if is_stale and routed.entry:

@@ -82,18 +82,18 @@ class OwnRecord(Enum):
     DELETIONS = "server.deletions", 1, InBackup.NO, True
     #: the streams from which this one was restored (``origins/identity.py``)
     ANCESTORS = "stream.ancestors", 1, InBackup.AT_LAST_MESSAGE, True
-    #: the histories that a restore can tell apart, from level 4 on (``streams/epochs.py``)
+    #: the histories that a restore can tell apart (``streams/epochs.py``)
     EPOCHS = "stream.epochs", 1, InBackup.AT_LAST_MESSAGE, True
     #: where the times of messages go back (``streams/timeline.py``)
     SETBACKS = "server.setbacks", 1, InBackup.AT_LAST_MESSAGE, True
     #: when a consumer was last active; the key is its name (``consumers/activity.py``)
     ACTIVITY = "server.active.", 1, InBackup.NO, True
-    #: Its pending messages are those for which a consumer still owes dead letters, from level 5 on.
+    #: Its pending messages are those for which a consumer still owes dead letters.
     #: The key is the consumer's name (``consumers/exhausted.py``).
     EXHAUSTED = "server.exhausted.", 1, InBackup.NO, True
     #: the reply subjects of waiting pull requests (``consumers/pullers.py``)
     PULLS = "server.pulls", 1, InBackup.NO, False
-    #: what a leader leaves to its successor, from level 3 on (``replicas/handover.py``)
+    #: what a leader leaves to its successor (``replicas/handover.py``)
     HANDOVER = "server.handover", 3, InBackup.NO, True
     #: the ranges of the messages that all replicas have lost (``replicas/transfer.py``)
     LOST = "server.lost", 1, InBackup.NO, False

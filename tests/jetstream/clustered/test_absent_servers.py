@@ -115,8 +115,9 @@ def test_the_returning_server_makes_a_quorum(
     cluster.until(lambda: not any(map(problems, cluster)))
 
 
-def test_it_does_not_before_the_cluster_is_upgraded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pubsub.jetstream.catalog.founding.LEVEL", 1)
+def test_it_does_not_without_a_reserved_id(monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in ("creation", "home"):
+        monkeypatch.setattr(f"pubsub.jetstream.replicas.{module}.reserve", lambda _, it, *__: it)
     with Cluster(3) as cluster:
         created(cluster)
         cluster.client().publish("S.a")

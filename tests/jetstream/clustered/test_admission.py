@@ -5,7 +5,6 @@ from collections import Counter
 
 import pytest
 
-from pubsub.jetstream.catalog.meta import MetaGroup
 from pubsub.jetstream.streams.stream import Stream
 from tests.jetstream.clustered.looking import ask, clustered, code, config, problems
 from tests.jetstream.clustered.test_topologies import _link_by_gateways, _start, _turn_off
@@ -81,20 +80,6 @@ def test_lost_ends_block_nothing(cluster):
     assert not all(answers)
     cluster.advance(10)
     assert [*map(code, answers)] == [0] * 6
-
-
-@pytest.mark.parametrize("is_entry_old", [False, True])
-def test_upgraded_servers_are_protected_before_the_level_rises(monkeypatch, is_entry_old):
-    monkeypatch.setattr("pubsub.jetstream.catalog.founding.LEVEL", 4)
-    if is_entry_old:
-        monkeypatch.setattr(MetaGroup, "note_token", lambda *_: None)
-    with Cluster(3, jetstream="info_queue_limit: 5") as cluster:
-        client = follower_of(cluster)
-        cluster.advance(0.1)
-        answers = [ask(client, "STREAM.INFO.S") for _ in range(50)]
-        cluster.advance(0.2)
-        assert {*map(code, answers)} == {0, REFUSED}
-        assert bool(admission_of(cluster.leader_of()).refused) == is_entry_old
 
 
 def test_requests_at_a_failed_leader_do_not_delay_those_for_the_next(cluster, monkeypatch):

@@ -277,13 +277,8 @@ def test_a_longer_copy_that_lacks_a_message_has_to_be_chosen(cluster: Cluster, c
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("name", "value"), [("catalog.founding.LEVEL", 1), ("replicas.comparison._MOST_PACKED", -1)]
-)
-def test_consumers_that_cannot_be_passed_on_need_a_choice(
-    cluster: Cluster, name: str, value: int
-) -> None:
-    cluster.patch.setattr(f"pubsub.jetstream.{name}", value)
+def test_consumers_that_cannot_be_passed_on_need_a_choice(cluster: Cluster) -> None:
+    cluster.patch.setattr("pubsub.jetstream.replicas.comparison._MOST_PACKED", -1)
     _replicas(cluster, cluster["n3"])
     assert _start(cluster).refused("STREAM.INFO.S") == 10194
     _choose(cluster, cluster["n3"])

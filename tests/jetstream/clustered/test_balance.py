@@ -88,14 +88,6 @@ def test_a_busy_stream_stays_if_an_idle_one_can_move_soon(cluster: Cluster) -> N
     assert cluster.serving("S") == [cluster["n1"]]
 
 
-def test_nothing_moves_below_level_3(monkeypatch) -> None:
-    monkeypatch.setattr("pubsub.jetstream.catalog.founding.LEVEL", 2)
-    with Cluster(3, jetstream="balance_leaders: true") as cluster:
-        crowd(cluster, "ST")
-        cluster.advance(8)
-        assert counts(cluster) == [2, 0, 0]
-
-
 def chosen(client: Client, name: str) -> None:
     for server in "n2", "n1":
         body = {"placement": {"preferred": server}}

@@ -11,6 +11,7 @@ from pubsub.jetstream.routing.ordering import StreamQueues
 from pubsub.jetstream.routing.router import RequestRouter
 from tests.jetstream.clustered.looking import ask, clustered, code, config, messages
 from tests.simulation.cluster import Cluster
+from tests.simulation.controls import ignore_the_age_of_requests
 
 CHANGES = {
     "STREAM.DELETE.S": None,
@@ -63,9 +64,7 @@ def delay_batches(cluster, machine):
 def test_leader_that_wakes_does_not_pass_a_change_on(cluster, api, is_fenced):
     leader, client, other = prepare(cluster)
     if not is_fenced:
-        # Without tokens, servers forward as earlier releases do.
-        cluster.patch.setattr(MetaGroup, "note_token", lambda meta, *_: meta.tokens.clear())
-        cluster.advance(1)
+        ignore_the_age_of_requests(cluster.patch)
     deliver = delay_batches(cluster, client.machine)
     leader.pause()
     ask(client, api, CHANGES[api])

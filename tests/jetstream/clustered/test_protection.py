@@ -5,10 +5,8 @@ from __future__ import annotations
 
 import pytest
 
-from pubsub.values.levels import LEVEL_3, LEVEL_4
 from tests.consensus.kit import needs_engine
-from tests.monitor.clustered.pages import get
-from tests.monitor.clustered.test_probes import reload, warnings
+from tests.monitor.clustered.test_probes import reload
 from tests.simulation.cluster import Cluster
 
 KEY = "pubsub.protected"
@@ -187,35 +185,6 @@ def test_an_offline_stream_of_a_single_server_needs_the_header_too():
         cluster.advance(1)
         assert header in error(client.request("STREAM.DELETE.S"))
         assert client.request("STREAM.DELETE.S", None, header)["success"]
-
-
-@needs_engine
-def test_protection_waits_until_all_servers_know_it():
-    def set_level(level):
-        for machine in cluster:
-            machine.server.jetstream.accounts["A"].level = level
-
-    with Cluster() as cluster:
-        client, first = cluster.client(), cluster["n1"]
-        client.stream()
-        set_level(LEVEL_3)
-        for request in update(metadata=ON), api("STREAM.CREATE.T", name="T", metadata=ON):
-            assert "until all servers are upgraded" in error(request(client))
-        first.config += """streams {
-            S { account: A, protected: true }
-            T { account: A, protected: true }
-            U { account: A, consumers { c { metadata { "pubsub.retry_delays": "1s" } } } }
-        }"""
-        reload(first)
-        cluster.advance(1)
-        assert get(first, "/healthz")[0] == 200, "a rolling upgrade waits for this"
-        waiting = {("stream_unavailable", name) for name in "TU"}
-        assert warnings(first) == {("change_rejected", "S"), *waiting}
-        set_level(LEVEL_4)
-        cluster.advance(3)
-        assert (warnings(first), client.refused("STREAM.DELETE.S")) == (set(), 10050)
-        assert client.refused("STREAM.DELETE.T") == 10050
-        assert client.request("CONSUMER.INFO.U.c")["num_waiting_retry"] == 0
 
 
 def test_purges_and_deletions_of_whole_streams_are_logged_with_their_client(cluster):

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from pubsub.values.levels import LEVEL_4, LEVEL_5
 from tests.consensus.kit import needs_engine
-from tests.monitor.clustered.pages import get
 from tests.monitor.clustered.test_probes import reload, warnings
 from tests.simulation.cluster import Cluster
 
@@ -55,20 +53,10 @@ def test_quotas_hold_after_handovers_and_crashes():
         assert not cluster.failures
 
 
-def test_a_declared_quota_waits_for_level_5_and_a_reload_removes_no_message():
-    def set_level(level):
-        for machine in cluster:
-            machine.server.jetstream.accounts["A"].level = level
-
+def test_a_reload_of_a_declared_quota_removes_no_message():
     with Cluster() as cluster:
         client, first = cluster.client(), cluster["n1"]
-        client.stream("T")
-        set_level(LEVEL_4)
         declare(cluster)
-        assert get(first, "/healthz")[0] == 200, "a rolling upgrade waits for this"
-        assert warnings(first) == {("stream_unavailable", name) for name in ("S", "KV_B")}
-        set_level(LEVEL_5)
-        cluster.advance(10)
         for number in range(3):
             client.publish(f"S.bob.{number}")
         declare(cluster, 'per_prefix": "2"', 'per_prefix": "1"')

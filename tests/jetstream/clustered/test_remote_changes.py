@@ -8,10 +8,10 @@ from twisted.internet.defer import succeed
 
 from pubsub.jetstream.routing.change_handover import ChangeHandovers
 from pubsub.jetstream.routing.takers import ChangeTakers
-from pubsub.values.levels import LEVEL_5
 from tests.jetstream.clustered.looking import code, config
 from tests.jetstream.clustered.test_topologies import _edit
 from tests.jetstream.clustered.ways_in import WAYS
+from tests.simulation.controls import remove_takers
 
 _NOT_FOUND, _UNAVAILABLE, _OFFLINE = 10059, 10008, 10118
 
@@ -68,7 +68,7 @@ def test_each_change_runs_once_also_with_a_slow_link(way):
 @pytest.mark.parametrize("way", ["hub", "import at the members"])
 def test_a_late_copy_at_a_follower_does_not_run(monkeypatch, way, has_rule):
     if not has_rule:
-        monkeypatch.setattr("pubsub.jetstream.catalog.founding.LEVEL", LEVEL_5)
+        remove_takers(monkeypatch)
     with WAYS[way]() as remote:
         remote.near.stream()
         remote.stall(remote.cluster.others(remote.cluster.leader_of())[0])

@@ -10,11 +10,10 @@ from pubsub.jetstream.catalog.meta import MetaGroup
 from pubsub.jetstream.interfaces import META
 from pubsub.jetstream.lifecycle.fence import Fence
 from pubsub.jetstream.replicas.handover import Handover
-from pubsub.jetstream.routing import arrivals, earlier_levels, takers
+from pubsub.jetstream.routing import arrivals, takers
 from pubsub.jetstream.routing.forwarding import Forwarding
 from pubsub.jetstream.routing.request import Mandate
 from pubsub.jetstream.routing.takers import ChangeTakers
-from pubsub.values.levels import LEVEL_5, LEVEL_6
 from tests.jetstream.clustered.looking import ask, clustered, code, config, messages
 from tests.jetstream.clustered.test_remote_changes import consumer, step_down
 from tests.jetstream.clustered.ways_in import WAYS
@@ -310,56 +309,3 @@ def test_server_that_leaves_the_queue_group_passes_no_change_on(monkeypatch, is_
         cluster.advance(0.1)
         catch_up(remote)
         assert max(remote.runs().values()) == 2 - is_fenced
-
-
-def upgrade(*machines):
-    for each in machines:
-        each.server.part("jetstream").replication.founding._level = LEVEL_6
-
-
-@fenced
-def test_taker_at_the_rise_of_the_level(monkeypatch, is_fenced):
-    """Its copy of a change that has run by the earlier rule arrives later."""
-    monkeypatch.setattr("pubsub.jetstream.catalog.founding.LEVEL", LEVEL_5)
-    with WAYS["hub"]() as remote:
-        cluster, leader = remote.cluster, remote.members[1]
-        create_at(remote, leader, 3)
-        if not is_fenced:
-            cluster.patch.setattr(ChangeTakers, "fence", lambda *_, **__: no_fence(cluster))
-        remote.stall(leader)
-        assert remote.ask("STREAM.PURGE.S") == 0
-        upgrade(*remote.members)
-        cluster.until(lambda: leader.meta.level == LEVEL_6)
-        catch_up(remote)
-        assert remote.runs()["STREAM.PURGE.S"] == 2 - is_fenced
-
-
-@fenced
-@pytest.mark.parametrize("knows_leader", [True, False])
-def test_server_that_has_missed_the_rise_of_the_level(monkeypatch, knows_leader, is_fenced):
-    """The level rises when the last server returns, which may not know the meta leader yet."""
-    monkeypatch.setattr("pubsub.jetstream.catalog.founding.LEVEL", LEVEL_5)
-    with WAYS["hub"]() as remote:
-        cluster = remote.cluster
-        # This one drops the duplicates below level 6.
-        late, leader, third = sorted(remote.members, key=lambda each: each.meta.server)
-        create_at(remote, leader, 3)
-        step_down(remote, "", placement={"preferred": leader.name})
-        if not is_fenced:
-            cluster.patch.setattr(earlier_levels, "LEVEL_6", LEVEL_6 + 1)
-        upgrade(late, third)
-        cluster.advance(1.5)
-        upgrade(leader)
-        cluster.until(lambda: leader.meta.catalog.level == LEVEL_6 or leader.meta.pending)
-        cluster.block([leader, third], [late])
-        cluster.advance(0.1)
-        assert (late.meta.level, leader.meta.level) == (LEVEL_5, LEVEL_6)
-        with pytest.MonkeyPatch.context() as patch:
-            if not knows_leader:
-                known, late.meta._opened = MetaGroup.leader.fget, late.meta._clock.seconds()
-                hidden = property(lambda meta: 0 if meta is late.meta else known(meta))
-                patch.setattr(MetaGroup, "leader", hidden)
-            assert remote.ask("STREAM.PURGE.S") == 0
-            cluster.advance(0.1)
-        catch_up(remote)
-        assert remote.runs()["STREAM.PURGE.S"] == 2 - is_fenced

@@ -12,6 +12,7 @@ from twisted.logger import capturedLogs, formatEvent
 from pubsub.health import DEAD_LETTERS_BLOCKED, classified
 from pubsub.jetstream.consumers import dead_letters, progress
 from pubsub.jetstream.consumers.dead_letter_headers import dead_letter_headers
+from pubsub.jetstream.consumers.exhausted import ExhaustedBacklog
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams.headers import MAX_HEADERS, read_headers
 from pubsub.store_interfaces import StoredMessage
@@ -374,19 +375,25 @@ def has_record(world: World) -> bool:
 
 
 @pytest.mark.parametrize("moves", ["true", "false"])
-@pytest.mark.parametrize("level", [4, 5])
-def test_earlier_jobs_get_one_dead_letter_each_across_a_restart(moves: str, level: int) -> None:
+@pytest.mark.parametrize("is_recorded", [True, False], ids=["", "control"])
+def test_earlier_jobs_get_one_dead_letter_each_across_a_restart(
+    moves: str, is_recorded: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     world = World(files=(files := partial(file_store, disk=TestDisk())))
     config = world.stream("DEAD", "dead.>", max_msgs=2, discard="new", duplicate_window=10**9)
     queue(world, 5, 1)
-    world.jetstream.accounts["A"].level = level
+    if not is_recorded:
+        collect = ExhaustedBacklog.collect
+        monkeypatch.setattr(
+            ExhaustedBacklog, "collect", lambda it, send, **_: collect(it, send, records=False)
+        )
     for job in reversed(world.pull({"batch": 5}, stream="ORDERS")):
         world.send(job.reply, b"-NAK")
     world.consumer(stream="ORDERS", max_deliver=1, metadata=MOVING | {MOVE: moves})
     world.advance(2)
     world.request("STREAM.UPDATE.DEAD", {**config["config"], "max_msgs": -1})
     assert stored(world) == 2
-    total = 5 if level == 5 else 2
+    total = 5 if is_recorded else 2
     for before in 2, total:
         world.close()
         world = World(files=files)

@@ -9,7 +9,6 @@ import pytest
 from pubsub.jetstream.consumers.dead_letters import MOVE, SUBJECT
 from pubsub.jetstream.consumers.key_rule import LIMIT
 from pubsub.jetstream.consumers.retries import DELAYS
-from pubsub.values.levels import LEVEL_3
 from tests.jetstream.backups.copies import back_up, restore
 from tests.jetstream.replicas.failover import SECOND, STORAGES, failover, seq_of
 from tests.jetstream.streams.test_clocks import Server
@@ -166,12 +165,10 @@ def test_failover_tells_waiting_jobs_from_those_in_flight(storage: str) -> None:
         assert (seq_of(got[2]), scheduler.now) == (1, pytest.approx(due, abs=0.1))
 
 
-def test_backup_has_the_waiting_jobs_and_needs_the_level(world: World) -> None:
+def test_backup_has_the_waiting_jobs(world: World) -> None:
     _answer(world, _begin(world)[0])
     saved = back_up(world)[0], world.request("STREAM.INFO.S")["config"]
-    old, new = World(), World()
-    old.jetstream.accounts["A"].level = LEVEL_3
-    assert "until all servers are upgraded" in str(restore(old, *saved))
+    new = World()
     restore(new, *saved)
     assert _waiting(new) == 1
     assert _next_comes_after(new, new.pull(), 10)
@@ -201,16 +198,3 @@ def test_invalid_entry_is_rejected_with_the_reason() -> None:
     assert _error(world, {MOVE: "true"}) == f"{MOVE} requires {SUBJECT}"
     for metadata in {DELAYS: "1s"}, {MOVE: "true", SUBJECT: "d"}:
         assert "requires the ack policy explicit" in _error(world, metadata, "all")
-
-
-@_once
-def test_cluster_rejects_the_entries_until_all_servers_know_them(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr("pubsub.jetstream.catalog.founding.LEVEL", LEVEL_3)
-    with failover() as world:
-        world.stream()
-        for _ in ("creation", "update"):
-            for metadata in {DELAYS: "1s"}, {MOVE: "true", SUBJECT: "d"}:
-                assert "until all servers are upgraded" in _error(world.client, metadata)
-            world.client.consumer(metadata={MOVE: "false", SUBJECT: "d"})

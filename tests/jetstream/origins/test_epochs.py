@@ -17,11 +17,10 @@ from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.store.sqlite.store import SqliteStore
 from pubsub.jetstream.streams import epochs
 from pubsub.jetstream.streams.epochs import Epoch, Epochs, StreamEpochs, agreement, read_epochs
-from pubsub.values.levels import LEVEL_3, LEVEL_4
 from tests.consensus.kit import needs_engine
 from tests.jetstream.origins.test_links import Pair
 from tests.jetstream.origins.test_survival import copying, load, payloads, save
-from tests.jetstream.origins.worlds import Files, fill, state, wait
+from tests.jetstream.origins.worlds import Files, fill, wait
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Threads
 from tests.jetstream.world import World, example_store, file_store
@@ -91,7 +90,8 @@ def test_site_without_a_clock_restarts_offline_after_a_restore(
 ) -> None:
     """An image from before the upgrade has no epoch, so all that it has is copied again."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(StreamEpochs, "_is_enabled", is_upgraded)
+        if not is_upgraded:
+            patch.setattr(StreamEpochs, "_add_own", lambda _: None)
         pair.site.skew = -86400
         pair.start(retention)
         pair.copy()
@@ -287,11 +287,7 @@ def test_epoch_is_stored_again_after_a_failed_commit(pair: Pair) -> None:
 
 
 @needs_engine
-@pytest.mark.parametrize("level", [LEVEL_3, LEVEL_4])
-def test_copies_keep_their_consumers_and_learn_the_epoch_of_each_leader(
-    level: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("pubsub.jetstream.catalog.founding.LEVEL", level)
+def test_copies_keep_their_consumers_and_learn_the_epoch_of_each_leader() -> None:
     with Cluster() as cluster:
 
         def at_leader(name: str) -> Any:
@@ -320,21 +316,9 @@ def test_copies_keep_their_consumers_and_learn_the_epoch_of_each_leader(
             cluster.advance(3)
             store = at_leader(name).stream.store
             assert store.last_seq == 5
-            assert ("epochs" in _position(store)) == bool(_firsts(store)) == (level == LEVEL_4)
+            assert "epochs" in _position(store)
+            assert _firsts(store)
         assert not [line for line in cluster.log if "was restored" in line]
-
-
-@pytest.mark.parametrize("kind", ["source", "mirror"])
-def test_running_copy_gets_epochs_when_the_level_rises(world: World, kind: str) -> None:
-    account = world.jetstream.accounts["A"]
-    account.level = LEVEL_3
-    copying(world, kind)
-    for account.level, firsts in ((LEVEL_3, []), (LEVEL_4, [2])):
-        fill(world, 1)
-        wait(world, 3)
-        known = read_epochs(_position(_stream(world, "M").store).get("epochs"))
-        assert [each.first for each in known] == _firsts(_stream(world, "O").store) == firsts
-    assert (payloads(world), state(world).get("error")) == ([b"0", b"0"], None)
 
 
 #: what each release has written besides ``source`` and ``identity``
@@ -349,10 +333,11 @@ _FORMS: dict[str, dict[str, Any]] = {
 @pytest.mark.parametrize("release", _FORMS)
 def test_position_of_each_release_opens(release: str, tmp_path: Path) -> None:
     world = Files(tmp_path).start()
-    world.jetstream.accounts["A"].level = LEVEL_3
-    copying(world, "source")
-    fill(world, 2)
-    wait(world, 2)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(StreamEpochs, "_add_own", lambda _: None)
+        copying(world, "source")
+        fill(world, 2)
+        wait(world, 2)
     # no copy tells the position
     world.request("STREAM.PURGE.M")
     store = _stream(world, "M").store

@@ -203,7 +203,7 @@ def test_source_copies_the_new_messages_of_a_restored_site(
     pair: Pair, retention: str, later: int, site: str
 ) -> None:
     if site == "older":
-        pair.cluster.patch.setattr(StreamEpochs, "_is_enabled", False)
+        pair.cluster.patch.setattr(StreamEpochs, "_add_own", lambda _: None)
         pair.cluster.patch.setattr(RollbackCheck, "compare", lambda self, header: None)
     pair.start(retention)
     pair.copy()
@@ -227,7 +227,8 @@ def test_source_copies_the_new_messages_of_a_restored_site(
 def test_clock_that_went_back_long_ago_hides_no_restore(
     pair: Pair, is_restored: bool, has_epochs: bool
 ) -> None:
-    pair.cluster.patch.setattr(StreamEpochs, "_is_enabled", has_epochs)
+    if not has_epochs:
+        pair.cluster.patch.setattr(StreamEpochs, "_add_own", lambda _: None)
     pair.start()
     pair.copy()
     pair.store(1)
@@ -254,7 +255,8 @@ def test_clock_that_went_back_long_ago_hides_no_restore(
 
 @pytest.mark.parametrize("has_epochs", [True, False])
 def test_clock_that_was_behind_for_a_while_is_no_restore(pair: Pair, has_epochs: bool) -> None:
-    pair.cluster.patch.setattr(StreamEpochs, "_is_enabled", has_epochs)
+    if not has_epochs:
+        pair.cluster.patch.setattr(StreamEpochs, "_add_own", lambda _: None)
     pair.start()
     pair.copy()
     pair.advance(20)

@@ -7,6 +7,7 @@ from functools import partial
 import pytest
 from twisted.internet.defer import succeed
 
+from pubsub.jetstream.replicas.handover import Handover
 from pubsub.jetstream.replicas.leadership import Leadership
 from tests.jetstream.replicas.failover import Failover, failover
 
@@ -30,16 +31,26 @@ def unanswered(world: Failover, stop: bool) -> int:
     return sum(len(each) != 1 for each in (*publishes, *gets))
 
 
+def without_a_buffer(patch: pytest.MonkeyPatch) -> None:
+    """As after an overflow, the leader only withdraws its interest, and drains."""
+
+    async def step_down(handover: Handover, server: int, _: object) -> bool:
+        return await handover._replica.transfer(server, conceal=True)
+
+    patch.setattr(Handover, "_step_down", step_down)
+
+
 @pytest.mark.parametrize("stop", [False, True])
-@pytest.mark.parametrize("level", [2, 3])
-def test_each_publish_and_direct_get_is_answered(stop: bool, level: int, monkeypatch) -> None:
-    monkeypatch.setattr("pubsub.jetstream.catalog.founding.LEVEL", level)
+@pytest.mark.parametrize("has_buffer", [False, True])
+def test_each_publish_and_direct_get_is_answered(stop: bool, has_buffer: bool, monkeypatch) -> None:
+    if not has_buffer:
+        without_a_buffer(monkeypatch)
     with failover() as world:
         assert unanswered(world, stop) == 0
 
 
 def test_they_are_not_if_the_leader_unsubscribes_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pubsub.jetstream.catalog.founding.LEVEL", 2)
+    without_a_buffer(monkeypatch)
     monkeypatch.setattr(Leadership, "conceal", lambda self: succeed(None))
     with failover() as world:
         assert unanswered(world, stop=False) > 0

@@ -11,7 +11,6 @@ import pytest
 from pubsub.cluster.relay import MarkerRelay
 from pubsub.cluster.round_trips import SynchronizedConnection
 from pubsub.jetstream.replicas import handover_buffer
-from pubsub.values.levels import LEVEL_3
 from tests.consensus.kit import needs_engine
 from tests.jetstream.clustered.test_topologies import _edit, _link_by_gateways, _start, _turn_off
 from tests.jetstream.replicas.test_invisible_handover import assert_clean, leaf_of, share, warnings
@@ -153,23 +152,16 @@ def test_an_import_and_a_trace_change_each_copy_in_another_way(has_markers, hash
         assert bool(extra) == is_duplicate_logged(cluster) == hashes_all
 
 
-@pytest.mark.parametrize("peer", ["hub", "one of the hubs", "level 3"])
+@pytest.mark.parametrize("peer", ["hub", "one of the hubs"])
 @pytest.mark.parametrize("header", ["Nats-Msg-Id: {}", "Event-Id: {}", "Equal: yes"])
 def test_without_markers_nothing_is_lost_and_duplicates_are_logged(peer, header):
-    def edit(cluster):
-        if peer == "level 3":
-            cluster.patch.setattr("pubsub.jetstream.catalog.founding.LEVEL", LEVEL_3)
-
-    with behind("cluster" if "hubs" in peer else "one", edit=edit) as (cluster, hubs):
-        if peer != "level 3":
-            ignore_signals(hubs[0])
+    with behind("cluster" if "hubs" in peer else "one") as (cluster, hubs):
+        ignore_signals(hubs[0])
         publish = cluster.client(hubs[-1]).connection.publish
         extra = surplus(cluster, lambda n: publish("R.a", b"same", [header.format(n)]))
-        is_identified = "Msg-Id" in header or ("Event" in header and peer != "level 3")
+        is_identified = "Msg-Id" in header or "Event" in header
         assert extra == 0 if is_identified else extra >= 0
         assert is_duplicate_logged(cluster) != is_identified
-        if peer == "level 3" and not is_identified:
-            assert len(warnings(cluster)) >= 2, "the old leader knows it"
 
 
 def lead_two(cluster):

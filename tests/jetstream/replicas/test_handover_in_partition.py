@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections import Counter
 from contextlib import contextmanager
+from unittest import mock
 
 import pytest
 from twisted.internet.task import deferLater
@@ -15,6 +16,7 @@ from pubsub.consensus.group import RaftGroup
 from pubsub.health import HealthCheck
 from pubsub.jetstream.lifecycle.fence import Fence
 from pubsub.jetstream.replicas.handover import Handover
+from pubsub.jetstream.replicas.handover_buffer import HandoverBuffer
 from pubsub.jetstream.store.server_records import OwnRecord
 from tests.consensus.kit import needs_engine
 from tests.jetstream.replicas.test_handover_behind_hubs import (
@@ -42,15 +44,10 @@ def prepare(cluster):
 
 
 @contextmanager
-def prepared(size=3, level=0, more=""):
+def prepared(size=3, more=""):
     """Yield a cluster, the result of :func:`prepare` with one follower, and a third server. In a
     larger cluster, that one has no replica. All servers get a copy of each message."""
-    with Cluster(size, more=more, start=False) as cluster:
-        if level:
-            cluster.patch.setattr("pubsub.jetstream.catalog.founding.LEVEL", level)
-        for each in cluster:
-            each.start()
-        cluster.settle()
+    with Cluster(size, more=more) as cluster:
         operator, successor, third = prepare(cluster)
         for each in cluster:
             cluster.client(each).listen("S.>")
@@ -203,11 +200,9 @@ def test_without_the_filter_of_senders_delayed_copies_are_stored_twice():
 
 
 # The partition begins before the invitation, before the marker, and before the cut.
-@pytest.mark.parametrize(
-    ("begin", "level"), [(0, 0), (0.045, 0), (0.055, 0), (0.065, 0), (0.045, 4), (0.045, 3)]
-)
-def test_only_the_silent_server_loses_messages_and_none_that_was_acknowledged(begin, level):
-    with prepared(level=level) as (cluster, operator, successor, sender):
+@pytest.mark.parametrize("begin", [0, 0.045, 0.055, 0.065])
+def test_only_the_silent_server_loses_messages_and_none_that_was_acknowledged(begin):
+    with prepared() as (cluster, operator, successor, sender):
         cluster.scheduler.after(begin, cluster.block, [sender], [successor])
         step_down(operator, successor)
         twice, lost = outcome(cluster, publish(cluster, [operator.machine, sender], 5))
@@ -248,10 +243,23 @@ def test_a_route_is_not_fenced_if_its_marker_and_all_copies_have_arrived():
         assert outcome(cluster, publish(cluster, [sender], 4)) == (set(), set())
 
 
-@pytest.mark.parametrize("level", [0, 4], ids=["", "control"])
+def name_servers_only_by_markers(patch):
+    digest = HandoverBuffer._digest
+
+    def by_marker(buffer, interest, copy):
+        marker = buffer._markers.get(copy.path)
+        with mock.patch.object(buffer, "_server_at", return_value=marker.server if marker else b""):
+            return digest(buffer, interest, copy)
+
+    patch.setattr(HandoverBuffer, "_digest", by_marker)
+
+
+@pytest.mark.parametrize("has_rule", [True, False], ids=["", "control"])
 @pytest.mark.parametrize("end", ["leader", "successor"])
-def test_a_route_that_reconnects_after_its_marker_causes_no_duplicate(end, level):
-    with prepared(4, level) as (cluster, operator, successor, sender):
+def test_a_route_that_reconnects_after_its_marker_causes_no_duplicate(end, has_rule):
+    with prepared(4) as (cluster, operator, successor, sender):
+        if not has_rule:
+            name_servers_only_by_markers(cluster.patch)
         drain, other = Handover._drain, successor if end == "successor" else operator.machine
 
         async def reconnect_first(*arguments):
@@ -261,7 +269,7 @@ def test_a_route_that_reconnects_after_its_marker_causes_no_duplicate(end, level
 
         cluster.patch.setattr(Handover, "_drain", reconnect_first)
         step_down(operator, successor)
-        assert bool(outcome(cluster, publish(cluster, [sender], 4))[0]) == bool(level)
+        assert bool(outcome(cluster, publish(cluster, [sender], 4))[0]) != has_rule
 
 
 def test_copies_from_a_server_without_markers_arrive_just_before_the_election():
@@ -273,9 +281,8 @@ def test_copies_from_a_server_without_markers_arrive_just_before_the_election():
         assert outcome(cluster, sent) == (set(), set())
 
 
-@pytest.mark.parametrize(("level", "version"), [(3, 1), (4, 2), (5, 3)])
-def test_the_record_has_the_version_of_the_level_and_each_one_is_read(level, version):
-    with prepared(level=level) as (cluster, operator, successor, _):
+def test_the_record_has_the_version_that_the_previous_release_reads():
+    with prepared() as (cluster, operator, successor, _):
         records = []
 
         def note(_, hosted):
@@ -284,7 +291,7 @@ def test_the_record_has_the_version_of_the_level_and_each_one_is_read(level, ver
         Hooks(cluster.patch, Counter()).before(Handover, "promoted", note)
         step_down(operator, successor)
         assert outcome(cluster, publish(cluster, cluster, 0.3)) == (set(), set())
-        assert ([each.get("version", 1) for each in records], warnings(cluster)) == ([version], [])
+        assert ([each["version"] for each in records], warnings(cluster)) == ([3], [])
 
 
 @pytest.mark.parametrize("which", [0, 1])

@@ -32,22 +32,6 @@ def test_wrong_clock_of_one_leader_does_not_affect_the_next(storage: str, skew: 
         assert any("ahead of this server's clock" in line for line in world.cluster.log)
 
 
-def test_times_do_not_go_back_while_an_earlier_release_may_lead(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr("pubsub.jetstream.catalog.founding.LEVEL", 1)
-    with failover() as world:
-        client = world.client
-        world.stream()
-        world.leader().skew = 60
-        client.publish("S.a")
-        world.crash()
-        client.publish("S.a")
-        first, second = (client.request("STREAM.MSG.GET.S", {"seq": seq}) for seq in (1, 2))
-        assert first["message"]["time"] == second["message"]["time"]
-        assert any("ahead of this server's clock" in line for line in world.cluster.log)
-
-
 def test_new_leader_knows_when_a_consumer_was_active_and_serves_nothing_expired() -> None:
     with failover() as world:
         client = world.client

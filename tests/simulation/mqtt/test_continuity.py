@@ -22,7 +22,6 @@ from pubsub.mqtt.store.queues import Queues
 from pubsub.mqtt.store.records import Records
 from pubsub.mqtt.store.service import SessionService
 from pubsub.mqtt.store.sessions import SessionStore
-from pubsub.values.levels import LEVEL
 from tests.consensus.kit import needs_engine
 from tests.hints import any_seed
 from tests.simulation.cluster import Cluster
@@ -91,10 +90,10 @@ def test_sessions_continue_on_a_leaf_node(operation: str) -> None:
 
 
 @pytest.mark.parametrize("operation", ["step_down", "kill"])
-def test_open_connections_get_the_guarantees_when_the_level_rises(operation: str) -> None:
+def test_open_connections_get_the_guarantees_when_the_store_gets_successors(operation: str) -> None:
     with _cluster() as (cluster, _):
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr("pubsub.mqtt.store.sessions.LEVEL_4", LEVEL + 1)
+            patch.setattr(SessionStore, "has_successors", False)
             patch.setattr(Checkpoint, "begin", None)
             cluster.client().request(f"STREAM.LEADER.STEPDOWN.{STATE_STREAM}")
             devices = Continuity(cluster, Random(1))

@@ -13,7 +13,7 @@ import pytest
 
 from pubsub.mqtt.clients.session import ClientSession
 from pubsub.mqtt.clients.takeovers import Takeovers
-from pubsub.mqtt.store import recovery, sessions
+from pubsub.mqtt.store import recovery
 from pubsub.mqtt.store.sessions import SessionStore
 from tests.consensus.kit import needs_engine
 from tests.simulation.machine import Machine
@@ -128,9 +128,10 @@ def test_a_message_is_stored_once_if(
     assert is_exposed(control, f"invariant {finding}", partial(Situation, script), [1])
 
 
-def test_below_level_4_repeats_in_order_are_stored_once_without_new_records() -> None:
+def test_with_the_store_of_an_old_hub_repeats_in_order_are_stored_once() -> None:
     def script(it: Situation) -> None:
-        it.cluster.patch.setattr(sessions, "LEVEL_4", 1000)
+        for name in ("reserve", "_fence"):
+            it.cluster.patch.setattr(SessionStore, name, lambda *_: None)
         it.watch.hooks.count(ClientSession, "reserved", "reservations")
         _leave_a_message_only_in_the_stream(it)
         it.device.repeat(1)
