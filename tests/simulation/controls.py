@@ -174,10 +174,9 @@ def ignore_the_age_of_requests(patch: pytest.MonkeyPatch) -> None:
 
 
 def apply_late_requests(simulation: Simulation) -> None:
-    only(simulation, "step_down")
-    late = simulation.late
+    hooks, late = only(simulation, "step_down"), simulation.late
     late.is_chosen, late.kinds, late.has_origins = True, [late.frozen_server], False
-    ignore_the_age_of_requests(simulation.cluster.patch)
+    ignore_the_age_of_requests(hooks._patch)
 
 
 def _from_origin(simulation: Simulation, place: str) -> Hooks:
@@ -209,16 +208,14 @@ def remove_takers(patch: pytest.MonkeyPatch) -> None:
 
 
 def let_any_server_take_changes_from_hubs(simulation: Simulation) -> None:
-    _from_origin(simulation, "hub")
-    remove_takers(simulation.cluster.patch)
+    remove_takers(_from_origin(simulation, "hub")._patch)
 
 
 def let_any_server_take_imported_changes(simulation: Simulation) -> None:
-    _from_origin(simulation, "plain")
-    late = simulation.late
+    hooks, late = _from_origin(simulation, "plain"), simulation.late
     late.kinds, late.remote_kinds = [late.frozen_server], []
     late.changes = ["delete", "purge", "limit", "consumer"]
-    remove_takers(simulation.cluster.patch)
+    remove_takers(hooks._patch)
 
 
 def take_changes_without_a_fence(simulation: Simulation) -> None:
