@@ -13,8 +13,8 @@ the CRC-32 of these lines. Earlier versions of the server refuse later formats:
    streams whose deletion or move is only marked, see ``directories``; and pending messages whose
    time says that they wait for a retry, see ``consumers/retries.py``.
 
-Version 0.2.0 wrote the records of format 6 in format 5. A member of a cluster does so with those of
-both formats, so that it can be downgraded: the catalog keeps out the releases that ignore them.
+Format 5 may have the records of both later ones: version 0.2.0 wrote them so, and members of a
+cluster up to 0.6. A member keeps the format of the previous minor release, so that it can go back.
 """
 
 from __future__ import annotations
@@ -33,8 +33,8 @@ if TYPE_CHECKING:
 __all__ = ["Marker"]
 
 VERSION = 7
-#: what a store gets until :meth:`Marker.upgrade`
-_LEAST_WRITTEN = 5
+#: What a store gets until :meth:`Marker.upgrade`: the format of the previous minor release.
+_LEAST_WRITTEN = 7
 _OPEN, _CLOSED = b"open  \n", b"closed\n"
 _FRAMES, _ENCRYPTED = b"frames\n", b"encrypted\n"
 _FORMAT = re.compile(rb"pubsub store ([0-9]+)\n")

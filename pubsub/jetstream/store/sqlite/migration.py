@@ -2,8 +2,8 @@
 
 Format 1 had no checksums. Format 3 has the tables of format 2, but its deliveries may be the marks
 of keys, see ``consumers/key_progress.py``. Format 4 has them, too, but may have epochs and waiting
-retries, like format 7 of the file store. As there, a member of a cluster keeps the earlier number,
-so that it can be downgraded until the catalog keeps the earlier releases out.
+retries, like format 7 of the file store. Members of a cluster up to 0.6 wrote those in format 3.
+Formats 2 and 3 only get the new number, with the first write, so they open on a full disk.
 
 The database may be larger than the free space, so it is converted in place. The first transaction
 converts all but the messages, and sets the version. The following ones each move some messages from
@@ -62,12 +62,10 @@ def migrate(
 
     :raises sqlite3.Error: the disk is full, or the database is damaged. Nothing is lost then.
     """
-    if _WITH_CHECKSUMS <= _version(database) < LEAST_WRITTEN:
-        upkeep.transact(partial(database.execute, f"PRAGMA user_version = {LEAST_WRITTEN}"), 0)
     if is_migrated(database):
         return
     _log.info("Converting {path} to format {version}", path=path, version=LEAST_WRITTEN)
-    if _version(database) < LEAST_WRITTEN:
+    if _version(database) < _WITH_CHECKSUMS:
         upkeep.transact(partial(_convert_tables, database), 0)
     ((total,),) = database.execute("SELECT total(messages) FROM states").fetchall()
     ((done,),) = database.execute("SELECT count(*) FROM messages").fetchall()

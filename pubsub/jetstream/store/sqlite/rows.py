@@ -46,8 +46,8 @@ __all__ = [
 #: "nats" in ``PRAGMA application_id``, and the version of the tables in ``user_version``.
 APPLICATION = 0x6E617473
 VERSION = 4
-#: what a database gets until ``SqliteStore.upgrade``
-LEAST_WRITTEN = 3
+#: What a database gets until ``SqliteStore.upgrade``: the format of the previous minor release.
+LEAST_WRITTEN = 4
 
 TABLES = (
     """CREATE TABLE streams (

@@ -16,7 +16,7 @@ from pubsub.jetstream.store.revocable import RevocableIndex
 from pubsub.jetstream.store.sqlite.findings import DatabaseFindings
 from pubsub.jetstream.store.sqlite.opening import DATABASE, OpenDatabase, connect, lock_database
 from pubsub.jetstream.store.sqlite.reading import FoundStream, Unopened
-from pubsub.jetstream.store.sqlite.rows import VERSION
+from pubsub.jetstream.store.sqlite.rows import LEAST_WRITTEN, VERSION
 from pubsub.jetstream.store.sqlite.stream import SqliteStream
 from pubsub.jetstream.store.sqlite.transactions import Transactions
 from pubsub.jetstream.store.threads import PatientThreads
@@ -75,13 +75,18 @@ class SqliteStore:
             self._database, self._open.upkeep, self._findings, clock, in_thread, sync_interval
         )
         report_unopened(self._open.unopened, self._findings)
+        if self._reader.execute("PRAGMA user_version").fetchall()[0][0] < LEAST_WRITTEN:
+            self._raise_format(LEAST_WRITTEN)
 
     def _stream(self, found: FoundStream) -> SqliteStream:
         return SqliteStream(found, self._reader, self._transactions, self._findings)
 
     def upgrade(self) -> None:
         """Keep out the earlier releases, with the first transaction."""
-        self._transactions.repeat_until_written([(f"PRAGMA user_version = {VERSION}", ())])
+        self._raise_format(VERSION)
+
+    def _raise_format(self, version: int) -> None:
+        self._transactions.repeat_until_written([(f"PRAGMA user_version = {version}", ())])
 
     def recover(self) -> Iterable[tuple[str, IStreamStore]]:
         """Recover the existing streams."""

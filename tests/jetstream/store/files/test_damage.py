@@ -140,7 +140,7 @@ def marker_bit(store: Directory) -> None:
 
 @case(Fault.MARKER_DAMAGED)
 def marker_of_an_older_format_by_a_bit(store: Directory) -> None:
-    flip(store.path / "pubsub-store", b"5", 4)
+    flip(store.path / "pubsub-store", b"7", 4)
 
 
 @case(Fault.MARKER_DAMAGED)
@@ -155,7 +155,7 @@ def marker_missing(store: Directory) -> None:
 
 @case(Fault.MARKER_NEWER)
 def marker_newer(store: Directory) -> None:
-    replace(store.path / "pubsub-store", b"store 5", b"store 14")
+    replace(store.path / "pubsub-store", b"store 7", b"store 14")
 
 
 # the keys

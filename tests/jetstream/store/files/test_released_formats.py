@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 import tarfile
 from pathlib import Path
 
@@ -69,7 +70,7 @@ def test_store_opens_whole_and_goes_on(name: str, gets_key: bool, tmp_path: Path
     before = store.files()
     assert (store.admin("verify"), store.files()) == (0, before)
     store.encrypted |= gets_key
-    marker = b"pubsub store %d\n" % max(int(name.partition("-")[2]), 5)
+    marker = b"pubsub store 7\n"
     for last, end in ((40, store.kill), (41, store.stop), (42, store.stop)):
         store.start()
         assert (store.path / "pubsub-store").read_bytes().startswith(marker)
@@ -118,13 +119,20 @@ def test_cut_is_noticed_from_the_first_start_on(tmp_path: Path) -> None:
     store.stop()
 
 
-def test_only_a_server_outside_a_cluster_keeps_earlier_releases_out(tmp_path: Path) -> None:
-    """Neither the tools nor a later start in a cluster lower the format again."""
+def test_only_a_server_outside_a_cluster_keeps_earlier_releases_out(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As if the previous release had format 5. Neither the tools nor a later start in a cluster
+    lower the format again."""
+    module = "pubsub.jetstream.store.files.marker"
+    monkeypatch.setattr(f"{module}._LEAST_WRITTEN", 5)
+    code = f"import runpy, {module}; {module}._LEAST_WRITTEN = 5; "
+    command = [sys.executable, "-c", code + "runpy.run_module('pubsub', run_name='__main__')"]
     store = unpack("file-5", tmp_path)
     config = f'server_name: s, jetstream {{ store_dir: "{tmp_path.as_posix()}" }}\n'
     cluster = "cluster { name: c, listen: 127.0.0.1:-1 }"
     for more, version in ((cluster, 5), ("", 7), (cluster, 7)):
-        with ChildServer(tmp_path, config + more):
+        with ChildServer(tmp_path, config + more, command=command):
             pass
         store.start()
         assert store.streams["A"].messages == 37

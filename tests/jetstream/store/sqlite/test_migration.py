@@ -67,19 +67,22 @@ def test_earlier_database_is_converted(directory: Path, version: int) -> None:
     check_whole(directory)
     with closing(sqlite3.connect(directory / "streams.sqlite")) as database:
         assert migration.is_migrated(database)
-        assert database.execute("PRAGMA user_version").fetchall() == [(max(version, 3),)]
+        assert database.execute("PRAGMA user_version").fetchall() == [
+            (4 if version == 1 else version,)
+        ]
     check_whole(directory)
 
 
-def test_only_a_server_outside_a_cluster_keeps_earlier_releases_out(tmp_path: Path) -> None:
+def test_the_first_write_of_a_member_raises_the_format(tmp_path: Path) -> None:
+    (path := tmp_path / "pubsub/streams.sqlite").parent.mkdir()
+    path.write_bytes(gzip.decompress(OLD.with_name("sqlite-3.gz").read_bytes()))
     config = f'server_name: s, jetstream {{ store_dir: "{tmp_path}", backend: sqlite }}\n'
-    for more, version in (("cluster { name: c, listen: 127.0.0.1:-1 }", 3), ("", 4)):
-        with ChildServer(tmp_path, config + more) as server, closing(Nats(server.port)) as client:
-            name = f"S{version}"
-            assert "error" not in client.request(f"$JS.API.STREAM.CREATE.{name}", {"name": name})
-            server.kill()
-        with closing(sqlite3.connect(tmp_path / "pubsub/streams.sqlite")) as database:
-            assert database.execute("PRAGMA user_version").fetchall() == [(version,)]
+    config += "cluster { name: c, listen: 127.0.0.1:-1 }"
+    with ChildServer(tmp_path, config) as server, closing(Nats(server.port)) as client:
+        assert "error" not in client.request("$JS.API.STREAM.CREATE.NEW", {"name": "NEW"})
+        server.kill()
+    with closing(sqlite3.connect(path)) as database:
+        assert database.execute("PRAGMA user_version").fetchall() == [(4,)]
 
 
 def test_conversion_goes_on_after_a_crash_in_any_transaction(
