@@ -180,11 +180,16 @@ class IInternalClient(IOutlet):
         """End a subscription. Unknown sids are ignored."""
 
     def request(
-        subject: bytes, payload: bytes, timeout: float, headers: bytes = b""
+        subject: bytes,
+        payload: bytes,
+        timeout: float,
+        headers: bytes = b"",
+        accepts: Callable[[InternalMessage], bool] | None = None,
     ) -> Deferred[InternalMessage]:
         """Publish a request and return its first answer.
 
         :param timeout: seconds.
+        :param accepts: returns whether an answer counts; by default each one does.
         :raises pubsub.errors.RequestTimeout: (by the Deferred) there was no subscriber, or no
             answer in time.
         """

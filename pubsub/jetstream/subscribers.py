@@ -75,6 +75,8 @@ class Subscribers:
         self._announced: Counter[tuple[str, bytes]] = Counter()
         #: Those that catch-alls could not explain. A later one does not make them shadows.
         self._own: set[tuple[str, bytes]] = set()
+        #: by connection id, the number of subscriptions of each leaf node connection
+        self._of_leaves: Counter[int] = Counter()
 
     def follow_imports(self, accounts: Accounts, notify: Callable[[str, bytes], object]) -> None:
         """Also recognize catch-all subscriptions that other servers have imported.
@@ -139,8 +141,22 @@ class Subscribers:
             for pattern, original in found
         )
 
+    def may_be_streams(self, account: str, subject: bytes) -> bool:
+        """Whether a subject leads to another account or over a leaf node connection, where this
+        server cannot tell a stream from a client."""
+        if self._accounts is not None and self._accounts.serving(account, subject) != account:
+            return True
+        return any(
+            (each.origin or each.cid in self._of_leaves) and not is_catch_all(each.subject)
+            for each in self._router.matching(account, subject)
+        )
+
     def changed(self, link: ILink | None, account: str, pattern: bytes, change: int) -> None:
         """Note ``change`` more subscriptions, or fewer if it is negative."""
+        if link is not None and link.kind == PeerKind.LEAF:
+            self._of_leaves[link.cid] += change
+            if self._of_leaves[link.cid] <= 0:
+                del self._of_leaves[link.cid]
         is_announced = link is not None and link.kind in _SERVERS
         if not has_wildcard(pattern):
             if is_announced and change < 0 and self._accounts is not None:

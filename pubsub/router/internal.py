@@ -189,11 +189,17 @@ class InternalClient:
         return self._router.waiting_messages(self._account)
 
     def request(
-        self, subject: bytes, payload: bytes, timeout: float, headers: bytes = b""
+        self,
+        subject: bytes,
+        payload: bytes,
+        timeout: float,
+        headers: bytes = b"",
+        accepts: Callable[[InternalMessage], bool] | None = None,
     ) -> Deferred[InternalMessage]:
         """Send a request; the Deferred fires with the first answer.
 
         :param timeout: seconds.
+        :param accepts: returns whether an answer counts.
         :raises pubsub.errors.RequestTimeout: (by the Deferred) there was no subscriber or no
         answer.
         """
@@ -205,6 +211,8 @@ class InternalClient:
         answer: Deferred[InternalMessage] = Deferred(cancelled)
 
         def answered(message: InternalMessage) -> None:
+            if accepts is not None and not accepts(message):
+                return
             self.unsubscribe(sid)
             if not answer.called:
                 answer.callback(message)

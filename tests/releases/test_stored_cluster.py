@@ -3,6 +3,7 @@ messages, marks of keys and MQTT sessions. ``tests/testdata/stores/write_cluster
 
 from __future__ import annotations
 
+import re
 import tarfile
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -29,8 +30,9 @@ pytestmark = needs_engine
 STORES = Path(__file__).parents[1] / "testdata/stores"
 RECORDED = sorted(each.name for each in STORES.glob("cluster-*.tar.gz"))
 #: The stores have such a job on purpose.
-_EXHAUSTED = (
-    "consumer c: messages that reached max_deliver earlier, such as 1, wait for their dead letters"
+_EXHAUSTED = re.compile(
+    "^consumer c: messages that were given up earlier, such as 1, wait for their dead letters"
+    "(: message size exceeds maximum allowed|: stream FULL does not answer)?"
 )
 from_level_4 = pytest.mark.parametrize("cluster", RECORDED[3:], indirect=True)
 from_level_5 = pytest.mark.parametrize("cluster", RECORDED[4:], indirect=True)
@@ -60,7 +62,7 @@ def _start(cluster: Cluster) -> None:
         machine.restart()
     cluster.settle()
     cluster.advance(4)
-    found = [(health(each).removeprefix(_EXHAUSTED), each.meta.level) for each in cluster]
+    found = [(_EXHAUSTED.sub("", health(each)), each.meta.level) for each in cluster]
     assert found == [("", LEVEL)] * 3, str(found)
 
 

@@ -69,11 +69,9 @@ class Jobs(Workload):
         simulation.insist("STREAM.CREATE.DEAD", target)
         self.config["retention"] = "workqueue"
         super().create()
-        metadata = {
-            DELAYS: ",".join(f"{each}s" for each in _DELAYS),
-            dead_letters.SUBJECT: "DEAD",
-            dead_letters.MOVE: json.dumps(self._moves),
-        }
+        metadata = {DELAYS: ",".join(f"{each}s" for each in _DELAYS), dead_letters.SUBJECT: "DEAD"}
+        if not self._moves:
+            metadata[dead_letters.MOVE] = "false"
         self.add_consumer(
             "pull", max_deliver=3, max_ack_pending=_MAX_ACK_PENDING, metadata=metadata
         )

@@ -91,6 +91,9 @@ class OwnRecord(Enum):
     #: Its pending messages are those for which a consumer still owes dead letters.
     #: The key is the consumer's name (``consumers/exhausted.py``).
     EXHAUSTED = "server.exhausted.", 1, InBackup.NO, True
+    #: A stream stores the dead-letter subject of a consumer. The key is the consumer's name
+    #: (``consumers/dead_letter_target.py``).
+    DEAD_LETTER_STREAM = "server.letters.", 1, InBackup.NO, True
     #: the reply subjects of waiting pull requests (``consumers/pullers.py``)
     PULLS = "server.pulls", 1, InBackup.NO, False
     #: what a leader leaves to its successor (``replicas/handover.py``)

@@ -494,7 +494,7 @@ RETRIES = MetricGroup(
         ),
         Metric(
             "pubsub_consumer_dead_letters_blocked",
-            "Messages that stay pending because their dead letters could not be stored.",
+            "Messages that wait in their stream because their dead letters could not be stored.",
             field_of("dead_letters.blocked"),
         ),
     ),

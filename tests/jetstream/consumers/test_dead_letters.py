@@ -12,7 +12,6 @@ from twisted.logger import capturedLogs, formatEvent
 from pubsub.health import DEAD_LETTERS_BLOCKED, classified
 from pubsub.jetstream.consumers import dead_letters, progress
 from pubsub.jetstream.consumers.dead_letter_headers import dead_letter_headers
-from pubsub.jetstream.consumers.exhausted import ExhaustedBacklog
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams.headers import MAX_HEADERS, read_headers
 from pubsub.store_interfaces import StoredMessage
@@ -66,8 +65,9 @@ def test_message_that_was_delivered_too_often_is_moved_with_the_reason(orders: W
         "Dead-Letter-Consumer: c",
         "Dead-Letter-Sequence: 1",
         "Dead-Letter-Deliveries: 2",
+        "Dead-Letter-Move: true",
     ]
-    assert (stored(orders), pending(orders)) == (1, 0)
+    assert (stored(orders), stored(orders, "ORDERS"), pending(orders)) == (1, 0, 0)
     orders.advance(100)
     assert stored(orders) == 1
 
@@ -100,7 +100,7 @@ def test_message_that_fails_again_and_again_does_not_grow(world: World) -> None:
         (message,) = world.pull(stream=name)
         world.send(message.reply, b"+TERM no")
         seen.append(message.headers)
-    assert [len(headers) for headers in seen[1:]] == [9, 9, 9]
+    assert [len(headers) for headers in seen[1:]] == [10, 10, 10]
     assert seen[3][4:6] == ["Dead-Letter-Subject: A.back", "Dead-Letter-Stream: A"]
 
 
@@ -196,11 +196,68 @@ def test_warning_ends_with_its_job(orders: World, api: str) -> None:
     assert warnings(orders) == []
 
 
-def test_lost_dead_letter_is_a_warning_until_its_subject_has_a_receiver(orders: World) -> None:
-    fail_twice(orders)
-    assert warnings(orders) == ["consumer c: dead letters are lost: nothing receives dead.orders"]
-    orders.stream("DEAD", "dead.>")
-    assert (warnings(orders), counts(orders)) == ([], (0, 0, 1))
+@pytest.mark.parametrize(("retention", "policy"), [("limits", "explicit"), ("interest", "all")])
+def test_lost_dead_letter_is_a_warning_until_its_subject_has_a_receiver(
+    world: World, retention: str, policy: str
+) -> None:
+    world.stream("ORDERS", retention=retention)
+    world.consumer(stream="ORDERS", ack_policy=policy, metadata={SUBJECT: "dead.orders"})
+    world.publish("ORDERS.new")
+    assert "is lost" in terminate(world)
+    assert warnings(world) == ["consumer c: dead letters are lost: nothing receives dead.orders"]
+    world.stream("DEAD", "dead.>")
+    assert (warnings(world), counts(world), pending(world)) == ([], (0, 0, 1), 0)
+
+
+@pytest.mark.parametrize(("answer", "reason"), [(b"-NAK", "max_deliver"), (b"+TERM no", "no")])
+@pytest.mark.parametrize("receiver", ["stream", "subscriber"])
+def test_job_waits_in_its_queue_until_the_subject_has_a_receiver(
+    orders: World, answer: bytes, reason: str, receiver: str
+) -> None:
+    orders.consumer(stream="ORDERS", max_deliver=1, metadata={SUBJECT: "dead.a"})
+    (job,) = orders.pull(stream="ORDERS")
+    for each in answer, b"+TERM":
+        assert len(orders.send(job.reply, each)) == 1
+        orders.advance(31)
+        assert (stored(orders, "ORDERS"), pending(orders), counts(orders)) == (1, 0, (0, 1, 0))
+    assert "such as 1, wait for their dead letters: nothing receives" in warnings(orders)[0]
+    letters = orders.listen("dead.a")
+    if receiver == "stream":
+        orders.stream("DEAD", "dead.>")
+    for seconds in 31, 6, 31:
+        orders.advance(seconds)
+    assert [f"Dead-Letter-Reason: {reason}" in each.headers for each in letters] == [True]
+    stays = (receiver, answer) == ("subscriber", b"-NAK")
+    assert (stored(orders, "ORDERS"), counts(orders), warnings(orders)) == (stays, (1, 0, 0), [])
+
+
+@pytest.mark.parametrize(
+    ("retention", "move", "left"),
+    [("workqueue", {}, 0), ("workqueue", {MOVE: "false"}, 1), ("interest", {}, 1)],
+)
+def test_only_a_work_queue_moves_by_default(
+    world: World, retention: str, move: dict[str, str], left: int
+) -> None:
+    world.stream("DEAD", "dead.>")
+    world.stream("ORDERS", retention=retention)
+    world.consumer(stream="ORDERS", max_deliver=1, metadata={SUBJECT: "dead.a", **move})
+    world.publish("ORDERS.new")
+    world.send(world.pull(stream="ORDERS")[0].reply, b"-NAK")
+    world.advance(1)
+    assert (stored(world), stored(world, "ORDERS"), warnings(world)) == (1, left, [])
+
+
+def test_answer_of_a_subscriber_does_not_stand_for_that_of_a_stream(orders: World) -> None:
+    client = orders.client()
+    client.subscribe(b"dead.>", lambda letter: client.publish(letter.reply, b"ok"))
+    config = orders.stream("DEAD", "dead.>", max_msg_size=1)["config"]
+    terminate(orders)
+    orders.advance(31)
+    assert (stored(orders), stored(orders, "ORDERS")) == (0, 2)
+    orders.request("STREAM.UPDATE.DEAD", {**config, "max_msg_size": -1})
+    orders.advance(31)
+    assert terminate(orders) == ""
+    assert (stored(orders), stored(orders, "ORDERS"), warnings(orders)) == (2, 1, [])
 
 
 @pytest.mark.parametrize("answer", [b"-NAK", b"+TERM"])
@@ -234,19 +291,23 @@ def test_interest_stream_discards_no_dead_letter_silently(orders: World, moves: 
     orders.consumer(stream="ORDERS", metadata={SUBJECT: "dead.a", MOVE: str(moves).lower()})
     assert "interest retention" in terminate(orders)
     assert "interest retention" in warnings(orders)[0]
-    assert (counts(orders), stored(orders, "ORDERS")) == ((0, moves, not moves), 1 + moves)
+    assert (counts(orders), stored(orders, "ORDERS")) == ((0, 1, 0), 2)
     # the message of a client is acknowledged, as by nats-server
     assert orders.publish("dead.a", b"", "Nats-Msg-Id: 7", "Dead-Letter-Stream: ORDERS")["seq"] == 1
     orders.consumer(stream="DEAD")
     orders.advance(30)
-    assert (terminate(orders), warnings(orders), stored(orders)) == ("", [], 1 + moves)
+    assert (terminate(orders), warnings(orders), stored(orders)) == ("", [], 2)
 
 
 @pytest.mark.parametrize("answer", [b"", b'{"stream":"FAR","seq":1}'])
 def test_silence_is_logged_and_is_a_warning_if_a_stream_has_answered_before(
-    orders: World, answer: bytes
+    world: World, answer: bytes
 ) -> None:
-    """A stream of another account or domain is only a subscription here."""
+    """A stream of another account or domain is only a subscription here. With the ack policy
+    ``all``, no message waits for it."""
+    (orders := world).stream("ORDERS")
+    orders.publish("ORDERS.new")
+    orders.consumer(stream="ORDERS", ack_policy="all", metadata={SUBJECT: "dead.orders"})
     client, replies = orders.client(), [answer]
     client.subscribe(b"dead.*", lambda it: replies and client.publish(it.reply, replies.pop()))
     assert terminate(orders) == ""
@@ -257,7 +318,7 @@ def test_silence_is_logged_and_is_a_warning_if_a_stream_has_answered_before(
 
 
 @pytest.mark.parametrize("no_ack", [False, True])
-def test_silence_of_a_stream_is_a_failure_unless_it_never_answers(
+def test_silence_of_a_stream_keeps_the_job_and_blocks_unless_it_never_answers(
     orders: World, no_ack: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     orders.stream("DEAD", "dead.>", no_ack=no_ack)
@@ -265,7 +326,7 @@ def test_silence_of_a_stream_is_a_failure_unless_it_never_answers(
     monkeypatch.setattr(intake, "starting", Deferred())
     orders.send(orders.pull(stream="ORDERS")[0].reply, b"+TERM")
     orders.advance(6)
-    assert stored(orders, "ORDERS") == len(warnings(orders)) == (not no_ack)
+    assert (stored(orders, "ORDERS"), len(warnings(orders)), pending(orders)) == (1, 1, not no_ack)
 
 
 @pytest.mark.parametrize(
@@ -383,10 +444,7 @@ def test_earlier_jobs_get_one_dead_letter_each_across_a_restart(
     config = world.stream("DEAD", "dead.>", max_msgs=2, discard="new", duplicate_window=10**9)
     queue(world, 5, 1)
     if not is_recorded:
-        collect = ExhaustedBacklog.collect
-        monkeypatch.setattr(
-            ExhaustedBacklog, "collect", lambda it, send, **_: collect(it, send, records=False)
-        )
+        monkeypatch.setattr(dead_letters.DeadLetters, "_lasts", False)
     for job in reversed(world.pull({"batch": 5}, stream="ORDERS")):
         world.send(job.reply, b"-NAK")
     world.consumer(stream="ORDERS", max_deliver=1, metadata=MOVING | {MOVE: moves})
