@@ -59,8 +59,7 @@ def succeed(position: StoredPosition, removed: Sequence[StoredPosition]) -> Step
         position.replace(each)
         if not position.seq and each.seq and (yield from _covers(each.index, position.index)):
             # nothing before its position is new
-            position.seq, position.identity = each.seq, each.identity
-            position.epochs, position.landmark = each.epochs, each.landmark
+            position.adopt(each)
         yield
     position.replaced = dict([*position.replaced.items()][-_MOST:])
 

@@ -78,6 +78,8 @@ class OwnRecord(Enum):
     RELEASING = "server.releasing", 1, InBackup.YES, False
     #: the position in a source; the key is a hash of its name (``origins/positions.py``)
     SOURCE = "source.", 2, InBackup.AT_LAST_MESSAGE, True
+    #: the former sources whose copies a source passes over; the key is that of its position
+    PREDECESSORS = "server.predecessors.", 1, InBackup.AT_LAST_MESSAGE, True
     #: the consumers that removed origins may still have (``origins/deletions.py``)
     DELETIONS = "server.deletions", 1, InBackup.NO, True
     #: the streams from which this one was restored (``origins/identity.py``)

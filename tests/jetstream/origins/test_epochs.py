@@ -354,7 +354,7 @@ def test_position_of_each_release_opens(release: str, tmp_path: Path) -> None:
     world.close()
 
 
-@pytest.mark.parametrize("kind", [OwnRecord.SOURCE, OwnRecord.EPOCHS])
+@pytest.mark.parametrize("kind", [OwnRecord.SOURCE, OwnRecord.PREDECESSORS, OwnRecord.EPOCHS])
 def test_newer_record_is_refused_and_left_untouched(kind: OwnRecord, tmp_path: Path) -> None:
     def files() -> dict[Path, bytes]:
         return {
@@ -366,7 +366,8 @@ def test_newer_record_is_refused_and_left_untouched(kind: OwnRecord, tmp_path: P
     fill(world, 2)
     wait(world, 2)
     store = _stream(world, "M").store
-    kind.put(store, b'{"version":%d}' % (kind.version + 1), *kind.each(store))
+    keys = OwnRecord.SOURCE.each(store) if kind is OwnRecord.PREDECESSORS else kind.each(store)
+    kind.put(store, b'{"version":%d}' % (kind.version + 1), *keys)
     saved = save(world, "M")
     world.close()
     before = files()

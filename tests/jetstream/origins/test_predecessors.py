@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 from typing import Any
 
@@ -9,6 +10,7 @@ import pytest
 
 from pubsub.jetstream.origins.positions import StoredPosition
 from pubsub.jetstream.origins.predecessors import Predecessor
+from pubsub.jetstream.store.server_records import OwnRecord
 from tests.consensus.kit import needs_engine
 from tests.jetstream.origins.worlds import Files, add, messages, wait
 from tests.jetstream.world import World
@@ -96,6 +98,35 @@ def test_without_its_predecessor_a_source_copies_twice(
     _update(world, _source("ab"))
     wait(world, 2)
     assert _copies(world) == "a1 a3 a1 b2 a3 b4"
+
+
+def test_positions_keep_the_format_that_the_last_release_reads(world: World) -> None:
+    _copy_a(world)
+    _update(world, _source("ab"))
+    wait(world, 2)
+    store = world.jetstream.accounts["A"].streams["M"].stream.store
+    for position in OwnRecord.SOURCE.each(store).values():
+        fields = json.loads(position.data)
+        assert fields.pop("version") == 2
+        assert {*fields} <= {"source", "identity", "since", "landmark", "qualifiers", "epochs"}
+    (record,) = OwnRecord.PREDECESSORS.each(store).values()
+    assert json.loads(record.data) == {"last": {"O O.a >": 3}}
+
+
+@pytest.mark.parametrize("is_deleted_alone", [False, True])
+def test_predecessors_end_with_their_position(world: World, is_deleted_alone: bool) -> None:
+    """0.6.0 deletes a position alone."""
+    _copy_a(world)
+    _update(world, _source("ab"))
+    wait(world, 2)
+    _update(world)
+    world.request("STREAM.PURGE.M")
+    store = world.jetstream.accounts["A"].streams["M"].stream.store
+    for key in OwnRecord.PREDECESSORS.each(store) if is_deleted_alone else ():
+        OwnRecord.SOURCE.delete(store, key)
+    _update(world, _source("ab", opt_start_seq=3))
+    wait(world, 2)
+    assert (_copies(world), OwnRecord.PREDECESSORS.each(store)) == ("a3 b4", {})
 
 
 def test_a_narrower_filter_does_not_read_the_origin_again(
