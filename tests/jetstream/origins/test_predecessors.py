@@ -129,6 +129,25 @@ def test_predecessors_end_with_their_position(world: World, is_deleted_alone: bo
     assert (_copies(world), OwnRecord.PREDECESSORS.each(store)) == ("a3 b4", {})
 
 
+@pytest.mark.parametrize("adopts", [True, False], ids=["", "control"])
+def test_new_transforms_for_a_given_consumer_copy_nothing_twice(
+    world: World, adopts: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each update comes before the acknowledgement of the last copies."""
+    if not adopts:
+        monkeypatch.setattr(StoredPosition, "adopt", lambda *_: None)
+    world.stream("O", retention="workqueue")
+    world.consumer(stream="O", ack_policy="flow_control", deliver_subject="given")
+    given = {"name": "c", "deliver_subject": "given"}
+    add(world, sources=[_source("a", consumer=given)])
+    for number, letters in enumerate(["ab", "a"]):
+        wait(world, 3)
+        _publish(world, f"a{number} b{number}")
+        _update(world, _source(letters, consumer=given))
+    wait(world, 3)
+    assert _copies(world) == ("a0 b0 a1 b1" if adopts else "a0 b0 a0 b0 a1 b1 a1 b1")
+
+
 def test_a_narrower_filter_does_not_read_the_origin_again(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
