@@ -177,7 +177,11 @@ def test_quotas_scoped_ids_filters_and_exhausted_jobs_last(cluster: Cluster) -> 
     [
         ("grants.consumers.REQUESTED", "unknown", "filter_subject"),
         ("jetstream.streams.quota_rule.MAX_MSGS", "unknown", "(5, 3)"),
-        ("jetstream.consumers.exhausted.ExhaustedBacklog.is_recorded", False, "were not moved"),
+        (
+            "jetstream.consumers.exhausted.ExhaustedBacklog._recorded",
+            lambda _: (),
+            "were not moved",
+        ),
     ],
 )
 def test_a_release_that_ignored_a_part_of_level_5_would_fail(cluster, name, value, check) -> None:
