@@ -69,7 +69,7 @@ RELEASE = ("bench", "sanitize", "docs/test_long_commands.py")
 #: Their slow tests build and install distributions, and belong to ``release``.
 PACKAGING = ("test_debian.py", "test_install.py", "test_onefile.py", "test_packaging.py")
 #: Their cases with the mark ``gate`` belong to ``release``. Elsewhere, that mark has no effect.
-GATE = ("auth/restrictions", "jetstream/ways/test_ways.py")
+GATE = ("auth/restrictions", "jetstream/ways/test_ways.py", "releases/test_documented_programs.py")
 
 
 def _is_within(name: str, *entries: str) -> bool:
