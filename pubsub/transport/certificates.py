@@ -33,6 +33,7 @@ __all__ = [
     "load_pairs",
     "must_staple",
     "server_names",
+    "unusable_file",
     "validity_warning",
 ]
 
@@ -66,9 +67,14 @@ class LoadedCertificate:
             context.check_privatekey()
         except SSL.Error as error:
             # e.g. a key that is too short for OpenSSL's security level
-            reasons = error.args[0] if error.args else []
-            why = "; ".join(str(entry[-1]) for entry in reasons) or "OpenSSL does not accept it"
-            raise InvalidOption(f"tls: cannot use cert_file {self.cert_file!r}: {why}") from None
+            raise unusable_file("cert_file", self.cert_file, error) from None
+
+
+def unusable_file(option: str, path: str, error: SSL.Error) -> InvalidOption:
+    """Return the error for a file that OpenSSL refuses."""
+    reasons = error.args[0] if error.args else []
+    why = "; ".join(str(entry[-1]) for entry in reasons) or "OpenSSL does not accept it"
+    return InvalidOption(f"tls: cannot use {option} {path!r}: {why}")
 
 
 def load_pairs(options: TlsOptions, *, needed: bool = True) -> list[LoadedCertificate]:

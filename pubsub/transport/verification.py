@@ -20,7 +20,13 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from OpenSSL import SSL, crypto
 
 from pubsub.connection.handshake_settings import PeerCertificate
-from pubsub.transport.certificates import covers, find_issuer_among, load_authorities, server_names
+from pubsub.transport.certificates import (
+    covers,
+    find_issuer_among,
+    load_authorities,
+    server_names,
+    unusable_file,
+)
 from pubsub.transport.tls_details import describe_certificate, distinguished_name
 
 #: pyOpenSSL's binding of OpenSSL
@@ -117,7 +123,11 @@ def trust(context: SSL.Context, ca_file: str) -> None:
     if ca_file:
         # verified_chain() reads them, and the errors are clearer than those of OpenSSL.
         context.set_app_data(load_authorities(ca_file))
-        context.load_verify_locations(ca_file)
+        try:
+            context.load_verify_locations(ca_file)
+        except SSL.Error as error:
+            # e.g. lines that end with CR alone
+            raise unusable_file("ca_file", ca_file, error) from None
         _store_of(context).set_flags(crypto.X509StoreFlags.PARTIAL_CHAIN)
     else:
         context.set_default_verify_paths()

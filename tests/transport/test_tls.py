@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import datetime as dt
 import ssl
+from pathlib import Path
 
 import pytest
 from OpenSSL import SSL
@@ -174,6 +175,13 @@ def test_optional_certificate_is_verified_if_sent(start_session, server, client,
     assert shown.server.details.peer_certificates[0].subject == "CN=client"
     refused = start_session(options, certificate=ca.expired("late-guest", client=True))
     assert refused.server.handshakes == 0
+
+
+def test_authority_that_only_openssl_refuses_is_named(server, ca, tmp_path) -> None:
+    path = tmp_path / "cr.pem"
+    path.write_bytes(Path(ca.cert_file).read_bytes().replace(b"\n", b"\r"))
+    with pytest.raises(InvalidOption, match=r"cannot use ca_file .*cr\.pem"):
+        ServerTls(server.options(ca_file=str(path), verify=True), Clock())
 
 
 def test_without_a_server_certificate_every_handshake_fails(start_session) -> None:
