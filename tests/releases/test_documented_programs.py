@@ -17,9 +17,19 @@ pytestmark = [pytest.mark.slow]
 
 ROOT = Path(__file__).parents[2]
 _EXPORTED = ("*.md", "*.rst", "examples", "tests/docs/test_examples.py")
-#: By the id of each case that fails on purpose, the news fragment with its upgrade step.
+#: By the id of each case that fails on purpose, such as ``README.md:44``, the news fragment with
+#: its upgrade step. A release empties this.
 UPGRADED: dict[str, str] = {}
 _CONFIGURATIONS = "configuration or session"
+_CONFTEST = """
+import pytest
+
+@pytest.fixture
+def free_port():
+    from tests import ports
+
+    return ports.free_port
+"""
 
 
 @pytest.fixture(scope="module")
@@ -33,11 +43,12 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Path:
         end(f"needs a clone with the commit {commit}")
     tree = tmp_path_factory.mktemp("release")
     subprocess.run(["tar", "-x"], input=archive.stdout, cwd=tree, check=True)
+    (tree / "conftest.py").write_text(_CONFTEST)
     return tree
 
 
 def failures(directory: Path, *arguments: str) -> tuple[set[str], str]:
-    """Run pytest; return the ids of the failed cases, and the output."""
+    """Run pytest; return the ids of the cases that fail without an upgrade step, and the output."""
     # last, so that the checkout does not hide an installed wheel
     path = os.pathsep.join([*filter(None, sys.path), str(ROOT)])
     result = subprocess.run(
@@ -49,8 +60,8 @@ def failures(directory: Path, *arguments: str) -> tuple[set[str], str]:
         text=True,
     )
     assert re.search(r"\b\d+ passed", result.stdout), result.stdout
-    failed = re.findall(r"(?m)^(?:FAILED|ERROR) (?:\S+?\[)?([^\s\]]+)", result.stdout)
-    return {*failed}, result.stdout
+    failed = {*re.findall(r"(?m)^(?:FAILED|ERROR) (?:\S+?\[)?([^\s\]]+)", result.stdout)}
+    return failed - UPGRADED.keys(), result.stdout
 
 
 def run_examples(release: Path, selection: str) -> tuple[set[str], str]:
@@ -60,7 +71,7 @@ def run_examples(release: Path, selection: str) -> tuple[set[str], str]:
 
 def test_configurations_and_sessions_work_or_have_an_upgrade_step(release: Path) -> None:
     failed, output = run_examples(release, _CONFIGURATIONS)
-    assert failed == UPGRADED.keys(), output
+    assert not failed, output
 
 
 @pytest.mark.gate
