@@ -5,7 +5,7 @@ import pytest
 
 @pytest.fixture(scope="session")
 def shared_server(pubsub_session_server_factory, pytestconfig):
-    return pubsub_session_server_factory(pytestconfig.rootpath / "nats.conf")
+    return pubsub_session_server_factory(pytestconfig.rootpath / "streams.conf")
 
 
 @pytest.fixture(autouse=True)

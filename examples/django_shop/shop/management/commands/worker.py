@@ -17,7 +17,7 @@ from shop import jobs
 from shop.connection import connect
 from shop.models import Order
 
-#: seconds between two heartbeats of a running job, well below ``ack_wait`` in nats.conf
+#: seconds between two heartbeats of a running job, well below ``ack_wait`` in streams.conf
 HEARTBEAT = 5.0
 #: characters of an exception for the dead letter, whose reason has up to 4,096 bytes
 _MAX_REASON = 1000
@@ -109,7 +109,7 @@ class Command(BaseCommand):
             if await _is_last_attempt(client, job):
                 await _terminate(client, job, error)
             else:
-                # Without a delay of its own, the job waits as long as nats.conf says.
+                # Without a delay of its own, the job waits as long as streams.conf says.
                 await job.nak(delay=0.001 if burst else None)
         else:
             await client.publish(f"customers.{order.customer_id}.packed", order.article.encode())
