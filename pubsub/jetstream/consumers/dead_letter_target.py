@@ -116,11 +116,11 @@ class DeadLetterTarget:
         """
         account = self._stream.account
         # the link may have closed by the end of the wait
-        is_far = not needs_stream and account.subscribers.may_be_streams(account.name, self.subject)
+        is_doubtful = needs_stream or account.subscribers.may_be_streams(account.name, self.subject)
         accepts = _is_of_stream if needs_stream or self._is_overtaken else None
         answer = self._client.request(self.subject, payload, _PATIENCE, headers, accepts=accepts)
         # a request that nothing has received has failed by now
-        silence = UNRECEIVED if answer.called else DOUBTFUL if is_far else UNCONFIRMED
+        silence = UNRECEIVED if answer.called else DOUBTFUL if is_doubtful else UNCONFIRMED
         outcome = answer.addCallbacks(_read_answer, _unanswered, errbackArgs=(silence,))
         return outcome.addCallback(self._examine)
 

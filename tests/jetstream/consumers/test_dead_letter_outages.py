@@ -24,6 +24,16 @@ server_name: hub
 jetstream { domain: hub, store_dir: "/store", max_file_store: 1GB, max_memory_store: 1GB }
 accounts { A { jetstream: enabled, users: [{user: A, password: secret}] } }
 """
+_IMPORTING = """
+jetstream { store_dir: "/store", max_file_store: 1GB, max_memory_store: 1GB }
+accounts {
+  A {
+    jetstream: enabled, users: [{user: A, password: secret}]
+    imports: [{service: {account: B, subject: D.a}}]
+  }
+  B { users: [{user: B, password: secret}], exports: [{service: D.a}] }
+}
+"""
 _LISTEN = "\nleafnodes { port: 7422 }"
 _REMOTE = '\nleafnodes { remotes [{url: "nats://A:secret@192.0.2.%d:7422", account: A}] }'
 
@@ -192,6 +202,22 @@ def test_another_subject_may_have_a_plain_subscriber_on_another_server() -> None
         site.configure(**{SUBJECT: "other"})
         site.fail(seconds=6)
         assert (len(letters), site.queued(), site.has_record()) == (1, 0, False)
+
+
+def test_job_stays_if_a_service_of_another_account_is_silent() -> None:
+    with Cluster(1, start=False) as cluster:
+        (machine,) = cluster
+        machine.config = _IMPORTING
+        machine.start()
+        cluster.advance(1)
+        client = cluster.client()
+        letters = cluster.client(account="B").listen("D.a")
+        client.stream(retention="workqueue", num_replicas=1)
+        client.consumer(metadata={SUBJECT: "D.a"})
+        client.publish("S.a", b"job")
+        client.connection.publish(client.pull()[0].reply, b"+TERM")
+        cluster.advance(40)
+        assert (len(letters), client.request("STREAM.INFO.S")["state"]["messages"]) == (1, 1)
 
 
 def test_record_ends_with_its_consumer() -> None:

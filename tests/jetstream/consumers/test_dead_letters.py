@@ -317,6 +317,36 @@ def test_silence_is_logged_and_is_a_warning_if_a_stream_has_answered_before(
     assert (terminate(orders), warnings(orders), counts(orders)) == ("", [], (3, 0, 0))
 
 
+def _answer_once(world: World) -> None:
+    """Stand in for a stream of another domain, whose outage begins after one dead letter."""
+    client, replies = world.client(), [b'{"stream":"FAR","seq":1}']
+    client.subscribe(b"dead.*", lambda it: replies and client.publish(it.reply, replies.pop()))
+    terminate(world)
+
+
+def test_job_stays_if_its_subject_changes_during_the_silence_of_a_stream(orders: World) -> None:
+    _answer_once(orders)
+    orders.send(orders.pull(stream="ORDERS")[0].reply, b"+TERM")
+    orders.listen("other")
+    orders.consumer(stream="ORDERS", metadata={SUBJECT: "other"})
+    orders.advance(6)
+    assert (stored(orders, "ORDERS"), pending(orders)) == (1, 0)
+
+
+@pytest.mark.parametrize("is_recorded", [True, False], ids=["", "control"])
+def test_stream_is_still_awaited_after_a_restart(is_recorded: bool) -> None:
+    world = World(files=(files := partial(file_store, disk=TestDisk())))
+    queue(world, 1, 1, metadata={SUBJECT: "dead.a"})
+    _answer_once(world)
+    if not is_recorded:
+        store = world.jetstream.accounts["A"].streams["ORDERS"].stream.store
+        OwnRecord.DEAD_LETTER_STREAM.delete(store, "c")
+    world.close()
+    (world := World(files=files)).listen("dead.a")
+    terminate(world)
+    assert (stored(world, "ORDERS"), pending(world)) == (1 + is_recorded, is_recorded)
+
+
 @pytest.mark.parametrize("no_ack", [False, True])
 def test_silence_of_a_stream_keeps_the_job_and_blocks_unless_it_never_answers(
     orders: World, no_ack: bool, monkeypatch: pytest.MonkeyPatch
