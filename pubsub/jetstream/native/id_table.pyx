@@ -26,8 +26,6 @@ cdef enum:
     # The number of buckets that a removal frees, besides those of its own rows.
     SPARE_BUCKETS = 4096
 
-#: What an id adds to ``nbytes``, besides its text: a row and a bucket.
-ID_BYTES = sizeof(Row) + sizeof(uint64_t)
 cdef array NUMBERS = array("Q")
 
 

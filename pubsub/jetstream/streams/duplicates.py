@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from pubsub.jetstream.streams.id_table import ID_BYTES, IdTable
+from pubsub.jetstream.streams.id_table import IdTable
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.timeline import Timeline
     from pubsub.steps import Steps
 
-__all__ = ["ID_BYTES", "Duplicates", "IdColumns"]
+__all__ = ["Duplicates", "IdColumns"]
 
 #: number of expired ids to remove at a time, which takes 1 ms in Python
 _MOST = 2_000

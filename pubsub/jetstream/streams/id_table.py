@@ -14,12 +14,10 @@ from typing import TYPE_CHECKING
 
 from pubsub.jetstream.extensions import COMPILED
 
-__all__ = ["ID_BYTES", "IdTable", "PlainIdTable"]
+__all__ = ["IdTable", "PlainIdTable"]
 
 #: The objects of an id and of its sequence, without the text.
 _OBJECTS = 33 + 32
-#: What an id adds to ``nbytes``, besides its text: those, its row, and its part of a dictionary.
-ID_BYTES = _OBJECTS + 24 + 48
 #: The bytes for each entry above which a dictionary has room for many removed ones.
 _OVERSIZED = 192
 
@@ -136,4 +134,4 @@ class PlainIdTable:
 IdTable = PlainIdTable
 
 if COMPILED and not TYPE_CHECKING:
-    from pubsub.jetstream.native.id_table import ID_BYTES, IdTable
+    from pubsub.jetstream.native.id_table import IdTable

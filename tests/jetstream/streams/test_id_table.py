@@ -11,7 +11,7 @@ import pytest
 
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.memory import MemoryStream
-from pubsub.jetstream.streams.id_table import ID_BYTES, IdTable, PlainIdTable
+from pubsub.jetstream.streams.id_table import IdTable, PlainIdTable
 from pubsub.jetstream.streams.notes import read_ids
 from pubsub.steps import complete
 
@@ -99,8 +99,8 @@ def test_the_size_is_what_is_allocated(traced, kind, length: int) -> None:
     empty = measure()
     for counted, allocated in full, tenth, empty:
         assert counted == pytest.approx(allocated, rel=0.05, abs=3000)
-    if kind is IdTable:
-        assert full[0] == pytest.approx(_COUNT * (ID_BYTES + length), rel=0.15)
+    if kind is not PlainIdTable:
+        assert full[0] == pytest.approx(_COUNT * (40 + length), rel=0.15)
     assert (tenth[0] < full[0] / 5, empty[0]) == (True, 0)
 
 
