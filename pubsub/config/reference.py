@@ -88,7 +88,7 @@ _STATE = "the `state directory <../topics/durability.rst#where-streams-are-store
 _DERIVED = {
     "store_dir": _STATE,
     "jetstream.store_dir": _STATE,
-    "jetstream.max_file_store": "75% of the sum of free disk space and stored streams",
+    "jetstream.max_file_store": "75% of the sum of free disk space and the store's files",
     "jetstream.max_memory_store": (
         "75% of physical memory or of a lower "
         "`container limit <../howto/deploy.rst#container-limits>`__"

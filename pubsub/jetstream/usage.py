@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections import defaultdict
 from collections.abc import Mapping
+from contextlib import suppress
 
 from twisted.logger import Logger
 
@@ -25,6 +26,7 @@ __all__ = [
     "check_reservation",
     "check_tier",
     "count_reserved",
+    "disk_space",
     "most_in_memory",
     "most_on_disk",
     "no_space",
@@ -50,6 +52,7 @@ class Usage:
     :ivar distant: the bytes that other servers have stored for the same account.
     :ivar open_batches: the messages that wait in memory for the end of their batch.
     :ivar memory: the budget for what streams keep in memory; only that of the server is used.
+    :ivar disk_space: the server's :func:`disk_space`; 0 if no default has needed it.
     """
 
     def __init__(self, most: Mapping[str, int]) -> None:
@@ -60,6 +63,7 @@ class Usage:
         self.distant = {FILE: 0, MEMORY: 0}
         self.distant_reserved = {FILE: 0, MEMORY: 0}
         self.open_batches = OpenBatches()
+        self.disk_space = 0
         self.memory = MemoryBudget()
 
     def free_space(self, storage: str) -> int:
@@ -154,16 +158,34 @@ def _most(limits: JetStreamLimits) -> dict[str, int]:
     return {FILE: limits.max_storage, MEMORY: limits.max_memory}
 
 
-def most_on_disk(directory: str, stored: int) -> int:
-    """The default limit for files: three quarters of the space on disk.
+def disk_space(directory: str) -> int:
+    """The bytes of its disk that a store can have: the free ones, and those of all its files. That
+    stays the same however much the server writes. It reads each directory, so it is for a start."""
+    size, directories = 0, [directory]
+    while directories:
+        # a store that cannot be read says so when it opens
+        with suppress(OSError), os.scandir(directories.pop()) as entries:
+            for entry in entries:
+                found = entry.stat(follow_symlinks=False)
+                size += found.st_blocks * 512 if hasattr(found, "st_blocks") else found.st_size
+                if entry.is_dir(follow_symlinks=False):
+                    directories.append(entry.path)
+    return size + _free_near(directory)
 
-    :param directory: it may not exist yet if several servers share the streams.
-    :param stored: the bytes that streams already use.
-    """
+
+def _free_near(directory: str) -> int:
+    """The directory may not exist yet if several servers share the streams."""
     directory = os.path.abspath(directory)
     while not os.path.exists(directory):
         directory = os.path.dirname(directory)
-    return (free_bytes(directory) + stored) // 4 * 3
+    return free_bytes(directory)
+
+
+def most_on_disk(directory: str, usage: Usage) -> int:
+    """The default limit for files: three quarters of ``usage.disk_space``. This raises that if the
+    disk has grown, or if streams count more bytes than they take on it."""
+    usage.disk_space = max(usage.disk_space, _free_near(directory) + usage.stored[FILE])
+    return usage.disk_space // 4 * 3
 
 
 def most_in_memory() -> int:

@@ -216,7 +216,7 @@ class Replication:
     async def _open_host(self, server: int, network: INetwork) -> tuple[IHost, int]:
         from pubsub.consensus.host import RaftHost
         from pubsub.consensus.limits import TICK, HostLimits
-        from pubsub.jetstream.replicas.raft_log import open_raft_log, open_raft_log_in_thread
+        from pubsub.jetstream.replicas import raft_log
         from pubsub.jetstream.store.threads import disk_pool
 
         access, options = self._access, self._state.options
@@ -227,10 +227,11 @@ class Replication:
         except ConfigError as error:
             raise LogFailed(str(error)) from None
         place = self._service.directory, access.clock, disk_pool(access.clock)
+        sizes = raft_log.log_sizes(self._service.usage.disk_space)
         if self._is_running:
-            log = self.meta.log = await open_raft_log_in_thread(*place, keys)
+            log = self.meta.log = await raft_log.open_raft_log_in_thread(*place, keys, sizes)
         else:
-            log = self.meta.log = open_raft_log(*place, keys=keys)
+            log = self.meta.log = raft_log.open_raft_log(*place, keys=keys, sizes=sizes)
         if not options.server_name:
             self._log.warn(
                 "JetStream: set server_name. Without one, this server cannot rejoin as the same "

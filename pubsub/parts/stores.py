@@ -20,7 +20,7 @@ from pubsub.jetstream.store.interfaces import IUpgradableStore
 from pubsub.jetstream.store.memory import MemoryStore
 from pubsub.jetstream.store.threads import disk_pool
 from pubsub.jetstream.streams.config import FILE, MEMORY
-from pubsub.jetstream.usage import Usage, most_in_memory, most_on_disk
+from pubsub.jetstream.usage import Usage, disk_space, most_in_memory, most_on_disk
 from pubsub.parts.default_store import SUBDIRECTORY, check_default_store, default_store
 from pubsub.plugin_objects import check_object
 from pubsub.plugin_values import checked
@@ -214,6 +214,8 @@ def create_jetstream(
         shards=shards,
     )
     service.directory = str(store_directory(options))
+    if options.max_file_store < 0:
+        service.usage.disk_space = disk_space(service.directory)
     return service
 
 
@@ -374,7 +376,7 @@ def space_limits(options: JetStreamOptions, usage: Usage) -> dict[str, int]:
     space."""
     disk, memory = options.max_file_store, options.max_memory_store
     if disk < 0:
-        disk = most_on_disk(str(store_directory(options)), usage.stored[FILE])
+        disk = most_on_disk(str(store_directory(options)), usage)
     return {FILE: disk, MEMORY: memory if memory >= 0 else most_in_memory()}
 
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from pubsub.store_interfaces import EncryptionKeys
 
-__all__ = ["open_raft_log", "open_raft_log_in_thread"]
+__all__ = ["log_sizes", "open_raft_log", "open_raft_log_in_thread"]
 
 #: So many writes share a key: its random nonces must stay far fewer than 2**32.
 _WRITES_PER_KEY = 4096
@@ -42,6 +42,17 @@ class _FrameCipher:
     def unseal(self, write: int, data: bytes) -> bytes | None:
         number, offset = divmod(write, _WRITES_PER_KEY)
         return self._framing(number).decode(data, offset)
+
+
+def log_sizes(disk_space: int) -> LogSizes:
+    """Sizes with which the log fits beside the default limit for streams: it takes at most half of
+    the quarter that this leaves. It always has a few files.
+
+    :param disk_space: see :func:`pubsub.jetstream.usage.disk_space`; 0 if the limit is configured.
+    """
+    usual = LogSizes()
+    total = min(max(disk_space // 8, 4 * usual.file), usual.total)
+    return usual._replace(total=total) if disk_space else usual
 
 
 def open_raft_log(
@@ -72,13 +83,14 @@ async def open_raft_log_in_thread(
     clock: IReactorTime,
     in_thread: Callable[..., Deferred[Any]],
     keys: EncryptionKeys | None,
+    sizes: LogSizes,
 ) -> RaftLog:
     """Like :func:`open_raft_log`, for a server that has clients."""
     disk = Disk()
     with _threads(disk, clock, in_thread) as threads:
         cipher = keys and await in_thread(_cipher, disk, directory, keys)
         log: RaftLog = await in_thread(
-            RaftLog, disk, directory, clock, in_thread, threads, SystemRandom(), LogSizes(), cipher
+            RaftLog, disk, directory, clock, in_thread, threads, SystemRandom(), sizes, cipher
         )
     log.start()
     return log
