@@ -295,9 +295,13 @@ class RunningServer:
                 time.sleep(_POLL)
         raise ServerFailed(f"{self.server.label}: no INFO in {waited:.0f} s\n{self.log_tail()}")
 
+    def log_text(self) -> str:
+        """Return its log."""
+        return self._log.read_text(errors="replace")
+
     def log_tail(self) -> str:
         """Return the last lines of its log, indented."""
-        lines = self._log.read_text(errors="replace").splitlines()[-8:]
+        lines = self.log_text().splitlines()[-8:]
         return "\n".join(f"    {line}" for line in lines)
 
     def reload(self, old: str, new: str) -> None:

@@ -27,6 +27,7 @@ jobs:
           - { python: "3.11", stage: tox-hostile }
           - { python: "3.11", stage: ordinary }
           - { python: "3.11", stage: old }
+          - { python: "3.11", stage: limits }
           - { python: "3.11", stage: tox-sanitize }
           - { python: "3.11", stage: arm64 }
           - { python: "3.11", stage: wine }

@@ -8,13 +8,16 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 
 import pubsub
 from bench import databases, publishing
+from bench.cgroups import Cgroups, NoCgroups, find_cgroups
 from bench.generator import Failure
 from bench.machine import describe, one_line
+from bench.old.limited import Outcome, judge, run_limited
 from bench.old.report import OURS, PEER, Results, checks, misses, tables, verdict
 from bench.old.rows import ROWS, Row, measure
 from bench.servers import Server, ServerFailed, add_server_options, chosen_servers, named_version
@@ -23,6 +26,8 @@ __all__ = ["main"]
 
 #: Seconds between two lines of progress.
 _PROGRESS = 10
+#: Automake's status for a skipped test.
+_SKIPPED = 77
 
 
 def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
@@ -46,7 +51,16 @@ def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
     saved("--resume", action="store_true", help="keep the saved rows, and add the missing ones")
     saved("--again", action="store_true", help="keep the saved rows, but replace those of --rows")
     saved("--replay", action="store_true", help="measure nothing: judge the saved rows")
+    saved(
+        "--limits",
+        metavar="MIB",
+        type=int,
+        nargs="+",
+        help="measure nothing: check that the old servers work under these limits of a cgroup",
+    )
     options = parser.parse_args(argv)
+    if options.limits and (options.only_peer or min(options.limits) < 1):
+        parser.error("--limits must be at least 1, and does not go with --only-peer")
     if options.scale < 1:
         parser.error("--scale must be at least 1")
     return options
@@ -73,8 +87,8 @@ def _results(options: argparse.Namespace, servers: dict[str, Server]) -> Results
     return results
 
 
-def _measure(row: Row, server: Server, scale: int, place: str) -> dict[str, dict[str, float]]:
-    shown, began = time.monotonic(), sum(os.times()[:4])
+def _progress(place: str) -> Callable[[str], None]:
+    shown = time.monotonic()
 
     def show(text: str) -> None:
         nonlocal shown
@@ -82,6 +96,11 @@ def _measure(row: Row, server: Server, scale: int, place: str) -> dict[str, dict
             shown = time.monotonic()
             print(f"{place}: {text}", file=sys.stderr)
 
+    return show
+
+
+def _measure(row: Row, server: Server, scale: int, place: str) -> dict[str, dict[str, float]]:
+    show, began = _progress(place), sum(os.times()[:4])
     if row.storage == "postgresql" and (reason := databases.missing()):
         raise Failure(reason)
     figures = {
@@ -126,10 +145,41 @@ def _run(options: argparse.Namespace) -> tuple[Results, bool]:
     return results, is_complete
 
 
+def _run_limited(row: Row, scale: int, cgroups: Cgroups, server: Server, mib: int) -> Outcome:
+    if row.storage == "postgresql" and (reason := databases.missing()):
+        return Outcome(reason)
+    show = _progress(f"{row.name} on {server.label} with {mib} MiB")
+    return run_limited(row, server, scale, cgroups, mib, show)
+
+
+def _check_limits(options: argparse.Namespace) -> int:
+    try:
+        cgroups = find_cgroups()
+    except NoCgroups as reason:
+        print(f"bench.old: the limits are skipped: {reason}", file=sys.stderr)
+        return _SKIPPED
+    servers, status = _servers(options), 0
+    before = signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        for mib in options.limits:
+            for row in (each for each in ROWS if each.name in options.rows):
+                run = partial(_run_limited, row, options.scale, cgroups)
+                passes, text = judge(row, servers[OURS], servers.get(PEER), mib, run)
+                result = "passed" if passes else "FAILED"
+                print(f"{mib:5} MiB  {row.name:18} {result}: {text}", flush=True)
+                status = status if passes else 3
+    finally:
+        signal.signal(signal.SIGTERM, before)
+    return status
+
+
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the command; return 1 if a run failed, 2 for wrong usage, 3 for a new or worse miss."""
+    """Run the command; return 1 if a run failed, 2 for wrong usage, 3 for a new or worse miss,
+    and 77 if the machine cannot set limits."""
     options = _arguments(argv)
     try:
+        if options.limits:
+            return _check_limits(options)
         results, is_complete = (
             (Results.load(options.results), True) if options.replay else _run(options)
         )

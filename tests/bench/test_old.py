@@ -10,8 +10,10 @@ import pytest
 from bench import databases
 from bench.generator import Failure
 from bench.old import __main__ as command
+from bench.old.limited import Outcome, judge
 from bench.old.report import OURS, PEER, Results, checks, tables
 from bench.old.rows import ROWS
+from bench.servers import Server
 from pubsub.testing.child import OWN_COMMAND
 from tests.router.recording import native_backend
 
@@ -119,3 +121,42 @@ def test_row_is_measured(row, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
     assert command.main([*arguments, "--rows", row.name, "--results", str(file)]) in (0, 3)
     old = Results.load(file).runs[row.name][OURS]["old"]
     assert "message" in old or old["write"] > 0
+
+
+@pytest.mark.parametrize(
+    ("name", "ours", "theirs", "passes"),
+    [
+        ("queue", "", None, True),
+        ("queue", "killed", "", False),
+        ("queue", "refused", "killed", True),
+        ("queue", "killed", "JetStream: insufficient resources", True),
+        ("queue", "killed", "no answer", False),
+        ("subjects-sqlite", "killed", None, False),
+    ],
+)
+def test_a_limit_excuses_only_what_the_peer_cannot_do_in_two_thirds(name, ours, theirs, passes):
+    own, peer = Server("we", "we", (), "1", ours=True), Server("they", "they", (), "2")
+    outcomes = {(own, 300): ours} | ({} if theirs is None else {(peer, 200): theirs})
+    row = ROWS[NAMES.index(name)]
+    assert judge(row, own, peer, 300, lambda *run: Outcome(outcomes.pop(run)))[0] == passes
+    assert not outcomes
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("row", "scale", "mib", "result"),
+    [
+        ("queue", 1000, 256, "passed: complete"),
+        ("queue", 1000, 16, "FAILED: killed"),
+        ("even-memory", 1, 96, "FAILED: refused"),
+    ],
+)
+def test_real_limits_show_kills_and_refusals(row, scale, mib, result, capsys) -> None:
+    native_backend()
+    arguments = ["--server", shlex.join(OWN_COMMAND), "--peer", "", "--scale", str(scale)]
+    status = command.main([*arguments, "--rows", row, "--limits", str(mib)])
+    shown = capsys.readouterr()
+    if status == 77:
+        pytest.skip(shown.err)
+    assert result in shown.out
+    assert status == 3 * result.startswith("FAILED")

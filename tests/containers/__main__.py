@@ -1,7 +1,7 @@
 """Runs the image, Compose, the manifests and the Helm values on real Docker and Kubernetes.
 
-It needs root and cgroup v1, and exits with 77 if the machine cannot run it. Downloads, images and
-logs stay in PUBSUB_CONTAINERS_DIR (default: /var/cache/pubsub-containers), about 10 GB.
+It needs root and cgroup v1 or v2, and exits with 77 if the machine cannot run it. Downloads, images
+and logs stay in PUBSUB_CONTAINERS_DIR (default: /var/cache/pubsub-containers), about 10 GB.
 """
 
 from __future__ import annotations

@@ -14,6 +14,11 @@ from tests.jetstream.processes.clients import Client, code
 
 _BATCH = 2000
 _VALUE = "v" * 10
+#: By the version of cgroups. Linux has ``memory.peak`` from 5.19 on.
+_PEAK_AND_LIMIT = {
+    1: "cd /sys/fs/cgroup/memory; cat memory.max_usage_in_bytes memory.limit_in_bytes",
+    2: "cd /sys/fs/cgroup; cat memory.peak 2>/dev/null || cat memory.current; cat memory.max",
+}
 
 
 class _Filler:
@@ -73,7 +78,7 @@ def _assert_never_killed(terminal: Terminal, containers: list[str]) -> None:
     for each in containers:
         fields = ("State.Running", "State.OOMKilled", "RestartCount")
         assert [inspect(terminal, each, field) for field in fields] == ["true", "false", "0"]
-        files = "cd /sys/fs/cgroup/memory; cat memory.max_usage_in_bytes memory.limit_in_bytes"
+        files = _PEAK_AND_LIMIT[terminal.node.cgroups.version]
         peak, limit = map(int, terminal.run(f"docker exec {each} sh -c '{files}'").split())
         say(f"  {each[:15]}: at most {peak >> 20} of {limit >> 20} MiB, with the page cache")
 

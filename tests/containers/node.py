@@ -9,16 +9,16 @@ from __future__ import annotations
 import ctypes
 import os
 import platform
-import re
 import shlex
 import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import IO
 
+from bench.cgroups import Cgroups, NoCgroups, delegate, find_cgroups, new_cgroup
 from tests.containers import downloads
 from tests.containers.downloads import CACHE, ROOT
 from tests.containers.progress import PATIENCE, Unavailable, say, wait_for
@@ -36,46 +36,35 @@ def check_machine() -> None:
     for program in "debootstrap", "micromamba", "unshare", "nsenter", "go", "cc", "nats":
         if not shutil.which(program):
             raise Unavailable(f"{program} is not on PATH")
-    if "memory" not in _own_cgroups():
-        raise Unavailable("it needs cgroup v1, and this machine has only v2")
-    for each in _own_cgroups().values():
-        if not os.access(each, os.W_OK):
-            raise Unavailable(f"the cgroup {each} is missing or read-only")
+    try:
+        find_cgroups()
+    except NoCgroups as reason:
+        raise Unavailable(str(reason)) from reason
     for user in (), ("--user", "--map-root-user"):
         command = ["unshare", *user, *_NAMESPACES, "--fork", "--mount-proc", "true"]
         if (done := subprocess.run(command, capture_output=True, text=True)).returncode:
             raise Unavailable(f"the machine refuses namespaces: {done.stderr.strip()}")
 
 
-def _own_cgroups() -> dict[str, Path]:
-    found = re.findall(r"(?m)^\d+:(?:name=)?([^:]+):/(.*)", Path("/proc/self/cgroup").read_text())
-    return {name: Path("/sys/fs/cgroup", name, path) for name, path in found}
-
-
 @contextmanager
-def _cgroups(name: str) -> Iterator[str]:
-    """Children of our cgroups, so that their limits apply. Yields the commands to join them."""
+def _cgroups(cgroups: Cgroups, name: str) -> Iterator[list[Path]]:
+    """A new cgroup in each hierarchy, as near to ours as possible, so that its limits apply."""
     with ExitStack() as stack:
-        commands = ""
-        for controller, parent in _own_cgroups().items():
-            (child := parent / name).mkdir(exist_ok=True)
-            stack.callback(wait_for, lambda child=child: _remove(child), f"the end of {child}")
+        children = []
+        for controller, parent in cgroups.parents.items():
+            children.append(child := stack.enter_context(new_cgroup(parent, name)))
             if controller == "cpuset":
                 for each in "cpuset.cpus", "cpuset.mems":
                     (child / each).write_text((parent / each).read_text())
-            if "cpu" in controller.split(","):
-                # By default, all processes of the node together weigh as much as one outside.
-                (child / "cpu.shares").write_text(str(4 * 1024))
-            commands += f"echo $$ >{shlex.quote(str(child))}/cgroup.procs\n"
-        yield commands
+            # By default, all processes of the node together weigh as much as one outside.
+            for each, usual in ("cpu.shares", 1024), ("cpu.weight", 100):
+                if (child / each).exists():
+                    (child / each).write_text(str(4 * usual))
+        yield children
 
 
-def _remove(cgroup: Path) -> bool:
-    for directory, _, _ in os.walk(cgroup, topdown=False):
-        # It is busy until the kernel has ended its processes.
-        with suppress(OSError):
-            Path(directory).rmdir()
-    return not cgroup.exists()
+def _joining(cgroups: list[Path]) -> str:
+    return "".join(f"echo $$ >{shlex.quote(str(each))}/cgroup.procs\n" for each in cgroups)
 
 
 def _join_network(namespace: IO[bytes]) -> None:
@@ -91,6 +80,7 @@ class Node(ExitStack):
         super().__init__()
         self.name, self.state = name, CACHE / f"{name}-node"
         self.enter = self.state / "enter"
+        self.cgroups = find_cgroups()
         self._user = ["--user"] if has_own_users else []
 
     def __enter__(self) -> Node:
@@ -110,7 +100,7 @@ class Node(ExitStack):
             shutil.rmtree(self.state / each, ignore_errors=True)
         (self.state / "log").mkdir(parents=True)
         self._log = self.enter_context((self.state / "log/commands").open("a", buffering=1))
-        join = self.enter_context(_cgroups(f"pubsub-{self.name}-{os.getpid()}"))
+        own = self.enter_context(_cgroups(self.cgroups, f"pubsub-{self.name}-{os.getpid()}"))
         script = Path(__file__).with_name("node.sh")
         start = [
             "unshare",
@@ -121,11 +111,12 @@ class Node(ExitStack):
             debian,
             self.state,
             CACHE,
+            str(self.cgroups.version),
         ]
         # Only a process outside a user namespace can give it more than one user.
         pause = ["unshare", *self._user, "sh", "-c", 'echo; read _; exec "$@"', "-"]
         process = subprocess.Popen(
-            ["sh", "-ec", f'{join}exec "$@"', "-", *pause, *start],
+            ["sh", "-ec", f'{_joining(own)}exec "$@"', "-", *pause, *start],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, env={"PATH": _PATH}, bufsize=0,
         )  # fmt: skip
         self.enter_context(process)
@@ -137,6 +128,8 @@ class Node(ExitStack):
             raise RuntimeError("node.sh has failed, with the message above")
         pid = int(subprocess.check_output(["pgrep", "-P", str(process.pid)]))
         self.root = Path(f"/proc/{pid}/root")
+        # The node's first cgroup is the root of its namespace, below which the engines add theirs.
+        join = _joining([delegate(*own)] if self.cgroups.version == 2 else own)
         self.enter.write_text(
             f"#!/bin/sh -e\n{join}exec nsenter -t {pid} {' '.join((*self._user, *_NAMESPACES))} "
             f'env -i -C /work HOME=/root PATH={_PATH}:/cache/kubernetes/bin "$@"\n'

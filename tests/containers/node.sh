@@ -1,7 +1,8 @@
 #!/bin/bash
-# Process 1 of a node, in new namespaces: node.sh DEBIAN STATE CACHE. It ends with its input.
+# Process 1 of a node, in new namespaces: node.sh DEBIAN STATE CACHE CGROUP_VERSION.
+# It ends with its input.
 set -eu
-debian=$1 state=$2 cache=$3 root=$2/root
+debian=$1 state=$2 cache=$3 version=$4 root=$2/root
 hostname node1
 mkdir -p "$state"/{root,changes,overlay,lib,log}
 mount -t overlay -o "lowerdir=$debian,upperdir=$state/changes,workdir=$state/overlay" node "$root"
@@ -18,11 +19,16 @@ mount --bind proc/sys/net proc/sys/net
 mount --rbind proc/sys proc/sys
 mount -o remount,bind,ro "$root/proc/sys"
 mount -t sysfs -o ro sysfs sys
-for each in sys/fs/cgroup dev run; do mount -t tmpfs -o mode=755 tmpfs $each; done
-for each in $(grep -v '^0:' /proc/self/cgroup | cut -d: -f2); do
-    mkdir "sys/fs/cgroup/${each#name=}"
-    mount -t cgroup -o "${each/name=/none,name=}" cgroup "sys/fs/cgroup/${each#name=}"
-done
+for each in dev run; do mount -t tmpfs -o mode=755 tmpfs $each; done
+if [ "$version" = 2 ]; then
+    mount -t cgroup2 cgroup2 sys/fs/cgroup
+else
+    mount -t tmpfs -o mode=755 tmpfs sys/fs/cgroup
+    for each in $(grep -v '^0:' /proc/self/cgroup | cut -d: -f2); do
+        mkdir "sys/fs/cgroup/${each#name=}"
+        mount -t cgroup -o "${each/name=/none,name=}" cgroup "sys/fs/cgroup/${each#name=}"
+    done
+fi
 for each in null zero full random urandom tty; do
     touch dev/$each
     mount --bind /dev/$each dev/$each
