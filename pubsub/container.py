@@ -3,16 +3,19 @@ limits through control groups (cgroups) of version 1 or 2."""
 
 from __future__ import annotations
 
+import errno
 import os
 import re
 import sys
 from collections.abc import Iterator
+from functools import lru_cache
 from pathlib import Path
 
 __all__ = ["allowed_cores", "hard_memory_limit", "memory_limit", "parse_gomemlimit", "usable_cores"]
 
 _PROCESS = Path("/proc/self")
 _UNITS = {"": 1, "B": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "TiB": 1 << 40}
+_last_texts: dict[Path, str] = {}
 
 
 def allowed_cores() -> int:
@@ -38,25 +41,27 @@ def memory_limit() -> int:
         import psutil
 
         return int(psutil.virtual_memory().total)
-    limits = [os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")]
-    for group in _groups("memory"):
-        # Above ``memory.high``, the kernel stalls a process that has nothing to give back.
-        limits += _numbers(group, "memory.max", "memory.high", "memory.limit_in_bytes")
-        # Version 1 also reports the lowest limit of the ancestors, which a container cannot see.
-        statistics = _read(group / "memory.stat")
-        limits += map(int, re.findall(r"(?m)^hierarchical_memory_limit ([1-9]\d*)$", statistics))
-    return min(limits)
+    physical = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    # Above ``memory.high``, the kernel stalls a process that has nothing to give back.
+    return min([physical, *_memory_limits("memory.max", "memory.high")])
 
 
 def hard_memory_limit() -> int:
     """The bytes at which a cgroup gets this process killed; 0 if none does."""
-    limits = []
-    for group in _groups("memory"):
-        limits += _numbers(group, "memory.max", "memory.limit_in_bytes")
-        statistics = _read(group / "memory.stat")
-        limits += map(int, re.findall(r"(?m)^hierarchical_memory_limit ([1-9]\d*)$", statistics))
     # Version 1 has a number near 2**63 for no limit.
-    return min((each for each in limits if each < 2**62), default=0)
+    return min((each for each in _memory_limits("memory.max") if each < 2**62), default=0)
+
+
+def _memory_limits(*names: str) -> Iterator[int]:
+    """The limits in these files of version 2, or those of version 1."""
+    for number, group in enumerate(_groups("memory")):
+        yield from _numbers(group, *names)
+        if limits := _numbers(group, "memory.limit_in_bytes"):
+            # Version 1 also reports the lowest limit of the ancestors, which a container cannot
+            # see. That file takes the kernel longer, the more groups there are below.
+            text = "" if number else _read(group / "memory.stat")
+            yield from limits
+            yield from map(int, re.findall(r"(?m)^hierarchical_memory_limit ([1-9]\d*)$", text))
 
 
 def parse_gomemlimit(text: str) -> int | None:
@@ -72,15 +77,18 @@ def parse_gomemlimit(text: str) -> int | None:
     return int(found[1]) * _UNITS[found[2]]
 
 
-def _groups(controller: str) -> Iterator[Path]:
+def _groups(controller: str) -> list[Path]:
     """The directories of this process's cgroup and its visible ancestors, which all limit it."""
-    paths = {}
-    for controllers, path in re.findall(r"(?m)^\d+:([^:\n]*):(.*)", _read(_PROCESS / "cgroup")):
+    return _find_groups(controller, _read(_PROCESS / "cgroup"), _read(_PROCESS / "mountinfo"))
+
+
+@lru_cache(maxsize=2)
+def _find_groups(controller: str, groups: str, mountinfo: str) -> list[Path]:
+    paths, found = {}, list[Path]()
+    for controllers, path in re.findall(r"(?m)^\d+:([^:\n]*):(.*)", groups):
         if not controllers or controller in controllers.split(","):
             paths["cgroup" if controllers else "cgroup2"] = Path(path)
-    mounts = re.findall(
-        r"(?m)^\S+ \S+ \S+ (\S+) (\S+) .* - (cgroup2?) \S* (\S+)", _read(_PROCESS / "mountinfo")
-    )
+    mounts = re.findall(r"(?m)^\S+ \S+ \S+ (\S+) (\S+) .* - (cgroup2?) \S* (\S+)", mountinfo)
     for root, mount, kind, options in mounts:
         if kind not in paths or (kind == "cgroup" and controller not in options.split(",")):
             continue
@@ -88,7 +96,8 @@ def _groups(controller: str) -> Iterator[Path]:
         if paths[kind].is_relative_to(_unescape(root)):
             own = paths[kind].relative_to(_unescape(root))
             if ".." not in own.parts:
-                yield from (_unescape(mount) / each for each in (own, *own.parents))
+                found += (_unescape(mount) / each for each in (own, *own.parents))
+    return found
 
 
 def _unescape(field: str) -> Path:
@@ -102,8 +111,11 @@ def _numbers(group: Path, *names: str) -> list[int]:
 
 
 def _read(path: Path) -> str:
-    """The text of a file of the kernel; empty if this system lacks it."""
+    """The text of a file of the kernel; empty if this system lacks it. While the process has no
+    free descriptor, it is the last one, since a limit must not vanish then."""
     try:
-        return os.fsdecode(path.read_bytes())
-    except OSError:
-        return ""
+        _last_texts[path] = os.fsdecode(path.read_bytes())
+    except OSError as error:
+        if error.errno not in (errno.EMFILE, errno.ENFILE, errno.ENOMEM):
+            _last_texts.pop(path, None)
+    return _last_texts.get(path, "")

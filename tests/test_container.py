@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import tempfile
 
 import pytest
+from twisted.internet.task import Clock
 from twisted.logger import capturedLogs, formatEvent
 
 from pubsub import container
@@ -125,3 +127,32 @@ def test_checks_need_no_temporary_directory(tmp_path, monkeypatch) -> None:
         assert os.write(disk.open(f"{tmp_path}/new", create=True), b"x") == 1
     disk.release()
     assert not [*tmp_path.iterdir()]
+
+
+@pytest.fixture
+def limit_file(tmp_path):
+    for name, text in {"cgroup": "0::/", "mountinfo": V2.replace("@", str(tmp_path))}.items():
+        (tmp_path / name).write_text(text)
+    (tmp_path / "memory.max").write_text("400\n")
+    return tmp_path / "memory.max"
+
+
+def test_the_meter_reads_the_limit_again_after_a_second(limit_file) -> None:
+    clock = Clock()
+    meter = UsageMeter(monotonic=clock.seconds)
+    limit_file.write_text("800\n")
+    assert meter().memory_limit == 400
+    clock.advance(1)
+    assert meter().memory_limit == 800
+
+
+@pytest.mark.parametrize(("number", "limit"), [(errno.EMFILE, 400), (errno.ENOENT, 0)])
+def test_a_limit_stays_while_no_descriptor_is_free(limit_file, monkeypatch, number, limit) -> None:
+    def fail(path):
+        raise OSError(number, "cannot open")
+
+    assert container.hard_memory_limit() == 400
+    with monkeypatch.context() as patch:
+        patch.setattr(type(limit_file), "read_bytes", fail)
+        found = container.hard_memory_limit()
+    assert found == limit

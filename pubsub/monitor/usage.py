@@ -50,22 +50,32 @@ class CpuMeter:
 
 
 class UsageMeter:
-    """Measures CPU and memory: each call returns a :class:`ProcessUsage`."""
+    """Measures CPU and memory: each call returns a :class:`ProcessUsage`.
 
-    def __init__(self, cpu: CpuMeter | None = None) -> None:
-        self._cpu = cpu or CpuMeter()
+    :ivar memory_limit: the lowest limit of the process, as of the last call.
+    """
+
+    def __init__(
+        self, cpu: CpuMeter | None = None, monotonic: Callable[[], float] = time.monotonic
+    ) -> None:
+        self._cpu, self._monotonic = cpu or CpuMeter(), monotonic
         self._rss = 0
-        self._memory_limit = memory_limit()
+        self._read_limit()
+
+    def _read_limit(self) -> None:
+        self.memory_limit, self._read_at = memory_limit(), self._monotonic()
         # JetStream warns about an invalid value.
         with suppress(ValueError):
             if declared := parse_gomemlimit(os.environ.get("GOMEMLIMIT", "")):
-                self._memory_limit = min(self._memory_limit, declared)
+                self.memory_limit = min(self.memory_limit, declared)
 
     def __call__(self) -> ProcessUsage:
-        """The current usage."""
+        """The current usage. A container's limit can change while it runs."""
+        if self._monotonic() - self._read_at >= _SHORTEST_SPAN:
+            self._read_limit()
         # The last figure stays while there is no free descriptor, or no /proc.
         with suppress(Exception):
             import psutil
 
             self._rss = psutil.Process().memory_info().rss
-        return ProcessUsage(self._cpu.percent(), self._rss, allowed_cores(), self._memory_limit)
+        return ProcessUsage(self._cpu.percent(), self._rss, allowed_cores(), self.memory_limit)

@@ -15,6 +15,7 @@ from twisted.logger import Logger
 from pubsub.errors import ConfigError
 from pubsub.monitor.usage import UsageMeter
 from pubsub.parts.part import ServerPart
+from pubsub.process.limits import hard_limit
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -123,6 +124,8 @@ class Streams(_JetStreamPart):
         #: fires when the streams that were closed last are on disk
         self._closed: Deferred[None] = succeed(None)
         self._is_closing = False
+        #: the lowest and the hard limit of the process, when they were last applied
+        self._memory_limits = 0, 0
         #: why a reload could not turn JetStream on
         self._failure: Sequence[StoreProblem] = ()
         #: if other servers have the same streams
@@ -242,6 +245,9 @@ class Streams(_JetStreamPart):
         """Look at the disk and the memory, and for other JetStreams."""
         if self.service is not None:
             usage = self._meter()
+            if self._memory_limits != (limits := (usage.memory_limit, hard_limit(0))):
+                self._memory_limits = limits
+                self._limit_space()
             self.service.memory.tick(usage.rss, usage.lowest_limit(self._options.memory_limit))
             self.service.disk.tick(self.replication.meta if self.replication else None)
         if self.replication is not None:
@@ -286,6 +292,7 @@ class Streams(_JetStreamPart):
         service = create_jetstream(
             options.jetstream, self._access, self._hook, shared, flags, shards
         )
+        self._memory_limits = self._meter.memory_limit, hard_limit(0)
         limit_memory(service, options)
         service.has_peers = _is_clustered(options)
         service.is_addressed = self._is_addressed

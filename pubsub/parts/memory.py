@@ -8,6 +8,7 @@ from twisted.logger import Logger
 
 from pubsub.container import usable_cores
 from pubsub.jetstream.store.compressed import limit_cache
+from pubsub.jetstream.streams.config import FILE
 from pubsub.jetstream.streams.memory_budget import budget_for
 from pubsub.process.limits import hard_limit, release_free_memory
 
@@ -21,7 +22,7 @@ _log = Logger()
 
 
 def limit_memory(service: JetStream, options: Options) -> None:
-    """Apply the hard limit of memory, at the start and at each reload."""
+    """Apply the hard limit of memory, at the start, at each reload, and when it has changed."""
     service.memory.release = release_free_memory
     limit, budget = hard_limit(options.memory_limit), service.usage.memory
     workers = options.workers if options.workers > 0 else usable_cores()
@@ -35,3 +36,5 @@ def limit_memory(service: JetStream, options: Options) -> None:
         )
     budget.configure(limit, most)
     limit_cache(limit)
+    if (backlog := getattr(service.stores[FILE], "backlog", None)) is not None:
+        backlog.follow(limit)

@@ -246,3 +246,21 @@ def test_a_burst_does_not_overflow_the_queue_of_a_stream(mode, at, monkeypatch):
         stored = client.request("STREAM.INFO.S")["state"]["messages"]
         assert (stored == 100) == (mode != "control")
         assert "by the stream A > S" in slowed_by(leader)
+
+
+@needs_engine
+@pytest.mark.parametrize("at", ["leader", "follower"])
+@pytest.mark.parametrize("limit", ["128MB", "-1"])
+def test_a_small_memory_limit_pauses_earlier_but_refuses_nothing(limit, at, monkeypatch):
+    with Cluster(3, more=f"memory_limit: {limit}") as it:
+        it.client().stream(num_replicas=3)
+        leader = it.leader_of()
+        client = it.client(leader if at == "leader" else it.others(leader)[0])
+        monkeypatch.setattr(leadership, "MOST_UNCOMMITTED", -1)
+        # twice the 4 MiB that the queue should stay below
+        burst(it, client.connection, "S.a", 80)
+        it.advance(2)
+        monkeypatch.setattr(leadership, "MOST_UNCOMMITTED", 2**23)
+        it.advance(3)
+        assert client.request("STREAM.INFO.S")["state"]["messages"] == 80
+        assert ("by the stream A > S" in slowed_by(leader)) == (limit != "-1")

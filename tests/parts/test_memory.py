@@ -7,7 +7,10 @@ import pytest
 from pubsub import container
 from pubsub.config.build import configure
 from pubsub.errors import ConfigError
+from pubsub.jetstream.store.compressed import server_cache
+from pubsub.jetstream.streams.config import FILE, MEMORY
 from pubsub.jetstream.usage import Usage
+from pubsub.monitor import usage
 from pubsub.parts.memory import limit_memory
 from pubsub.process import limits
 from tests.consensus.kit import needs_engine
@@ -39,7 +42,7 @@ def test_only_a_hard_limit_gives_a_budget(monkeypatch, tmp_path, files, text, is
     monkeypatch.setattr(container, "_PROCESS", tmp_path)
     monkeypatch.setattr(limits._Memory, "is_claimed", not is_embedded)
     monkeypatch.setenv("GOMEMLIMIT", "100MiB")
-    service = SimpleNamespace(usage=Usage({}), memory=SimpleNamespace())
+    service = SimpleNamespace(usage=Usage({}), memory=SimpleNamespace(), stores={FILE: None})
     limit_memory(service, configure(text=text, path="f").options)
     assert service.usage.memory.most == most
 
@@ -67,3 +70,38 @@ def test_a_start_logs_the_budget_and_names_a_large_stream(monkeypatch):
         assert cluster["n2"].meta.host.limits.memory == 48 * _MIB
         assert logged(cluster, "Opening the large stream") == ["n2"]
         assert logged(cluster, "Opening the large stream A > S") == ["n2"]
+
+
+@needs_engine
+def test_all_follows_a_limit_that_changes_without_a_reload(monkeypatch, tmp_path):
+    mounts = f"30 25 0:26 / {tmp_path} rw - cgroup2 cgroup2 rw"
+    for name, content in {"memory.max": "max", "cgroup": "0::/", "mountinfo": mounts}.items():
+        (tmp_path / name).write_text(f"{content}\n")
+    monkeypatch.setattr(container, "_PROCESS", tmp_path)
+    monkeypatch.setattr(limits._Memory, "is_claimed", True)
+    monkeypatch.setattr(usage, "_SHORTEST_SPAN", 1e-9)
+    monkeypatch.delenv("GOMEMLIMIT", raising=False)
+    with Cluster(1, jetstream="max_memory_store: -1") as cluster:
+        service = cluster["n1"].server.jetstream
+
+        def sizes(limit):
+            (tmp_path / "memory.max").write_text(f"{limit}\n")
+            cluster.advance(1.5)
+            found = service.usage.memory.limit, service.usage.most[MEMORY], server_cache().most
+            return [each // _MIB for each in (*found, service.stores[FILE].backlog.limit)]
+
+        unlimited = sizes("max")
+        assert sizes(256 * _MIB) == [256, 192, 16, 16]
+        assert service.stores[FILE].backlog.most == 128 * _MIB
+        assert sizes(512 * _MIB) == [512, 384, 32, 32]
+        assert sizes("max") == unlimited
+        assert unlimited[::3] == [0, 64]
+        assert len(logged(cluster, "under the memory limit")) == 2
+
+
+@needs_engine
+@pytest.mark.parametrize(("jetstream", "mib"), [("max_file_store: -1", 56), ("", 256)])
+def test_the_raft_log_is_small_on_a_small_disk(monkeypatch, jetstream, mib):
+    monkeypatch.setattr("pubsub.jetstream.usage.free_bytes", lambda path: 448 * _MIB)
+    with Cluster(3, jetstream=jetstream) as cluster:
+        assert cluster["n1"].meta.log._sizes.total == mib * _MIB

@@ -50,7 +50,12 @@ if TYPE_CHECKING:
     from pubsub.jetstream.consumers.cursor import Cursor
     from pubsub.jetstream.consumers.inbox import ConsumerInbox
     from pubsub.jetstream.consumers.progress import Progress
-    from pubsub.jetstream.interfaces import IAdvisories, IStreamReader, IStreamService
+    from pubsub.jetstream.interfaces import (
+        IAdvisories,
+        IStreamAccount,
+        IStreamReader,
+        IStreamService,
+    )
     from pubsub.jetstream.lifecycle.fence import Fence
     from pubsub.jetstream.limits import ServerLimits
     from pubsub.jetstream.origins.stream import StreamOrigins
@@ -67,6 +72,15 @@ __all__ = ["HostedStream"]
 _SILENT = 900_000_000
 #: the numbers in the subject of an acknowledgement, in both forms
 _SHORT, _LONG = b"*.*.*.*.*", b"*.*.*.*.>"
+#: The part of a hard limit of memory that the queue of one stream should stay below.
+_QUEUE_SHARE = 32
+
+
+def _queue_size(account: IStreamAccount) -> int:
+    """The bytes of waiting messages before which publishers are paused. A small limit of memory
+    lowers only that: messages are still refused at ``max_buffered_size``, so bursts fit."""
+    most = account.server_limits.max_buffered_size
+    return min(account.memory.limit // _QUEUE_SHARE or most, most)
 
 
 class HostedStream:
@@ -133,8 +147,7 @@ class HostedStream:
         stream.describe_origins = origins.describe
         stream.on_lost = self._revert
         stream.bound_waiting(sink.collect)
-        account = stream.context.account
-        sink.max_bytes = lambda: account.server_limits.max_buffered_size
+        sink.max_bytes = partial(_queue_size, stream.context.account)
         sink.stream = stream.context.config.name
 
     def begin(self) -> Steps[None]:

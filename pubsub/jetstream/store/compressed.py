@@ -177,4 +177,6 @@ def server_cache() -> ColumnCache:
 
 def limit_cache(limit: int) -> None:
     """Size that cache for a hard limit of memory, which is 0 if there is none."""
-    server_cache().most = limit // _SHARE if limit else MOST_DECODED
+    cache = server_cache()
+    cache.most = limit // _SHARE if limit else MOST_DECODED
+    cache._trim(cache.most)

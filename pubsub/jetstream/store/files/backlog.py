@@ -13,21 +13,29 @@ __all__ = ["WriteBacklog"]
 
 #: Publishers wait above so many bytes: half a second of a small cloud volume.
 BUDGET = 64 * 1024 * 1024
+#: The part of a hard limit of memory that they may take.
+_SHARE = 16
 
 
 class WriteBacklog:
     """Counts the pending bytes.
 
+    :ivar limit: the bytes above which publishers wait.
+    :ivar most: those above which replicas stop, whatever the limit of memory is.
     :ivar is_congested: whether messages have to wait.
     :ivar compacting: the logs whose compaction they wait for, and until when at most.
     """
 
     def __init__(self) -> None:
         self.size = 0
-        self.limit = BUDGET
+        self.limit, self.most = BUDGET, 2 * BUDGET
         self.is_congested = False
         self.compacting: dict[object, float] = {}
         self._waiting: list[Deferred[None]] = []
+
+    def follow(self, memory_limit: int) -> None:
+        """Make publishers wait earlier under a small limit of memory, which is 0 without one."""
+        self.limit = min(memory_limit // _SHARE or BUDGET, BUDGET)
 
     def drained(self) -> Steps[None]:
         """Wait until messages are accepted again; a step ends with each :meth:`review`."""

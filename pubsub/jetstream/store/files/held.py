@@ -225,7 +225,7 @@ class HeldWrites:
             if piece.written == len(piece.data):
                 self._pieces.popleft()
         self._group.write(self._stream)
-        if backlog.size > 2 * backlog.limit and pending.writes and not self._stream.write_error:
+        if backlog.size > backlog.most and pending.writes and not self._stream.write_error:
             # the publishers of other servers do not wait for this disk
             self._report(f"cannot write {self._stream.log.directory}: the disk does not keep up")
 

@@ -168,6 +168,7 @@ class FileStore:
             raise store_failed(f"open the store in {directory}", error) from error
         # only now, since a refused store would leave its thread in a program that goes on
         self._group = GroupCommit(disk, clock, in_thread, sync_interval, journal)
+        self.backlog = self._group.backlog
         self.syncs, self.sync_progress = self._group.syncs, self._group.progress
         if isinstance(archive, FetchedArchive):
             # uploads must not delay clients that read
