@@ -109,6 +109,41 @@ def test_sessions_wills_and_messages_have_their_times(site: Site) -> None:
     assert [site.session(each).present for each in ("back", "brief", "away")] == [0, 0, 1]
 
 
+@pytest.mark.parametrize("end", [pytest.param("crash", marks=pytest.mark.slow), "restart"])
+def test_each_will_that_is_due_is_published_once_after_a_start(start: Start, end: str) -> None:
+    site = start(mqtt="js_api_timeout: 5s")
+    names = ["clean", "left", "persistent"]
+    devices = [
+        site.device(name, clean=name != "persistent", will=LastWill(name, b"off", 1, True))
+        for name in names
+    ]
+    devices[1].leave()
+    for name in names:
+        site.device().publish(name, b"on", retain=True)
+    site.offline("watcher", "#", options=1 | 32, version=5)
+    site.crash() if end == "crash" else site.server.restart()
+    watcher = site.session("watcher", 5)
+    assert sorted(watcher.receive()[:2] for _ in range(2)) == [(n, b"off") for n in names[::2]]
+    watcher.leave()
+    site.server.restart()
+    assert site.session("watcher").unread() == 0
+    reader = site.device()
+    reader.subscribe("#")
+    retained = dict(reader.receive()[:2] for _ in names)
+    assert retained == {"clean": b"off", "left": b"on", "persistent": b"off"}
+
+
+def test_a_will_from_before_a_crash_precedes_the_return_of_its_client(site: Site) -> None:
+    site.offline("watcher", "status")
+    site.device("a", will=LastWill("status", b"off", 1, True))
+    site.crash()
+    site.device("a").publish("status", b"on", retain=True)
+    assert site.session("watcher").payloads(2) == [b"off", b"on"]
+    reader = site.device()
+    reader.subscribe("status")
+    assert reader.payloads(1) == [b"on"]
+
+
 def test_limits_refuse_or_report_what_exceeds_them(start: Start) -> None:
     site = start("jetstream { max_file_store: 100KB }", mqtt="max_queued: 2, max_sessions: 1")
     site.offline("a", "t")

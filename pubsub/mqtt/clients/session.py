@@ -203,7 +203,7 @@ class ClientSession:
         self.account.add(self)
         follows_will = channel.follow_will(self.client_id, self._after_will)
         can_do_without = self._is_clean and not self.expiry
-        is_alone = not (follows_will or self._has_others)
+        is_alone = not (follows_will or self._has_others or self.will)
         if can_do_without and is_alone and channel.is_unknown(self.client_id):
             # each later connection with this id comes to this server, which closes this one
             channel.unattached[self.client_id] = self
@@ -258,12 +258,8 @@ class ClientSession:
             options.has_links,
             self._has_others,
         )
-        if will is not None and not will.delay:
-            # A store in this process ends with it, and has a successor only in a cluster. With
-            # workers, it has to put the will before a connection to another one.
-            is_shared = bool(options.cluster.port) or options.workers != 1
-            self._is_will_held |= is_shared or not self.account.channel.is_nearby
-        wills = [will] if will and (will.delay or self._is_will_held) else []
+        self._is_will_held |= will is not None and not will.delay
+        wills = [will] if will else []
         if not self._epoch and self.is_attached and (rights := self.rights):
             self.account.channel.send((*RIGHTS, rights))
         if most := self._most_sessions():

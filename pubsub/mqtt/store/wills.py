@@ -132,7 +132,7 @@ class Wills:
     def hold(
         self, server: bytes, cid: int, client_id: bytes, will: WillMessage, *, durably: bool
     ) -> None:
-        """Keep a will; ``durably``, if the next store may have to publish it."""
+        """Keep a will; ``durably``, if there is room for its record."""
         if self.is_held(server, cid):
             held = self._latest[client_id] = self._held[server][cid]
             held.is_outdated = False
@@ -158,6 +158,13 @@ class Wills:
                     self._deadlines.add(0.0, Wills._publish_due, self)
                 self._due.append(held)
 
+    def abandon(self) -> Steps[None]:
+        """The servers of all wills are dead, so clients that return need not wait for their word.
+        The other wills wait for :meth:`watch`, which gives subscribers time to connect again."""
+        for held in [it for wills in self._held.values() for it in wills.values()]:
+            held.is_due = True
+            yield
+
     def _publish_due(self) -> None:
         for _ in range(min(len(self._due), _AT_ONCE)):
             self._begin(self._due.popleft())
@@ -172,7 +179,7 @@ class Wills:
             then()
         else:
             held.then = then
-            self._deadlines.add(WILL_GRACE, self._begin, held)
+            self._deadlines.add(0.0 if held.is_due else WILL_GRACE, self._begin, held)
             self._deadlines.add(WILL_GRACE + WILL_WAIT, self._make_way, held)
 
     def has(self, client_id: bytes) -> bool:
