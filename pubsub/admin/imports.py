@@ -12,7 +12,7 @@ from pubsub.admin.offline import TOGETHER, OfflineClock
 from pubsub.admin.places import check_owner
 from pubsub.admin.transferred import Transferred
 from pubsub.errors import ConfigError
-from pubsub.gojson import InvalidJson
+from pubsub.gojson import InvalidJson, go_json
 from pubsub.jetstream.api.streams import with_level
 from pubsub.jetstream.backups.contents import InvalidArchive
 from pubsub.jetstream.backups.filling import INCOMPLETE, StreamFiller
@@ -22,6 +22,7 @@ from pubsub.jetstream.fields import InvalidField, parse_moment
 from pubsub.jetstream.natsfiles.directory import cluster_size, find_streams, nats_directory, user_of
 from pubsub.jetstream.natsfiles.stream import StreamFiles
 from pubsub.jetstream.store.files.disk import Disk
+from pubsub.jetstream.store.server_records import OwnRecord, client_consumers
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.rules import check_stream
 from pubsub.parts.mqtt_rules import register_stream_rules
@@ -108,6 +109,7 @@ class _Import:
         self._files = StreamFiles(self._damaged)
         self._faults: list[str] = []
         self._notes: list[str] = []
+        self._replicas = 1
         self._stream: IStreamStore | None = None
 
     def _damaged(self, path: str, offset: int, last: int) -> None:
@@ -147,9 +149,11 @@ class _Import:
             if self._stream is not None and self._stream.size - written > TOGETHER:
                 self._clock.finish(self._stream.commit())
                 written = self._stream.size
+        if self._stream is not None and self._replicas > 1:
+            OwnRecord.FORMER_REPLICAS.put(self._stream, go_json({"num_replicas": self._replicas}))
         self._clock.finish(complete(filler.complete()))
         assert self._stream is not None, "every stream has a range of sequences"
-        found = self._stream.messages, len(self._stream.consumers())
+        found = self._stream.messages, len(client_consumers(self._stream))
         self._clock.finish(self._stream.close())
         return found
 
@@ -157,7 +161,8 @@ class _Import:
         """The configuration of the stream, without what this server does not support."""
         config = StreamConfig.from_json(self._files.config, unknown=lambda name: None)
         if config.num_replicas > 1:
-            self._notes.append(f"num_replicas is 1, not {config.num_replicas}")
+            self._notes.append(f"it gets its {config.num_replicas} replicas back in a cluster")
+            self._replicas = config.num_replicas
             servers = cluster_size(self._source.path.parents[2])
             self._meta_files.write_imported(max(servers, config.num_replicas))
             config = replace(config, num_replicas=1)

@@ -12,11 +12,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pubsub.admin.imports import import_streams
+from pubsub.admin.offline import OfflineClock
 from pubsub.admin.places import find_place
 from pubsub.admin.survey import survey
 from pubsub.admin.transferred import Transferred
 from pubsub.errors import ConfigError
 from pubsub.jetstream.backups.filling import StreamFiller
+from pubsub.jetstream.store.server_records import OwnRecord
+from pubsub.parts.stores import open_store
 from pubsub.store_interfaces import StoredMessage
 from tests.jetstream.natsfiles.writing import make_block, meta
 
@@ -45,10 +48,26 @@ def test_streams_are_imported_once(tmp_path: Path) -> None:
     first, second = _import(tmp_path)
     assert (tmp_path / "pubsub/imported").read_text() == "3\n"
     assert first == Transferred("A", "S", error="a stream with this name already exists")
-    assert second == Transferred("A", "T", 5, 0, notes=("num_replicas is 1, not 3",))
+    assert second == Transferred(
+        "A", "T", 5, 0, notes=("it gets its 3 replicas back in a cluster",)
+    )
     found = survey(find_place("", str(tmp_path)), thorough=True)
     assert [(each.name, each.last_seq) for each in found.streams] == [("S", 5), ("T", 5)]
     assert found.faults == []
+
+
+def test_replicated_stream_remembers_its_replicas(tmp_path: Path) -> None:
+    write_stream(tmp_path, "S")
+    write_stream(tmp_path, "T", num_replicas=3)
+    _import(tmp_path)
+    clock, found = OfflineClock(), {}
+    store = open_store(find_place("", str(tmp_path)).options, clock, clock.in_thread)
+    for _, stream in store.recover():
+        former = OwnRecord.FORMER_REPLICAS.get(stream)
+        found[stream.name] = former and former.data
+        clock.finish(stream.close())
+    clock.finish(store.close())
+    assert found == {"S": None, "T": b'{"num_replicas":3}'}
 
 
 def test_damage_costs_only_the_messages_in_it(tmp_path: Path) -> None:

@@ -55,6 +55,8 @@ def test_no_message_and_no_consumer_is_lost(tmp_path: Path, followed_server: str
             for server in others:
                 server.start()
             cluster.wait_until_ready()
+            wait_for(lambda: client.api("STREAM.INFO.S").get("config", {}).get("num_replicas") == 3)
+            cluster.wait_until_ready()
             assert client.stored() == 2
             found = client.api("CONSUMER.LIST.S")["consumers"]
         floors = {each["name"]: each["ack_floor"]["stream_seq"] for each in found}

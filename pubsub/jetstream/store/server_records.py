@@ -106,6 +106,8 @@ class OwnRecord(Enum):
     DOUBTED = "server.doubted.", 1, InBackup.NO, True
     #: an operator has chosen this copy of the stream (``replicas/adoption.py``)
     CHOSEN = "stream.chosen", 1, InBackup.NO, True
+    #: the ``num_replicas`` that an imported stream is still to get back (``replicas/adoption.py``)
+    FORMER_REPLICAS = "stream.replicas", 1, InBackup.NO, True
     #: a record of a later release; the key is its whole name
     UNKNOWN = "", 1, InBackup.YES, False
 

@@ -260,6 +260,68 @@ def test_the_copy_that_continues_the_others_gets_their_consumers(
     assert (holders(cluster), [*map(health, cluster)]) == ([*cluster], ["", "", ""])
 
 
+def _mark_imported(cluster: Cluster, replicas: int, **fields: object) -> None:
+    """Give the first server a stream that is marked as ``pubsub-admin import`` does."""
+
+    def fill(client: Client) -> None:
+        _filled(b"one")(client)
+        assert "error" not in client.request("STREAM.UPDATE.S", config(num_replicas=1, **fields))
+        service = first.server.jetstream
+        with first.process.entered():
+            store = service.accounts["A"].streams["S"].stream.store
+            if replicas:
+                OwnRecord.FORMER_REPLICAS.put(store, b'{"num_replicas":%d}' % replicas)
+
+    _alone(cluster, first := cluster["n1"], fill)
+
+
+def _imported(cluster: Cluster, replicas: int, **fields: object) -> Client:
+    _mark_imported(cluster, replicas, **fields)
+    for each in cluster.others(cluster["n1"]):
+        _clone(cluster["n1"], each)
+    client = _start(cluster)
+    cluster.advance(3)
+    return client
+
+
+@pytest.mark.parametrize("fields", [{}, {"sealed": True}])
+def test_an_imported_stream_gets_its_replicas_back(cluster: Cluster, fields: dict) -> None:
+    _imported(cluster, 3, **fields)
+    assert (holders(cluster), [*map(health, cluster)]) == ([*cluster], ["", "", ""])
+    cluster.leader_of().wipe()
+    assert cluster.client(cluster.leader_of()).request("CONSUMER.INFO.S.c")["num_pending"] == 1
+
+
+def test_a_stream_without_the_mark_keeps_one_replica(cluster: Cluster) -> None:
+    _imported(cluster, 0)
+    assert len(holders(cluster)) == 1
+
+
+@pytest.mark.parametrize("former", [3, 5])
+def test_scaling_by_hand_ends_the_return_to_former_replicas(cluster: Cluster, former: int) -> None:
+    client = _imported(cluster, former)
+    cluster.advance(25)
+    assert len(holders(cluster)) == (3 if former == 3 else 1)
+    for replicas in (2, 1):
+        assert "error" not in client.request("STREAM.UPDATE.S", config(num_replicas=replicas))
+        cluster.advance(12)
+    (holder,) = holders(cluster)
+    assert not OwnRecord.FORMER_REPLICAS.get(clustered(holder).homes.find("A", "S").copy.store)
+    assert sum("its former number" in line for line in cluster.log) == (former == 5)
+
+
+def test_an_imported_stream_waits_for_a_server_that_joins_later(cluster: Cluster) -> None:
+    late = cluster["n3"]
+    _mark_imported(cluster, 3)
+    for each in cluster.others(late):
+        each.start()
+    cluster.advance(20)
+    assert holders(cluster) == [cluster["n1"]]
+    late.start()
+    cluster.advance(20)
+    assert holders(cluster) == [*cluster]
+
+
 @pytest.mark.parametrize("change", ["another message", "a gap"])
 def test_a_longer_copy_that_lacks_a_message_has_to_be_chosen(cluster: Cluster, change: str) -> None:
     best = cluster["n3"]
