@@ -241,12 +241,13 @@ def test_a_message_with_a_missing_piece_is_dropped() -> None:
 
 @pytest.mark.parametrize("router", [{}, {"router": "python"}], ids=["default", "python"])
 @pytest.mark.parametrize(("memory", "written"), [(1000, 0), (0, 20)], ids=["promise", "control"])
-def test_clean_sessions_write_nothing(
+def test_clean_sessions_write_nothing_but_their_wills(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, router: Any, memory: int, written: int
 ) -> None:
     """Without the memory for them, the messages of a shared subscription go to the stream."""
     monkeypatch.setattr(queues, "_UNSTORED_BYTES", memory)
     with _running(tmp_path, **router) as inside, inside.device(will=LastWill("w", qos=1)) as device:
+        assert inside.stream().stream.store.last_seq == 1
         device.publish("r", retain=True)
         device.subscribe("r", "t", "$share/g/s", options=2)
         assert device.receive().retain
@@ -255,7 +256,7 @@ def test_clean_sessions_write_nothing(
             assert device.receive()[:3] == (topic, b"x", qos)
         with inside.device() as successor:
             successor.publish("t")
-        assert inside.stream().stream.store.last_seq == written
+        assert inside.stream().stream.store.last_seq == 1 + written
 
 
 def test_a_group_is_stored_from_its_first_persistent_member_on(tmp_path: Path) -> None:
