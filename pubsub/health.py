@@ -242,9 +242,10 @@ LATE_MESSAGES_DROPPED = _row(
     "late_messages_dropped",
     (),
     "In the last minute, a new leader has dropped messages or API requests that were sent before"
-    " its election. No acknowledged message is lost.",
-    "Check the connections to the other servers. Make publishers retry unacknowledged messages with"
-    " the same Nats-Msg-Id.",
+    " its election, or this server some that have waited while it was frozen. No acknowledged"
+    " message is lost.",
+    "Check the connections to the other servers, or find out what has stopped this one. Make"
+    " publishers retry unacknowledged messages with the same Nats-Msg-Id.",
 )
 HANDOVER_FAILED = _row(
     "handover_failed",

@@ -210,6 +210,10 @@ class IWorker(Interface):
     )
     pid: int = Attribute("int: the process that represents the server to operators")
     identity: IServerIdentity = Attribute("IServerIdentity: the keys that all workers share")
+    is_clustered: bool = Attribute("bool: the first worker takes routes or gateways")
+
+    def routes() -> Sequence[Any]:
+        """The connections to the other workers."""
 
     def create_registry(context: Any, max_closed: int) -> Registry:
         """Create the registry of clients, whose ids are unique in all workers."""

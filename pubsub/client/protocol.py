@@ -74,7 +74,7 @@ _LATE = 0.1
 class ClientProtocol(RegisteredClient):
     """A client of this server. :class:`pubsub.client.factory.ClientFactory` creates it."""
 
-    __slots__ = ("connect_seen", "first_pong", "nonce")
+    __slots__ = ("connect_seen", "first_pong", "nonce", "pings", "pongs")
 
     kind = CLIENT
 
@@ -86,6 +86,8 @@ class ClientProtocol(RegisteredClient):
         self.connect_seen = False
         #: the first PING after CONNECT was answered: from then on, INFO may be sent at any time
         self.first_pong = False
+        #: the PINGs so far, without ``pings_out``; and the answers to all of them
+        self.pings = self.pongs = 0
 
     # start and end
 
@@ -407,6 +409,18 @@ class ClientProtocol(RegisteredClient):
             self._answer_ping()
         else:
             self.pause_input(self.SYNCHRONIZING)
+
+    def ping(self) -> int:
+        """Send a PING that is no keepalive; return the value of ``pongs`` after its answer."""
+        self.pings += 1
+        self.send(b"PING\r\n")
+        return self.pings + self.pings_out
+
+    def pong_received(self) -> None:
+        """Count a PONG. For the keepalive, one answers all PINGs."""
+        self.pings += self.pings_out
+        self.pongs = min(self.pongs + 1, self.pings)
+        super().pong_received()
 
     def _synchronized(self) -> None:
         """Answer a PING that had to wait for other workers."""

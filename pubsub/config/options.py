@@ -324,6 +324,11 @@ class Options:
         return any(tls is not None and tls.requires_certificate for tls in ports)
 
     @property
+    def is_clustered(self) -> bool:
+        """Whether the server takes routes or gateways."""
+        return bool(self.cluster.port or self.gateway.port)
+
+    @property
     def has_links(self) -> bool:
         """Whether the server may be connected to others."""
         leafs = self.leafnodes

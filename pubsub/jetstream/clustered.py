@@ -152,6 +152,7 @@ class ClusteredJetStream:
             meta,
             self._prefix(meta.server),
             lambda requester: service.is_addressed(requester),
+            service.late_refusal,
         )
 
     def _prefix(self, server: int) -> bytes:

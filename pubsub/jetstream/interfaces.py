@@ -22,6 +22,9 @@ if TYPE_CHECKING:
 
     #: ``StreamInfo`` of several streams, and the names of those whose servers did not answer.
     StreamInfos: TypeAlias = "tuple[Sequence[dict[str, Any]], Sequence[str]]"
+    #: ``(sender, subject, payload)``: ``None`` unless a request may have waited through a freeze of
+    #: this server; then the answer that refuses it, or ``b""`` if it may run.
+    LateRefusal: TypeAlias = "Callable[[object, bytes, bytes], bytes | None]"
 
 __all__ = [
     "CHANGE_HANDOVER",

@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.api.requests import Row
     from pubsub.jetstream.catalog.meta import MetaGroup
     from pubsub.jetstream.clustered import ClusteredJetStream
-    from pubsub.jetstream.interfaces import LinkFlush
+    from pubsub.jetstream.interfaces import LateRefusal, LinkFlush
     from pubsub.jetstream.lifecycle.account import CreateService, FindReserved
     from pubsub.jetstream.lifecycle.interfaces import IStreamHomes
     from pubsub.jetstream.lifecycle.members import CatalogMembers
@@ -112,9 +112,9 @@ class JetStream:
         )
         self.directory = ""
         self.is_addressed: Callable[[object], bool] = lambda requester: True
-        self.database = ""
-        self.has_peers = False
+        self.database, self.has_peers = "", False
         self.reserved: FindReserved = lambda account, stream, is_protected: {}
+        self.late_refusal: LateRefusal = lambda sender, subject, payload: None
         self.create_service: CreateService = lambda account, hosted: None
         self.flush: LinkFlush | None = None
         self._is_silent = False

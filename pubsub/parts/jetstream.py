@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from pubsub.config.options import Options
     from pubsub.interfaces import IStreamHook
     from pubsub.jetstream.catalog.meta import MetaGroup
-    from pubsub.jetstream.interfaces import IStreamService
+    from pubsub.jetstream.interfaces import IStreamService, LateRefusal
     from pubsub.jetstream.lifecycle.account import FindReserved, JetStreamAccount
     from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.jetstream.service import JetStream
@@ -57,10 +57,6 @@ _RIVALS = (
 _INTRODUCTION, _GLANCE = 1.0, 0.01
 
 
-def _is_clustered(options: Options) -> bool:
-    return bool(options.cluster.port or options.gateway.port)
-
-
 class _JetStreamPart(ServerPart):
     """What each process does for JetStream, wherever that runs."""
 
@@ -70,16 +66,17 @@ class _JetStreamPart(ServerPart):
         self._options = options
         self._access = access
         self.reserved: FindReserved = lambda account, stream, is_protected: {}
+        self.late_refusal: LateRefusal = lambda sender, subject, payload: None
         self._announcements: AccountAnnouncements | None = None
         self._pass_on_requests()
 
     def _pass_on_requests(self, suspended: bool = False) -> None:
         is_off = suspended or not self._options.jetstream.enabled
-        self._access.accounts.pass_on_jetstream(is_off and _is_clustered(self._options))
+        self._access.accounts.pass_on_jetstream(is_off and self._options.is_clustered)
 
     def _announce_accounts(self) -> None:
         options, access = self._options, self._access
-        has_others = _is_clustered(options) or options.workers != 1
+        has_others = options.is_clustered or options.workers != 1
         if has_others and access.system_account and access.accounts.missing is not None:
             from pubsub.parts.account_announcements import AccountAnnouncements
 
@@ -204,7 +201,7 @@ class Streams(_JetStreamPart):
         if not enabled and self._peers is not None:
             self._peers.close()
             self._peers, self._rivals, self._is_suspended = None, (), False
-        if enabled and self._peers is None and self._state and _is_clustered(self._options):
+        if enabled and self._peers is None and self._state and self._options.is_clustered:
             from pubsub.parts.jetstream_peers import JetStreamPeers
 
             self._peers = JetStreamPeers(self._access, self._state, self._database, self._give_way)
@@ -294,9 +291,9 @@ class Streams(_JetStreamPart):
         )
         self._memory_limits = self._meter.memory_limit, hard_limit(0)
         limit_memory(service, options)
-        service.has_peers = _is_clustered(options)
+        service.has_peers = options.is_clustered
         service.is_addressed = self._is_addressed
-        service.reserved = self.reserved
+        service.reserved, service.late_refusal = self.reserved, self.late_refusal
         service.create_service = self._create_service
         service.database = self._database() or ""
         service.keep_silent(self._is_suspended)

@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from pubsub.client.context import ClientContext
+    from pubsub.cluster.routes.protocol import RouteProtocol
     from pubsub.config.options import Options
     from pubsub.parts.access import ServerAccess
     from pubsub.parts.systemd import SystemdNotifier
@@ -76,6 +77,7 @@ class Worker:
         self.first = not place.index
         self.pid = place.supervisor
         self.identity = place.identity
+        self.is_clustered = place.options.is_clustered
         self._place = place
         self._channel = place.channel
         self._links: WorkerLinks | None = None
@@ -165,6 +167,11 @@ class Worker:
 
         self._links = WorkerLinks(self.index, lost, options, reactor, access, clients)
         return self._links
+
+    def routes(self) -> list[RouteProtocol]:
+        """The connections to the other workers."""
+        assert self._links is not None
+        return [*self._links.routes.members.routes()]
 
     def create_gate(self) -> ServerPart:
         """Create the part that starts before the clients: it waits until all workers are ready."""

@@ -95,6 +95,7 @@ OUT_OF_REACH = {
     "parts.replication: _ENTRY_SHARE": _FAULT,
     "jetstream.lifecycle.members: PATIENCE": _FAULT,
     "mqtt.channel: SILENCE": _FAULT,
+    "parts.freezes: _LONGEST_BACKOFF": "It applies only after a server has stood still for 4.5 s.",
     "cluster.leafnodes.protocol: OUTAGE_TIMEOUT": _FAULT,
     "consensus.requests: _IN_FLIGHT _MAX_QUEUED _PATIENCE": _FAULT,
     "workers.requests: _TIMEOUT": _FAULT,

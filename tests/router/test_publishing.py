@@ -441,6 +441,24 @@ def test_hook_receives_client_messages_and_may_drop_them(backend: IRouterBackend
         ]
 
 
+@pytest.mark.parametrize(("seconds", "is_late"), [(3600.0, False), (-1.0, True), (0.0, True)])
+def test_late_hook_receives_what_is_parsed_after_its_time_and_passes_the_other_hook(
+    world: World, seconds: float, is_late: bool
+) -> None:
+    first, late, data = Hook(), Hook(), b"PUB foo 0\r\n\r\n"
+    world.attach("a")
+    # The routers cache how they treat this line.
+    world.feed("a", 2 * data)
+    world.router.set_late_hook(late, seconds)
+    world.feed("a", data)
+    world.router.set_hook(first)
+    world.feed("a", data + b"PUB drop 0\r\n\r\n")
+    world.router.set_late_hook(late, 3600.0)
+    world.feed("a", data)
+    assert [each[1] for each in late.seen] == [b"foo", b"foo"] * is_late
+    assert [each[1] for each in first.seen] == [b"foo", b"drop", b"foo"]
+
+
 def test_hook_does_not_receive_messages_of_the_server(
     world: World,
 ) -> None:

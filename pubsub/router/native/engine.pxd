@@ -6,7 +6,8 @@ cdef class NativeRouter(NativeGateways):
     cdef object _settings
     cdef object _interest_listeners
     cdef object _subscription_listeners
-    cdef object _hook
+    # the two hooks that were set, and the combination of those that apply now
+    cdef object _set_hook, _late_hook, _hook
     cdef readonly object header_editors
     cdef object _tracker
     cdef object _tracer

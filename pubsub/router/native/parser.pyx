@@ -32,7 +32,7 @@ from pubsub.router.native.headers cimport has_sampled_parent, names_trace
 from pubsub.router.native.line_cache cimport recall_line, remember_line
 from pubsub.router.native.message cimport init_message
 from pubsub.router.native.message_traces cimport publish_traced
-from pubsub.router.native.output cimport block_data, new_block, release_block
+from pubsub.router.native.output cimport block_data, monotonic, new_block, release_block
 from pubsub.router.native.permissions cimport Decisions
 from pubsub.router.native.server_lines cimport parse_routed
 from pubsub.router.native.server_publish cimport publish_routed
@@ -461,6 +461,8 @@ cdef inline int read_line(Conn* conn, Input* input) except -1:
 cdef Py_ssize_t parse(Conn* conn, const char* data, size_t size) except -1:
     """Process complete operations; the number of bytes consumed. The caller keeps the rest."""
     cdef Input input
+    if unlikely(conn.core.late_at != 0.0) and conn.core.late_at < monotonic():
+        (<object>conn.core.router).become_late()
     if unlikely(conn.mqtt != NULL):
         return conn.core.parse_mqtt(conn, data, size)
     input.data = data

@@ -540,6 +540,8 @@ cdef struct Core:
     # list
     PyObject* retired
     PyObject* hook
+    # when the late hook begins to apply, monotonic; 0.0 if it does, or there is none
+    double late_at
     # HeaderEditors, or NULL
     PyObject* editors
     # see headers.starts_of

@@ -344,6 +344,9 @@ class Router(ABC):
     decisions: Interned[Callable[..., bool], Decisions]
     mappings: Interned[ISubjectMapper, Mapping]
     hook: IMessageHook | None
+    #: when ``become_late`` is due; 0.0 for never
+    late_at: float
+    become_late: Callable[[], None]
     header_editors: HeaderEditors | None
     #: see ``IRouter.requester``
     current_requester: ILinkHandler | None
