@@ -19,6 +19,7 @@ from pathlib import Path
 from bench.go_programs import build
 from pubsub.testing.child import OWN_COMMAND
 from tests.machines import why_no_machines
+from tests.ordinary.conditions import SLOW_SYNC, Conditions, why_no_throttling
 from tests.ordinary.deployments import LAYOUTS, NATS_SERVER
 from tests.ordinary.rows import ROWS
 from tests.ordinary.runner import run
@@ -35,29 +36,40 @@ def _arguments():
         "python -m tests.ordinary", description=__doc__, epilog=f"Rows: {' '.join(names)}"
     )
     parser.add_argument("--server", metavar="COMMAND", help="another build, such as a release")
+    parser.add_argument(
+        "--slow-disk", action="store_true", help=f"each sync takes {SLOW_SYNC * 1000:.0f} ms more"
+    )
+    parser.add_argument(
+        "--cpu", metavar="CORES", type=float, help="limit the CPU time of each server, as to 0.5"
+    )
     parser.add_argument("rows", nargs="*", metavar="ROW", help="all by default")
     arguments = parser.parse_args()
     if unknown := [name for name in arguments.rows if name not in names]:
         parser.error(f"no row {', '.join(unknown)}; --help lists them")
+    if arguments.cpu is not None and not 0.01 <= arguments.cpu <= os.cpu_count():
+        parser.error(f"--cpu needs a number from 0.01 to {os.cpu_count()}")
+    arguments.conditions = Conditions(arguments.slow_disk, arguments.cpu or 0.0)
     arguments.server = shlex.split(arguments.server or "") or OWN_COMMAND
     arguments.peer = NATS_SERVER
     programs = arguments.server[0], arguments.peer, "go", "haproxy", "strace", *PROGRAMS
     if missing := [each for each in programs if not shutil.which(each)]:
         parser.error(f"missing: {', '.join(missing)}; `.ci/run install ordinary` installs them")
-    if problem := why_no_machines():
+    if problem := why_no_machines() or (arguments.cpu and why_no_throttling()):
         parser.error(problem)
     return arguments
 
 
 def _compare(rows, directory, arguments, program):
     """Print a line for each row of one layout, and return the names of those that fail."""
-    references = []
-    runs = run(rows, directory / "nats-server", [arguments.peer], program, is_ours=False)
+    references, conditions = [], arguments.conditions
+    runs = run(
+        rows, directory / "nats-server", [arguments.peer], program, conditions, is_ours=False
+    )
     for figures, row in zip(runs, rows, strict=True):
         print(f"     nats-server has run {row.name}", file=sys.stderr, flush=True)
         references.append(figures)
     failed = []
-    runs = run(rows, directory / "ours", arguments.server, program, is_ours=True)
+    runs = run(rows, directory / "ours", arguments.server, program, conditions, is_ours=True)
     for ours, row, theirs in zip(runs, rows, references, strict=True):
         found = faults(ours, theirs)
         line = f"{'FAIL' if found else 'ok':4} {row.name:29} {ours!s:40} nats-server: {theirs}"

@@ -21,8 +21,6 @@ from tests.ordinary import logins
 from tests.patience import wait_for
 from tests.ports import free_port
 
-#: Seconds of a sync on a slow disk, such as a throttled network volume.
-SLOW_SYNC = 0.06
 #: Bytes per second of a slow link.
 SLOW_LINK = 20_000_000
 #: Seconds of a round trip to another region, and to another continent.
@@ -73,8 +71,9 @@ class Deployment(ExitStack):
     :ivar authority: the file of the certificate authority, if clients use TLS.
     """
 
-    def __init__(self, directory, command, *, is_ours):
+    def __init__(self, directory, command, conditions, *, is_ours):
         super().__init__()
+        self._conditions = conditions
         self.directory, self._command, self.is_ours = directory, command, is_ours
         self._proxies = self.enter_context(Proxies())
         self.servers, self.places, self.authority = {}, {}, ""
@@ -99,7 +98,8 @@ class Deployment(ExitStack):
         if not (is_leaf or is_peer):
             config["jetstream"] = {"store_dir": str(directory / "store"), "domain": _DOMAIN}
         self._configs[name] = config
-        command = *self.machines.add(host or name), *([NATS_SERVER] if is_peer else self._command)
+        program = [NATS_SERVER] if is_peer else self._command
+        command = *self.machines.add(host or name), *self._conditions.prefix(self), *program
         flags = "-a", "0.0.0.0", "-p", "4222"
         server = _FarServer(directory, json.dumps(config, indent=1), flags, command)
         server.address = self.machines.address(host or name)
@@ -125,7 +125,8 @@ class Deployment(ExitStack):
             config["memory_limit"] = SMALL
         if mqtt:
             config["mqtt"] = {"listen": _address(mqtt)}
-        command = (*_with_slow_syncs(), *self._command) if slow_disk else self._command
+        conditions = self._conditions._replace(slow_disk=True) if slow_disk else self._conditions
+        command = *conditions.prefix(self), *self._command
         server = ChildServer(directory, json.dumps(config, indent=1), command=command)
         self.callback(server.kill)
         self.servers[name] = server.start()
@@ -163,13 +164,6 @@ class Deployment(ExitStack):
     def await_health(self):
         for name, server in self.servers.items():
             wait_for(lambda server=server: _is_healthy(server), f"the health of {name}")
-
-
-def _with_slow_syncs():
-    """Return the prefix of a command. A preloaded library would not reach the syncs of Go."""
-    calls = "fsync,fdatasync,syncfs"
-    delay = f"--inject={calls}:delay_exit={SLOW_SYNC * 1e6:.0f}"
-    return "strace", "-D", "-f", "--seccomp-bpf", "-o", "/dev/null", f"--trace={calls}", delay
 
 
 def _is_open(port):

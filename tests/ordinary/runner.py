@@ -85,14 +85,14 @@ def _measure(row, deployment, program):
     return Figures(**work, seconds=seconds, bystander_errors=beside["errors"])
 
 
-def run(rows, directory, command, program, *, is_ours):
+def run(rows, directory, command, program, conditions, *, is_ours):
     """Yield the figures of each row. All have the same layout, and share its servers.
 
     :param program: the clients of ``load/``.
     """
     directory.mkdir(parents=True)
     try:
-        with Deployment(directory, command, is_ours=is_ours) as deployment:
+        with Deployment(directory, command, conditions, is_ours=is_ours) as deployment:
             try:
                 LAYOUTS[rows[0].layout](deployment)
             except (ServerFailed, AssertionError, OSError) as error:
