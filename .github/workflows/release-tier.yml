@@ -26,6 +26,8 @@ jobs:
           - { python: "3.15", stage: smoke }
           - { python: "3.11", stage: tox-hostile }
           - { python: "3.11", stage: ordinary }
+          - { python: "3.11", stage: ordinary-disk }
+          - { python: "3.11", stage: ordinary-cpu }
           - { python: "3.11", stage: old }
           - { python: "3.11", stage: limits }
           - { python: "3.11", stage: tox-sanitize }
@@ -44,7 +46,8 @@ jobs:
     container:
       # As in ci.yml.
       image: python:${{ matrix.python }}-bookworm
-      options: --privileged --init --shm-size 2g
+      # Only the host's root cgroup can give the cpu controller to the cgroups of ordinary-cpu.
+      options: --privileged --init --shm-size 2g ${{ matrix.stage == 'ordinary-cpu' && '--cgroupns host' || '' }}
     steps:
       - uses: actions/checkout@v5
         with:
