@@ -167,6 +167,26 @@ def test_leaf_nodes_share_routed_jobs_by_their_members(
     assert [round(each / 100) for each in shares] == [*weights]
 
 
+@pytest.mark.parametrize("publisher", ["c", "h"])
+@pytest.mark.parametrize("has_local_members", [True, False])
+def test_no_member_inherits_the_share_of_those_that_are_passed_over(
+    world: World, publisher: str, has_local_members: bool
+) -> None:
+    world.attach("c")
+    add_interest(leaf(world, "h"), b"a", b"q", 9)
+    for name in "lmn":
+        if has_local_members:
+            world.attach(name)
+            world.feed(name, b"SUB a q 1\r\n")
+        else:
+            add_interest(leaf(world, name), b"a", b"q", 1)
+    line = b"PUB a 0\r\n\r\n" if publisher == "c" else b"LMSG a | q 0\r\n\r\n"
+    for _ in range(12):
+        world.feed(publisher, line * 100)
+    shares = [round(world.output(name).count(b"MSG") / 100) for name in "hlmn"]
+    assert shares == ([0, 4, 4, 4] if has_local_members or publisher == "h" else [9, 1, 1, 1])
+
+
 def test_routes_receive_the_cluster_of_the_leaf_node(world: World) -> None:
     for name, peer in (
         ("r", {}),

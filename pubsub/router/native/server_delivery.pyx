@@ -228,13 +228,70 @@ cdef inline bint is_near(Sub* sub) noexcept:
     return sub.conn != NULL and sub.conn.kind == INTERNAL_KIND and sid_of(sub)[0] == c'n'
 
 
+cdef enum:
+    FIRST, BEHIND_LEAF, EXCLUDED
+
+
+cdef inline int rank_of(Conn* origin, Sub* sub, Message* m) except -1:
+    """Local members and those of the cluster come first."""
+    cdef bytes behind
+    if sub.conn == NULL:
+        return EXCLUDED
+    if not is_server(sub):
+        return FIRST
+    if sub.conn.no_deliveries:
+        return EXCLUDED
+    if sub.conn.kind == LEAF_KIND:
+        return EXCLUDED if sub.conn == origin or is_echo(origin, m, sub) else BEHIND_LEAF
+    if sub.conn.kind != ROUTE_KIND:
+        return EXCLUDED
+    if origin != NULL and origin.kind == LEAF_KIND and origin.spoke and not sub.conn.worker:
+        return EXCLUDED
+    behind = leaf_cluster_of(sub)
+    if not behind:
+        return FIRST
+    return EXCLUDED if is_from_cluster(origin, m, <char*>behind, <int>len(behind)) else BEHIND_LEAF
+
+
+cdef Py_ssize_t draw_member(
+    Core* core, Conn* origin, Sub** subs, size_t count, Message* m
+) except -1:
+    """The index of a random member of the best rank."""
+    cdef size_t start = random32(core) % count
+    cdef int drawn = rank_of(origin, subs[start], m)
+    cdef int best = drawn
+    cdef int rank = EXCLUDED
+    cdef size_t equals = 0
+    cdef size_t i
+    if drawn == FIRST:
+        return start
+    # A server is repeated for each of its members.
+    for i in range(count):
+        if i == 0 or subs[i] != subs[i - 1]:
+            rank = drawn if subs[i] == subs[start] else rank_of(origin, subs[i], m)
+        if rank < best:
+            best, equals = rank, 0
+        equals += rank == best
+    if best == drawn:
+        return start
+    equals = random32(core) % equals
+    for i in range(count):
+        if i == 0 or subs[i] != subs[i - 1]:
+            rank = rank_of(origin, subs[i], m)
+        if rank == best:
+            if equals == 0:
+                return i
+            equals -= 1
+    return start
+
+
 cdef int deliver_to_group(
     Core* core, Conn* origin, Sub** subs, size_t count, Message* m, Targets* targets
 ) except -1:
     """A group a message of a client, of this server or of a leaf is for."""
     cdef Sub* fallback = NULL
     cdef Sub* sub
-    cdef size_t start = random32(core) % count
+    cdef size_t start = draw_member(core, origin, subs, count, m)
     cdef size_t i
     cdef bytes behind
     if m.rlen:

@@ -2,8 +2,9 @@
 
 For a message of a local client, the choice begins at a random member and continues until one
 accepts the message. A server counts once for each of its members. Local members and those of the
-cluster are equal; leaf nodes come last. If another server forwards a message, it has chosen this
-server: other servers get the message only if no member here accepts it. (nats-server:
+cluster are equal; leaf nodes come last. It begins within the best of these ranks, or one member
+would get the share of all that are passed over. If another server forwards a message, it has chosen
+this server: other servers get the message only if no member here accepts it. (nats-server:
 ``processMsgResults``.)
 
 In the groups of the servers themselves, a local member can ask to come first.
@@ -12,6 +13,7 @@ In the groups of the servers themselves, a local member can ask to come first.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING
 
@@ -48,7 +50,8 @@ def deliver_to_group(
         return _deliver_to_group_for_route(members, targets, random, deliver, message)
     chosen: RemoteSubscription | None = None
     near = filter(_is_near, members) if members[0].queue.startswith(b"_sys_") else ()
-    for member in chain(near, _from_random_member(members, random, message)):
+    rank = partial(_rank, publisher, targets)
+    for member in chain(near, _from_random_member(members, random, message, rank)):
         if not member.active:
             continue
         if not isinstance(member, RemoteSubscription):
@@ -89,16 +92,35 @@ def _is_excluded(member: RemoteSubscription, publisher: Link | None, targets: Ta
     return True
 
 
+def _rank(publisher: Link | None, targets: Targets, member: Entry) -> int:
+    """0 for a member here or in the cluster, 1 behind a leaf node, and 2 if it gets nothing."""
+    if not isinstance(member, RemoteSubscription):
+        return 0 if member.active else 2
+    if not member.active or _is_excluded(member, publisher, targets):
+        return 2
+    return int(member.link.kind == PeerKind.LEAF or bool(member.origin))
+
+
+def _draw(weights: Sequence[int], random: RandomNumbers) -> int:
+    """A random index."""
+    place, index = random.next() % sum(weights), 0
+    while place >= weights[index]:
+        place -= weights[index]
+        index += 1
+    return index
+
+
 def _from_random_member(
-    members: Sequence[Entry], random: RandomNumbers, message: Message
+    members: Sequence[Entry],
+    random: RandomNumbers,
+    message: Message,
+    rank: Callable[[Entry], int] = lambda member: 0,
 ) -> Iterator[Entry]:
-    """All members, starting with a random one."""
+    """All members, starting with a random one of the lowest rank."""
     weights = [min(member.weight, MOST_WEIGHT) for member in members]
-    place = random.next() % sum(weights)
-    start = 0
-    while place >= weights[start]:
-        place -= weights[start]
-        start += 1
+    start = _draw(weights, random)
+    if rank(members[start]) and (best := min(ranks := [*map(rank, members)])) < ranks[start]:
+        start = _draw([it * (own == best) for it, own in zip(weights, ranks, strict=True)], random)
     if message.reply and (first := relief(members, members[start], message)) is not members[start]:
         start = members.index(first)
     yield from members[start:]
