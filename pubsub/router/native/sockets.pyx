@@ -58,6 +58,7 @@ cdef enum:
     # Bytes that a handler receives at once for its transport. TLS and WebSocket need a millisecond
     # for them, and a peer that resumes reading can have 64 MB.
     PIECE = 1 << 20
+    SMALLEST_PIECE = 1 << 16
 
 
 cdef PyObject** bound = NULL
@@ -263,6 +264,7 @@ cdef int flush_conn(Conn* conn) except -1:
     """Write the output of a link. Its handler receives up to ``PIECE`` bytes for its transport, and
     the rest in later flushes."""
     cdef MessageBatch batch
+    cdef size_t piece
     if conn.capabilities & BATCHED:
         batch = <MessageBatch>conn.batch
         if batch.count and not conn.output_paused:
@@ -278,7 +280,9 @@ cdef int flush_conn(Conn* conn) except -1:
             conn.writing = True
             (<object>conn.transport).startWriting()
     elif not conn.output_paused:
-        (<object>conn.handler).transmit(pop_output(conn, PIECE))
+        # See ``_PIECE`` of the Python router.
+        piece = min(max(<size_t>conn.core.max_pending // 8, <size_t>SMALLEST_PIECE), <size_t>PIECE)
+        (<object>conn.handler).transmit(pop_output(conn, piece))
         if conn.pending and not conn.output_paused:
             if not conn.dirty:
                 make_dirty(conn)
