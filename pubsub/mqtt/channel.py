@@ -11,7 +11,7 @@ The lists of a channel are numbered, and are never repeated. A missing number, s
 commit or a failover ends the channel. Then the server opens another one, and attaches its clients
 again: see :mod:`pubsub.mqtt.clients.session`.
 
-From level 4 on, a channel outlasts a handover. The successor gets each list that the old leader has
+A channel outlasts a handover. The successor gets each list that the old leader has
 not taken, and the state of the channel: see :mod:`pubsub.mqtt.store.checkpoint`. Its own lists take
 another route, so the server holds them back until the last one of the old leader has arrived.
 

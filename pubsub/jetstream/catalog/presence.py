@@ -74,7 +74,7 @@ class Hello(NamedTuple):
     outdated: tuple[int, ...] = ()
     #: A receiver takes it from the subject, as level 1 has no such field.
     domain: str = ""
-    #: A reading of its clock, from level 5 on; see :mod:`pubsub.jetstream.routing.forwarding`.
+    #: A reading of its clock; see :mod:`pubsub.jetstream.routing.forwarding`.
     token: float = -1.0
 
     @property

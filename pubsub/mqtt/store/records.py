@@ -18,10 +18,10 @@ subject                     content
 messages begin with the version of their format. Sessions and progress replace earlier records.
 
 ``s.s`` and ``p.p`` have version 2: ``NAME``, a dot, and a record of version 1, whose subjects were
-``s.NAME`` and ``p.NAME``. The index of these took memory for each offline session. Version 3, from
-level 4 on, is the same for a clean session, whose name begins with ``~``.
+``s.NAME`` and ``p.NAME``. The index of these took memory for each offline session. Version 3 is
+the same for a clean session, whose name begins with ``~``.
 
-While a session has reservations, which needs level 4, the record after the dot of ``p.p`` has
+While a session has reservations, the record after the dot of ``p.p`` has
 version 4: their count, their packet ids, their numbers, and then a record of version 1.
 """
 
