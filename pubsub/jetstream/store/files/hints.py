@@ -24,13 +24,14 @@ rest, and the footer's leaves out both.
 
 from __future__ import annotations
 
+import errno
 import struct
 import sys
 from array import array
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from io import BytesIO
 from itertools import chain
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.blocks import BLOCK, Block, constant, subject_array
@@ -48,6 +49,7 @@ if TYPE_CHECKING:
 __all__ = [
     "Hint",
     "HintPage",
+    "HintedSubjects",
     "Slice",
     "hint_path",
     "list_pages",
@@ -65,6 +67,8 @@ _APPENDIX = b"appendix 2\n"
 _KNOWN_APPENDICES = (b"appendix 1\n", _APPENDIX)
 #: The number of bytes at the end of a segment that a hint is compared with.
 _TAIL = 32
+#: The bytes of subjects that a start keeps while it reads later hints.
+_KEPT_SUBJECTS = 4 << 20
 
 _numbers = struct.Struct("<QQQQ")
 _length = struct.Struct("<Q")
@@ -186,6 +190,8 @@ def write_hint(
             numbers.update(each.columns[0])
         numbers.discard(0)
     hint = hint._replace(removals=b"".join(entries), subjects=pack_subjects(numbers))
+    # the set is the largest part of a peak that no memory budget counts
+    del numbers
     return store_hint(disk, path, size, hint, pages)
 
 
@@ -214,6 +220,7 @@ def store_hint(
     summary += _footer.pack(len(front), start + len(rest), pages is not None)
     rest += summary + _length.pack(crc32(summary, crc32(front))) + _APPENDIX
     disk.replace(hint_path(path), b"".join((front, _length.pack(len(rest)), rest)))
+    del front, sections
     return read_hint(disk, path, least_rows=blocks.FEW_ROWS + 1)
 
 
@@ -388,6 +395,31 @@ def read_hint(
     last_number, first_entry, end_entry, last_seq = _numbers.unpack(numbers)
     contents = removals, [*array("Q", lost)], PackedSubjects(names, lengths, texts), slices
     return Hint(last_number, first_entry, end_entry, last_seq, *contents, parts.pages, is_old)
+
+
+class HintedSubjects(Sequence[PackedSubjects]):
+    """The subjects of each hint, for a start. Those of a large stream are read a second time, one
+    hint at a time: all together, they take up to half as much memory as the index that they fill.
+    """
+
+    def __init__(self, disk: Disk) -> None:
+        self._disk, self._size = disk, 0
+        self._parts: list[PackedSubjects | str] = []
+
+    def add(self, path: str, subjects: PackedSubjects) -> None:
+        """Add those of the next segment."""
+        self._size += (size := sum(map(len, subjects)))
+        self._parts.append(path if size and self._size > _KEPT_SUBJECTS else subjects)
+
+    def __len__(self) -> int:
+        return len(self._parts)
+
+    def __getitem__(self, at: Any) -> Any:
+        if not isinstance(part := self._parts[at], str):
+            return part
+        if (hint := read_hint(self._disk, part, least_rows=BLOCK + 1)) is None:
+            raise OSError(errno.EIO, "the file cannot be read again", hint_path(part))
+        return hint.subjects
 
 
 def _needs_version_2(slices: Sequence[Slice], names: bytes) -> bool:

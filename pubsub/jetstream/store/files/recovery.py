@@ -25,7 +25,7 @@ from zlib import crc32
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.damage import Fault, FileFindings, Finding
 from pubsub.jetstream.store.files.framed import FramedDisk
-from pubsub.jetstream.store.files.hints import hint_path, read_hint
+from pubsub.jetstream.store.files.hints import HintedSubjects, hint_path, read_hint
 from pubsub.jetstream.store.files.log import (
     NUMBER,
     Segment,
@@ -42,7 +42,6 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.files.disk import OpenFiles
     from pubsub.jetstream.store.files.manifest import KnownStream
     from pubsub.jetstream.store.files.records import Header, Record
-    from pubsub.jetstream.store.subjects import PackedSubjects
 
 __all__ = ["Evidence", "read_log", "unsynced", "write_again"]
 
@@ -100,7 +99,7 @@ class _Reader:
         #: the segments that were searched for records of syncs, and from which offset on
         self._searched: dict[int, int] = {}
         #: the subjects from hints, as long as every segment so far had a hint
-        self._subjects: list[PackedSubjects] | None = []
+        self._subjects: HintedSubjects | None = HintedSubjects(files.disk)
 
     def find_segments(self) -> list[Segment]:
         """The existing segments.
@@ -152,7 +151,7 @@ class _Reader:
         hint = read_hint(self.files.disk, segment.path, findings) if subjects is not None else None
         if subjects is None or hint is None or contents.entry not in (0, hint.first_entry):
             return False
-        subjects.append(hint.subjects)
+        subjects.add(segment.path, hint.subjects)
         segment.pages, segment.has_old_hint = hint.pages, hint.is_old
         contents.begin_segment(segment)
         segment.size = self.files.disk.size(self.files.descriptor(segment.path))

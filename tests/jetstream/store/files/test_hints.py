@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pubsub.jetstream.store.files import reclaim, recovery, rollover
+from pubsub.jetstream.store.files import hints, reclaim, recovery, rollover
 from pubsub.jetstream.store.files import stream as stream_module
 from pubsub.jetstream.store.files.log import Segment
 from pubsub.store_interfaces import IStreamStore
@@ -74,6 +74,20 @@ def test_segments_with_hints_are_not_read(monkeypatch: pytest.MonkeyPatch) -> No
     assert len(hints_of(files)) > 8
     assert reopen(files, monkeypatch) == 1
     assert everything(files.streams["S"]) == expected
+
+
+@pytest.mark.parametrize("kept", [0, 300, 1 << 20])
+def test_a_start_keeps_only_so_many_subjects_and_reads_the_others_again(
+    monkeypatch: pytest.MonkeyPatch, kept: int
+) -> None:
+    files, again, read = Files(), [], hints.read_hint
+    fill(files)
+    expected = everything(files.streams["S"])
+    monkeypatch.setattr(hints, "_KEPT_SUBJECTS", kept)
+    monkeypatch.setattr(hints, "read_hint", lambda *a, **k: again.append(a) or read(*a, **k))
+    assert reopen(files, monkeypatch) == 1
+    assert everything(files.streams["S"]) == expected
+    assert bool(again) == (kept < 1000)
 
 
 @pytest.mark.parametrize("seed", range(5))
