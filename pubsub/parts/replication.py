@@ -121,8 +121,8 @@ class Replication:
         """Announce this server, and continue what has had to wait."""
         self._has_hurried = False
         self.founding.tick()
-        budgets = [report.memory_budget for report in self.meta.reports.values()]
-        self._service.usage.memory.follow_peers(max(budgets, default=-1) >= 0)
+        budgets = {key: report.memory_budget for key, report in self.meta.reports.items()}
+        self._service.usage.memory.follow_peers(budgets)
         if (cluster := self._service.cluster) is not None:
             cluster.lag.tick()
             cluster.absences.tick()

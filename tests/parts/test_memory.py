@@ -24,13 +24,13 @@ _HARD = {"memory.max": 704 * _MIB}
 @pytest.mark.parametrize(
     ("files", "text", "is_embedded", "most"),
     [
-        (_HARD, "", False, 480 * _MIB),
-        ({"memory.limit_in_bytes": 704 * _MIB}, "", False, 480 * _MIB),
-        (_HARD, "workers: 6", False, 240 * _MIB),
-        (_HARD, "memory_limit: 384MB", False, 240 * _MIB),
+        (_HARD, "", False, 448 * _MIB),
+        ({"memory.limit_in_bytes": 704 * _MIB}, "", False, 448 * _MIB),
+        (_HARD, "workers: 6", False, 224 * _MIB),
+        (_HARD, "memory_limit: 384MB", False, 224 * _MIB),
         (_HARD, "memory_limit: -1", False, -1),
         (_HARD, "", True, -1),
-        (_HARD, "memory_limit: 384MB", True, 240 * _MIB),
+        (_HARD, "memory_limit: 384MB", True, 224 * _MIB),
         ({"memory.max": "max", "memory.high": 704 * _MIB}, "", False, -1),
         ({"memory.limit_in_bytes": 2**63 - 4096}, "", False, -1),
     ],
@@ -66,7 +66,7 @@ def test_a_start_logs_the_budget_and_names_a_large_stream(monkeypatch):
         cluster.until(lambda: not cluster["n2"].is_up)
         cluster["n2"].start()
         cluster.settle()
-        assert logged(cluster, "have a budget of 222 MiB") == ["n1", "n2", "n2", "n3"]
+        assert logged(cluster, "have a budget of 207 MiB") == ["n1", "n2", "n2", "n3"]
         assert cluster["n2"].meta.host.limits.memory == 48 * _MIB
         assert logged(cluster, "Opening the large stream") == ["n2"]
         assert logged(cluster, "Opening the large stream A > S") == ["n2"]
@@ -105,3 +105,10 @@ def test_the_raft_log_is_small_on_a_small_disk(monkeypatch, jetstream, mib):
     monkeypatch.setattr("pubsub.jetstream.usage.free_bytes", lambda path: 448 * _MIB)
     with Cluster(3, jetstream=jetstream) as cluster:
         assert cluster["n1"].meta.log._sizes.total == mib * _MIB
+
+
+@needs_engine
+def test_a_declared_ring_opens_even_above_the_budget():
+    ring = "streams { S { account: A, storage: memory, max_bytes: 5MB } }"
+    with Cluster(3, more=f"memory_limit: 64MB\n{ring}") as cluster:
+        cluster.until(cluster.serving)

@@ -492,6 +492,7 @@ class MetaGroup:
         is_online = self.is_in_reach(key) and not report.is_leaving
         is_full = self.is_full(key, config.storage)
         is_weak = report.is_slow or 0 <= report.memory_budget * _CROWDED < report.memory_used
+        is_weak |= config.storage == MEMORY and 0 <= report.memory_budget < config.max_bytes
         return Candidate(server, is_online, available, streams, replicated, is_weak, is_full)
 
     def without(self, record: StreamRecord, server: int, *, shrink: bool = True) -> StreamRecord:

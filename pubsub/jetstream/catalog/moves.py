@@ -20,16 +20,19 @@ from pubsub.jetstream.catalog.records import GONE, FormerPlacement
 from pubsub.jetstream.catalog.state import share_of
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.config import MEMORY, Placement, StreamConfig
+from pubsub.jetstream.streams.memory_share import out_of_memory
 from pubsub.jetstream.usage import no_space
 
 if TYPE_CHECKING:
     from pubsub.jetstream.catalog.meta import MetaGroup
     from pubsub.jetstream.catalog.records import ServerRecord, StreamRecord
+    from pubsub.jetstream.streams.stream import Stream
 
 __all__ = [
     "UNMOVABLE",
     "cancelled",
     "check_change",
+    "check_memory",
     "check_room",
     "fits",
     "given_up",
@@ -79,6 +82,16 @@ def check_room(
         return
     if not all(meta.catalog.has_room(key, after.storage, more) for key in record.wanted):
         raise no_space(after.storage)
+
+
+def check_memory(
+    meta: MetaGroup, before: StreamRecord, after: StreamRecord, stream: Stream
+) -> None:
+    """Check that a stream fits into the memory budget of each server that is added to it."""
+    for key in {*after.wanted} - {*before.wanted, *before.present}:
+        report, size = meta.reports.get(key), stream.context.memory.holdings().nbytes
+        if report is not None and 0 <= report.memory_budget < report.memory_used + size:
+            raise out_of_memory(stream.context.account, meta.catalog.servers[key].name)
 
 
 def _check_at_rest(record: StreamRecord) -> None:

@@ -584,6 +584,8 @@ class Recovery:
         assert self._transfer is not None
         if self._fault and self._beside is None:
             raise Interrupted("its store is damaged")
+        if not self._replica.has_memory_for(self._transfer.store):
+            raise Interrupted("the memory budget is used up: purge streams, or raise the limit")
         done = self._transfer.store.last_seq - state.first_seq + 1
         share = min(done / (state.last_seq - state.first_seq + 1), 1)
         self._report(f"{share:.0%} of the messages from {self._peers.name(source)}")

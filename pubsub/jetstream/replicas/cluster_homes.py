@@ -27,6 +27,7 @@ from pubsub.jetstream.lifecycle.operations import check_identical
 from pubsub.jetstream.lifecycle.shared import SharedCatalog
 from pubsub.jetstream.replicas.creation import StreamCreation
 from pubsub.jetstream.store.interfaces import IReplicatedStream
+from pubsub.jetstream.streams.memory_share import check_ring
 from pubsub.jetstream.usage import FIELDS
 from pubsub.steps import awaited
 from pubsub.store_interfaces import IStreamStore, StoreFailed
@@ -353,6 +354,9 @@ class ClusterHomes(SharedCatalog):
         elif origin is not None and origin.config == stream.store.config:
             return record._replace(wanted=origin.servers, origin=None)
         placed = moves.updated(self._meta, record, before, config, self._account.now())
+        if config is not stream.config:
+            check_ring(self._account, before.max_bytes, config, placed.wanted)
+            moves.check_memory(self._meta, record, placed, stream)
         if placed != record and not IReplicatedStream.providedBy(stream.store):
             raise ApiError(errors.STREAM_INVALID_CONFIG, moves.UNMOVABLE)
         return placed

@@ -66,17 +66,21 @@ class Following:
         usage.reserved[self._storage] += reserved - self._reserved
         self._stored, self._reserved = stored, reserved
         if (counted := None if is_running else store) is not self._counted:
-            self._change_share(counted)
+            if self._memory is not None:
+                self._memory.close()
+            self._counted, self._memory = counted, None
+            if counted is not None:
+                holdings = partial(self._holdings, counted)
+                self._memory = MemoryShare(usage.memory, self._account, counted.name, holdings)
         if self._memory is not None and usage.memory.is_active:
             self._memory.count()
 
-    def _change_share(self, store: IStreamStore | None) -> None:
+    def has_memory_for(self, copy: IStreamStore) -> bool:
+        """Whether a copy may grow. It needs the reserve, since leaders fill the whole budget."""
         if self._memory is not None:
-            self._memory.close()
-        self._counted, self._memory = store, None
-        if store is not None:
-            budget, holdings = self._site.usage.memory, partial(self._holdings, store)
-            self._memory = MemoryShare(budget, self._account, store.name, holdings)
+            self._memory.count()
+        beside = 0 if copy is self._counted else Holdings(copy).nbytes
+        return beside < self._site.usage.memory.room(True).free
 
     def _holdings(self, store: IStreamStore) -> Holdings:
         notes = self.notes

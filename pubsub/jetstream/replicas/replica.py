@@ -419,6 +419,10 @@ class Replica:
         self.health.unstartable = ""
         self._adopt(store)
 
+    def has_memory_for(self, copy: IReplicatedStream) -> bool:
+        """Whether the memory budget allows a copy to grow."""
+        return self._following.has_memory_for(copy)
+
     def recovery_changed(self) -> None:
         """Catching up has begun or ended."""
         if self.state not in _RUNNING:

@@ -78,7 +78,7 @@ class MustRebuild(Exception):
 class Transfer:
     """The copy into one store. It can be run again after an interruption.
 
-    :param progress: called with the source after each piece of messages.
+    :param progress: called with the source before and after its pieces; it may interrupt.
     :param may_lose: called before messages are given up; it raises ``Interrupted`` to wait.
     :ivar lost: the messages that were given up.
     :ivar size: the bytes of the copied messages.
@@ -300,6 +300,7 @@ class Transfer:
     def _copy(self, source: int, state: State) -> Steps[Piece | None]:
         """Copy messages as far as one source has them; return its last answer."""
         store, end = self.store, state.last_seq + 1
+        self._progress(source, state)
         ahead, piece = RangeRequests(self._peers, source, state), None
         while (seq := store.last_seq + 1) < end:
             piece = yield from awaited(ahead.take(seq))

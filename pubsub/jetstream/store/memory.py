@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import marshal
 import struct
 from array import array
+from bisect import bisect_left
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
-from itertools import compress
+from itertools import accumulate, compress
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import succeed
@@ -35,6 +37,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
     from pubsub.consensus.interfaces import Position
+    from pubsub.steps import Steps
 
 __all__ = ["MemoryBackend", "MemoryConsumer", "MemoryStore", "MemoryStream"]
 
@@ -42,6 +45,8 @@ __all__ = ["MemoryBackend", "MemoryConsumer", "MemoryStore", "MemoryStream"]
 _OVERHEAD = 16
 #: The head of a ``bytes``, and its usual padding. ``_HEAD`` is as long as ``_OVERHEAD``.
 _OBJECT = 33 + 11
+#: The bytes of messages that are copied in one step.
+_COPIED = 1 << 20
 _UNLIMITED = 2**30
 #: The time of a message, and the lengths of its subject and its headers; the three texts follow.
 #: ``native/packed.pxd`` has the same.
@@ -119,6 +124,16 @@ class MemoryStream(ReplicatedStream):
         """The bytes of the index and the messages on the heap."""
         index, places = self._index, 8 * len(self._messages) + 4 * len(self._vacant)
         return index.nbytes + index.size + _OBJECT * index.messages + places
+
+    def defragment(self) -> Steps[None]:
+        """Allocate the messages again, side by side: gaps between them fit only similar objects."""
+        at, is_worth = 0, 16 * len(self._vacant) > len(self._messages)
+        while is_worth and at < len(messages := self._messages):
+            count = bisect_left([*accumulate(map(len, messages[at : at + blocks.BLOCK]))], _COPIED)
+            part = slice(at, at + count)
+            data, messages[part] = marshal.dumps(messages[part]), [b""] * count
+            messages[part], at = marshal.loads(data), at + max(count, 1)
+            yield
 
     # changes
 

@@ -29,11 +29,11 @@ UNLIMITED = 2**62
 def budget_for(limit: int, processes: int = 1, *, is_member: bool = False) -> int:
     """The budget under a hard limit, which all workers share; -1 if the limit is 0.
 
-    A quarter of what the processes leave is for the reserve, for connections, and for blocks that
+    The rest of what the processes leave is for the reserve, for connections, and for blocks that
     overwrites or a filtered purge thaw. Under a tight limit, small streams still have to work.
     """
     own = _PROCESS * processes + _MEMBER * is_member
-    return max((limit - own) * 3 // 4, limit // 16) if limit else -1
+    return max((limit - own) * 7 // 10, limit // 16) if limit else -1
 
 
 class Holdings(NamedTuple):
@@ -66,30 +66,42 @@ class MemoryBudget:
     """The budget of this server.
 
     :ivar limit: the hard limit; 0 if there is none.
-    :ivar most: the budget; -1 if there is none.
-    :ivar is_active: whether this server or another one of its cluster has a budget. Otherwise
-        nothing is counted.
+    :ivar most: the budget; -1 if there is none. ``peers`` has those of a cluster's members.
+    :ivar is_active: whether any of them has a budget. Otherwise nothing is counted.
     :ivar used: the sum of the sizes of all ``shares``.
-    :ivar on_exceeded: called when ``used`` passes ``most``; it must not change any stream.
+    :ivar on_exceeded: called when ``used`` passes ``most``, and ``on_freed`` when it has fallen by
+        a tenth of that. They must not change any stream.
     """
 
     def __init__(self) -> None:
-        self.limit, self.most, self.used = 0, -1, 0
-        self.is_active = self._of_peers = False
+        self.limit, self.most, self.used, self._highest = 0, -1, 0, 0
+        self.is_active = False
+        self.peers: dict[int, int] = {}
         self.shares: dict[MemoryShare, None] = {}
         self.on_exceeded: Callable[[], object] = lambda: None
+        self.on_freed = self.on_exceeded
 
     def configure(self, limit: int, most: int) -> None:
         """Apply another limit and its budget to later messages."""
         self.limit, self.most = limit, most
-        self.follow_peers(self._of_peers)
+        self.follow_peers(self.peers)
 
-    def follow_peers(self, have_budgets: bool) -> None:
+    def follow_peers(self, peers: dict[int, int]) -> None:
         """Count also for the sake of replicas on other servers, or stop that."""
-        was_active, self._of_peers = self.is_active, have_budgets
-        self.is_active = have_budgets or self.most >= 0
+        was_active, self.peers = self.is_active, peers
+        self.is_active = max([self.most, *peers.values()]) >= 0
         for share in self.shares if self.is_active and not was_active else ():
             share.count()
+
+    def add(self, size: int) -> None:
+        """Count more or fewer bytes."""
+        self.used += size
+        self._highest = max(self._highest, self.used)
+        if self.used - size <= self.most < self.used:
+            self.on_exceeded()
+        elif 0 < self.most < 10 * (self._highest - self.used):
+            self._highest = self.used
+            self.on_freed()
 
     def room(self, with_reserve: bool = False) -> MemoryRoom:
         """What is left."""
@@ -97,30 +109,21 @@ class MemoryBudget:
 
 
 class MemoryShare:
-    """The part of the budget that one stream or replica takes, until it is closed.
-
-    :ivar size: its bytes at the last :meth:`count`.
-    """
+    """The part of the budget that one stream or replica takes, until it is closed."""
 
     def __init__(
         self, budget: MemoryBudget, account: str, name: str, holdings: Callable[[], Holdings]
     ) -> None:
         self.budget, self.account, self.name, self.holdings = budget, account, name, holdings
-        self.size = 0
-        budget.shares[self] = None
+        self.size, budget.shares[self] = 0, None
 
     def count(self) -> None:
         """Report the change of the size to the budget."""
-        budget = self.budget
-        if self in budget.shares:
-            size, before = self.holdings().nbytes, budget.used
-            budget.used += size - self.size
-            self.size = size
-            if before <= budget.most < budget.used:
-                budget.on_exceeded()
+        size = self.holdings().nbytes if self in self.budget.shares else 0
+        self.size, before = size, self.size
+        self.budget.add(size - before)
 
     def close(self) -> None:
         """Count nothing any more."""
         self.budget.shares.pop(self, None)
-        self.budget.used -= self.size
-        self.size = 0
+        MemoryShare.count(self)

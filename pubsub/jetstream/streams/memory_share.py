@@ -2,24 +2,29 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
-from pubsub.jetstream.streams.config import MEMORY
+from pubsub.jetstream.streams.config import LIMITS, MEMORY, NEW, StreamConfig
 from pubsub.jetstream.streams.memory_budget import UNLIMITED, Holdings, MemoryRoom, MemoryShare
+from pubsub.values.marks import marks_of
 
 if TYPE_CHECKING:
     from pubsub.jetstream.interfaces import IStreamAccount
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.jetstream.streams.expiry import Expiry
 
-__all__ = ["StreamMemory", "out_of_memory"]
+__all__ = ["StreamMemory", "check_ring", "out_of_memory"]
 
 #: nats-server has no such budget, so this has the code of a full disk.
 _EXCEEDED = errors.INSUFFICIENT_RESOURCES._replace(
     text="insufficient resources: keys, message ids and memory streams have used up the memory "
     "budget of server {}"
+)
+_TOO_LARGE = errors.MEMORY_RESOURCES_EXCEEDED._replace(
+    text="insufficient memory resources available: max_bytes exceeds the memory budget of {} bytes"
 )
 
 
@@ -59,10 +64,31 @@ class StreamMemory(MemoryShare):
             return -1
         return max(free, 0) if in_memory or self._stream.config.storage == MEMORY else UNLIMITED
 
+    def refusal(self, room: MemoryRoom) -> ApiError:
+        """The error for a write. A ring that the budget stops would never free anything."""
+        stream, advice = self._stream, ""
+        if stream.config.max_bytes > 0 and stream.config.discard != NEW:
+            # with a margin, since the sizes of messages vary
+            fits = stream.store.size * 9 * (self.size + min(room.free, 0)) // max(10 * self.size, 1)
+            advice = f"; this stream would fit with a max_bytes of {fits}" if fits > 0 else ""
+        return out_of_memory(stream.account, room.server, advice)
 
-def out_of_memory(account: IStreamAccount, server: str = "") -> ApiError:
-    """Report that the budget of a server, by default of this one, rejects a write; return the
-    error."""
-    error = ApiError(_EXCEEDED, server or account.server_name)
+
+def out_of_memory(account: IStreamAccount, server: str = "", advice: str = "") -> ApiError:
+    """Report that the budget of a server, by default of this one, rejects a write."""
+    error = ApiError(_EXCEEDED, (server or account.server_name) + advice)
     account.rejections.report("memory_limit", f"JetStream has {error.text}", warns=True)
     return error
+
+
+def check_ring(
+    account: IStreamAccount, before: int, config: StreamConfig, servers: Iterable[int] = ()
+) -> None:
+    """Refuse a ``max_bytes``, raised from ``before``, that is the only limit of a memory stream and
+    can never be reached. Nothing is reserved, since many streams stay far below theirs."""
+    others = config.max_msgs, config.max_age, config.max_msgs_per_subject, config.allow_msg_ttl
+    is_ring = (config.storage, config.retention) == (MEMORY, LIMITS) and max(others) <= 0
+    if is_ring and 0 <= before < config.max_bytes and not marks_of(config.metadata):
+        for most in [account.memory.peers.get(key, -1) for key in servers] + [account.memory.most]:
+            if 0 <= most < config.max_bytes:
+                raise ApiError(_TOO_LARGE, most)

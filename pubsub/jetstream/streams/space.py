@@ -17,7 +17,6 @@ from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.store.indexed import IndexedStream
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.config import MEMORY, NEW
-from pubsub.jetstream.streams.memory_share import out_of_memory
 from pubsub.jetstream.streams.overdraft import may_overdraw_memory
 from pubsub.jetstream.streams.prefix_index import is_delete_marker
 from pubsub.jetstream.streams.prefixes import prefix_of
@@ -121,7 +120,7 @@ class Space:
         if is_relief or is_row_only or 0 <= rows < len(messages):
             room = stream.memory.room(True)
         if max(size, 0) >= room.free:
-            raise out_of_memory(stream.account, room.server)
+            raise stream.memory.refusal(room)
 
     def _memory_growth(self, new: Sequence[NewMessage], in_memory: bool) -> tuple[int, int, int]:
         """The rows, keys and bytes that messages add, less those of the messages they replace."""

@@ -6,7 +6,7 @@ from pubsub.jetstream.replicas.room import ReplicaBudgets
 from pubsub.jetstream.streams.memory_budget import MemoryRoom
 from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import health
-from tests.jetstream.replicas.recovering import converge
+from tests.jetstream.replicas.recovering import converge, replica_of, use_short_logs
 from tests.simulation.cluster import Cluster
 
 pytestmark = needs_engine
@@ -19,8 +19,8 @@ def _budget(machine):
     return machine.server.jetstream.usage.memory
 
 
-def _limit(cluster, machine):
-    _budget(machine).configure(1 << 28, _MOST)
+def _limit(cluster, machine, most=_MOST):
+    _budget(machine).configure(1 << 28, most)
     cluster.advance(2.5)
 
 
@@ -81,3 +81,65 @@ def test_a_full_server_stops_only_the_streams_that_it_has_and_gets_no_new_ones()
         full.crash()
         cluster.advance(10)
         assert _fill(cluster.client(cluster.others(full)[0]), "R.a") == ""
+
+
+def test_a_ring_has_to_fit_each_of_its_servers():
+    with Cluster(3) as cluster:
+        client = cluster.client()
+        config = client.stream(storage="memory", num_replicas=3, max_bytes=_MOST)["config"]
+        small = cluster.others(cluster.leader_of())[0]
+        _limit(cluster, small)
+        config["max_bytes"] += 1
+        assert client.request("STREAM.UPDATE.S", config)["error"]["err_code"] == 10028
+        other = config | {"name": "T", "subjects": ["T"]}
+        assert client.request("STREAM.CREATE.T", other)["error"]["err_code"] == 10028
+        for name in "ABCDEF":
+            made = client.stream(name, storage="memory", max_bytes=2 * _MOST, num_replicas=1)
+            assert made["cluster"]["leader"] != small.name
+
+
+@pytest.mark.parametrize("is_control", [False, True])
+@pytest.mark.parametrize("verb", ["scale", "move"])
+def test_a_new_replica_has_to_fit_its_server(verb, is_control):
+    with Cluster(3) as cluster:
+        client = cluster.client()
+        config = client.stream(num_replicas=2)["config"]
+        assert _fill(client) == ""
+        (small,) = (machine for machine in cluster if not replica_of(machine))
+        _limit(cluster, small, 10 * _MOST if is_control else _MOST)
+        if verb == "scale":
+            answer = client.request("STREAM.UPDATE.S", config | {"num_replicas": 3})
+        else:
+            answer = cluster.client("n1", "SYS").request("ACCOUNT.STREAM.MOVE.A.S", {})
+        assert (f"memory budget of server {small.name}" in str(answer)) != is_control
+        cluster.advance(5)
+        assert bool(replica_of(small)) == is_control
+
+
+@pytest.mark.parametrize(
+    ("storage", "is_beside"), [("memory", False), ("file", False), ("file", True)]
+)
+def test_a_copy_that_does_not_fit_waits_for_a_purge(monkeypatch, storage, is_beside):
+    use_short_logs(monkeypatch)
+    with Cluster(3) as cluster:
+        client = cluster.client("n1")
+        client.stream(num_replicas=3, storage=storage)
+        small = cluster.others(cluster.leader_of(), "n1")[0]
+        if not is_beside:
+            small.crash()
+        assert _fill(client) == ""
+        if is_beside:
+            converge(cluster)
+            most = replica_of(small).store.nbytes * 3 // 2
+            replica_of(small).recovery.rebuild("a test", keep=False)
+        else:
+            most = _MOST
+            small.start()
+            cluster.until(lambda: small.is_ready)
+        _budget(small).configure(1 << 28, most)
+        cluster.until(lambda: "waiting, as the memory budget is used up" in health(small), 60)
+        cluster.advance(20)
+        assert _budget(small).used < 1.2 * most
+        assert client.request("STREAM.PURGE.S", {"keep": 10})["purged"] == 90
+        assert len(converge(cluster).messages) == 10
+        assert "memory budget is used up" not in health(small)

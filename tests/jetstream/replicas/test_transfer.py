@@ -81,6 +81,9 @@ class Site:
     def server_name(self, key: int) -> str:
         return f"n{key}"
 
+    def has_memory_for(self, copy: Any) -> bool:
+        return True
+
     def recovery_changed(self) -> None:
         self.world.problems.append(self.recovery.problem)
 

@@ -304,7 +304,7 @@ def test_compiled_code_stores_what_fits_and_overwrites_above_the_budget(world, m
 
 
 @pytest.mark.parametrize(
-    ("limit_", "workers", "most"), [(384, 1, 240), (512, 3, 240), (64, 1, 4), (256, 8, 16)]
+    ("limit_", "workers", "most"), [(384, 1, 224), (512, 3, 224), (64, 1, 4), (256, 8, 16)]
 )
 @pytest.mark.parametrize("backend", ["python"], indirect=True)
 def test_a_part_of_the_limit_stays_free_besides_the_processes(limit_, workers, most):
@@ -336,3 +336,68 @@ def test_a_failed_job_can_leave_its_queue_at_the_budget(world, queue, dead, move
         world.client().publish(job.reply.encode(), b"-NAK")
     world.advance(1)
     assert state(world, "DEAD")["messages"] == moved
+
+
+_RING = {"storage": "memory", "max_bytes": _MOST + 1}
+
+
+@pytest.mark.parametrize(
+    ("change", "is_refused"),
+    [
+        ({}, True),
+        ({"discard": "new"}, True),
+        ({"max_bytes": _MOST}, False),
+        ({"max_bytes": -1}, False),
+        ({"storage": "file"}, False),
+        ({"max_msgs": 10**9}, False),
+        ({"max_msgs_per_subject": 1}, False),
+        ({"max_age": 10**12}, False),
+        ({"retention": "workqueue"}, False),
+    ],
+)
+def test_only_a_ring_that_could_never_fill_is_refused(world, change, is_refused):
+    """The others are accepted although the budget is used up, since nothing is reserved."""
+    world.stream(**_RING | {"max_bytes": _MOST, "discard": "new"})
+    limit(world)
+    fill(world)
+    world.request("STREAM.CREATE.U", {"name": "U"} | _RING | change | {"max_bytes": 1000})
+    for verb, name in ("CREATE", "T"), ("UPDATE", "U"):
+        answer = world.request(f"STREAM.{verb}.{name}", {"name": name} | _RING | change)
+        assert answer.get("error", {}).get("err_code") == (10028 if is_refused else None)
+        assert (f"memory budget of {_MOST} bytes" in str(answer)) == is_refused
+
+
+def test_an_existing_ring_above_the_budget_can_be_created_again_and_updated(world):
+    config = world.stream(**_RING | {"max_bytes": 2 * _MOST})["config"]
+    world.publish("S.a")
+    limit(world)
+    assert "error" not in world.request("STREAM.CREATE.S", config)
+    assert "error" not in world.request("STREAM.UPDATE.S", config | {"description": "changed"})
+    assert "error" not in world.request("STREAM.UPDATE.S", config | _RING)
+
+
+@pytest.mark.parametrize("most", [_MOST, _MOST // 3])
+def test_a_ring_that_the_budget_stops_names_a_size_with_which_it_wraps(world, most):
+    config = world.stream(storage="memory", max_bytes=_MOST)["config"]
+    limit(world)
+    answers = (world.publish("S.a", bytes(2000 + i % 7 * 900)) for i in range(1000))
+    assert any("error" in each for each in answers)
+    limit(world, most)
+    text = world.publish("S.a", bytes(9000))["error"]["description"]
+    assert text.startswith(f"{_REFUSAL['description']}; this stream would fit with a max_bytes of ")
+    assert 0.8 * most < (fits := int(text.split()[-1])) < most
+    assert "error" not in world.request("STREAM.UPDATE.S", config | {"max_bytes": fits})
+    assert fill(world, lambda i: ("S.a", bytes(2000 + i % 7 * 900))) is None
+
+
+@pytest.mark.parametrize(("purged", "is_copied"), [("S.1.>", True), (key(1)[0], False)])
+def test_a_memory_stream_closes_its_gaps_after_a_purge_of_a_tenth(world, purged, is_copied):
+    world.stream(storage="memory")
+    (share,) = limit(world).shares
+    world.jetstream.memory.tick(0, 0)
+    fill(world)
+    store = share.holdings().store
+    packed, loaded = store._messages[2], store.load(3)
+    assert world.request("STREAM.PURGE.S", {"filter": purged})["purged"]
+    world.advance()
+    assert (store._messages[2] is not packed, store.load(3)) == (is_copied, loaded)
