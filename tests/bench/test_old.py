@@ -148,15 +148,17 @@ def test_a_limit_excuses_only_what_the_peer_cannot_do_in_two_thirds(name, ours, 
     [
         ("queue", 1000, 256, "passed: complete"),
         ("queue", 1000, 16, "FAILED: killed"),
-        ("even-memory", 1, 96, "FAILED: refused"),
+        ("even-memory", 1, 256, "insufficient resources"),
     ],
 )
-def test_real_limits_show_kills_and_refusals(row, scale, mib, result, capsys) -> None:
+def test_real_limits_show_kills_and_refusals(row, scale, mib, result, capsys, monkeypatch):
     native_backend()
+    if result == "insufficient resources":
+        monkeypatch.setattr("bench.old.site._OPTIONS", "memory_limit: 64MB")
     arguments = ["--server", shlex.join(OWN_COMMAND), "--peer", "", "--scale", str(scale)]
     status = command.main([*arguments, "--rows", row, "--limits", str(mib)])
     shown = capsys.readouterr()
     if status == 77:
         pytest.skip(shown.err)
     assert result in shown.out
-    assert status == 3 * result.startswith("FAILED")
+    assert status == (0 if result.startswith("passed") else 3)
