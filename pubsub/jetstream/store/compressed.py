@@ -25,7 +25,7 @@ __all__ = ["ColumnCache", "CompressedColumn", "limit_cache", "server_cache"]
 
 #: The bytes of decoded columns without a memory limit: enough for 25 million messages.
 MOST_DECODED = 256 * 1024 * 1024
-#: The part of a memory limit that they may take, out of the third that the budget leaves free.
+#: The part of a memory limit that they may take, out of what the budget leaves free.
 _SHARE = 16
 #: The bytes that an index may decode while it is opened.
 _OPENING = 4 * 1024 * 1024

@@ -57,7 +57,10 @@ class StreamMemory(MemoryShare):
 
     def free_bytes(self, *, in_memory: bool = False) -> int:
         """The bytes that may be added without a check of each message; -1 beyond the reserve.
-        Messages in files take only rows of the index, so they have no limit until then."""
+        Messages in files take only rows of the index, so they have no limit until then.
+
+        :param in_memory: whether to return the room for keys, ids and TTLs, also in files.
+        """
         if not self.budget.is_active:
             return UNLIMITED
         if (free := self.room().free) <= 0 and self.room(True).free <= 0:
