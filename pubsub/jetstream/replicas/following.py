@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from pubsub.gojson import InvalidJson, decode_object
 from pubsub.jetstream.fields import InvalidField
-from pubsub.jetstream.streams.config import StreamConfig
-from pubsub.jetstream.streams.memory_budget import Holdings, MemoryShare
+from pubsub.jetstream.streams.config import FILE, StreamConfig
+from pubsub.jetstream.streams.memory_budget import FOR_ROWS, RESERVE, Holdings, MemoryShare
 from pubsub.jetstream.streams.notes import MessageNotes, as_long_as
 from pubsub.store_interfaces import ICompressingStore, StoreFailed
 
@@ -80,7 +80,9 @@ class Following:
         if self._memory is not None:
             self._memory.count()
         beside = 0 if copy is self._counted else Holdings(copy).nbytes
-        return beside < self._site.usage.memory.room(True).free
+        # a key takes as much as dozens of compressed rows
+        has_rows = self._storage == FILE and 100 * copy.subject_count <= copy.messages
+        return beside < self._site.usage.memory.room(FOR_ROWS if has_rows else RESERVE).free
 
     def _holdings(self, store: IStreamStore) -> Holdings:
         notes = self.notes

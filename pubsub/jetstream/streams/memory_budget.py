@@ -20,6 +20,9 @@ __all__ = ["UNLIMITED", "Holdings", "MemoryBudget", "MemoryRoom", "MemoryShare",
 
 #: The reserve above a budget, as a share of it. Writes that free memory may need some first.
 RESERVE = 1 / 16
+#: The same for messages in files that add only rows: all that the processes leave. Most of a row's
+#: bytes are freed again when its segment is complete.
+FOR_ROWS = 3 / 7
 #: The memory of a process without streams, and what Raft and its recent entries add to that.
 _PROCESS, _MEMBER = 64 << 20, 24 << 20
 #: More bytes than any machine has.
@@ -57,9 +60,9 @@ class MemoryRoom(NamedTuple):
     server: str = ""
 
     @classmethod
-    def of(cls, most: int, used: int, with_reserve: bool, server: str = "") -> MemoryRoom:
+    def of(cls, most: int, used: int, excess: float, server: str = "") -> MemoryRoom:
         """What is left of a budget, which is -1 if the server has none."""
-        return cls() if most < 0 else cls(most + int(most * RESERVE * with_reserve) - used, server)
+        return cls() if most < 0 else cls(most + int(most * excess) - used, server)
 
 
 class MemoryBudget:
@@ -103,9 +106,9 @@ class MemoryBudget:
             self._highest = self.used
             self.on_freed()
 
-    def room(self, with_reserve: bool = False) -> MemoryRoom:
-        """What is left."""
-        return MemoryRoom.of(self.most, self.used, with_reserve)
+    def room(self, excess: float = 0.0) -> MemoryRoom:
+        """What is left, if the budget may be exceeded by a share of it."""
+        return MemoryRoom.of(self.most, self.used, excess)
 
 
 class MemoryShare:

@@ -8,7 +8,14 @@ from typing import TYPE_CHECKING
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.config import LIMITS, MEMORY, NEW, StreamConfig
-from pubsub.jetstream.streams.memory_budget import UNLIMITED, Holdings, MemoryRoom, MemoryShare
+from pubsub.jetstream.streams.memory_budget import (
+    FOR_ROWS,
+    RESERVE,
+    UNLIMITED,
+    Holdings,
+    MemoryRoom,
+    MemoryShare,
+)
 from pubsub.values.marks import marks_of
 
 if TYPE_CHECKING:
@@ -46,24 +53,25 @@ class StreamMemory(MemoryShare):
         """Report the change of the size to the budget."""
         if (replication := self._stream.replication) is not None and self.size:
             # The reports that have arrived so far cannot include this change.
-            replication.memory_room(self.size, False)
+            replication.memory_room(self.size, 0.0)
         super().count()
 
-    def room(self, with_reserve: bool = False) -> MemoryRoom:
+    def room(self, excess: float = 0.0) -> MemoryRoom:
         """The least room of all replicas."""
         self.count()
-        own, others = self.budget.room(with_reserve), self._stream.replication
-        return own if others is None else min(own, others.memory_room(self.size, with_reserve))
+        own, others = self.budget.room(excess), self._stream.replication
+        return own if others is None else min(own, others.memory_room(self.size, excess))
 
     def free_bytes(self, *, in_memory: bool = False) -> int:
-        """The bytes that may be added without a check of each message; -1 beyond the reserve.
-        Messages in files take only rows of the index, so they have no limit until then.
+        """The bytes that may be added without ``Space``; -1 if not even rows. A service that checks
+        no keys may add any to files, until the reserve is used up.
 
-        :param in_memory: whether to return the room for keys, ids and TTLs, also in files.
+        :param in_memory: whether the caller counts just the bytes that stay in memory.
         """
         if not self.budget.is_active:
             return UNLIMITED
-        if (free := self.room().free) <= 0 and self.room(True).free <= 0:
+        excess = FOR_ROWS if in_memory else RESERVE
+        if (free := self.room().free) <= 0 and self.room(excess).free <= 0:
             return -1
         return max(free, 0) if in_memory or self._stream.config.storage == MEMORY else UNLIMITED
 

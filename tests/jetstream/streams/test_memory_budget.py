@@ -89,7 +89,7 @@ def test_growth_stops_at_the_budget_and_only_if_there_is_one(world, kind, has_bu
         assert (budget.used, budget.shares) == (0, {})
 
 
-def test_all_streams_share_it_but_messages_in_files_may_use_the_reserve(world):
+def test_all_streams_share_it_but_messages_in_files_go_on(world):
     world.stream(**_BUCKET)
     world.stream("T", max_msgs=3)
     world.publish("T.a")
@@ -99,10 +99,13 @@ def test_all_streams_share_it_but_messages_in_files_may_use_the_reserve(world):
     assert fill(world, lambda i: ("T.a", bytes(1000))) is None
 
 
-def test_the_rows_of_messages_in_files_end_with_the_reserve(world):
+def test_the_rows_of_messages_in_files_end_with_all_that_the_process_leaves(world):
     world.stream()
-    limit(world, 10_000)
-    assert fill(world, lambda i: ("S.a", b"")) is not None
+    budget = limit(world, 16_000)
+    assert fill(world, lambda i: ("S.a", b"")) is None
+    assert budget.used > (1 + RESERVE) * budget.most
+    limit(world, 14_000)
+    assert world.publish("S.a")["error"] == _REFUSAL
     world.request("STREAM.PURGE.S")
     assert "error" not in world.publish("S.a")
 
