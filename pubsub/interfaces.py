@@ -250,7 +250,8 @@ class IAuthenticator(Interface):
 
     def authenticate(attempt: ConnectionAttempt) -> Identity | Deferred[Identity | None] | None:
         """Return an identity, or ``None`` for another kind of credentials.
-        Raise :class:`pubsub.errors.AuthenticationFailed` if the credentials are wrong."""
+        Raise :class:`pubsub.errors.AuthenticationFailed` if the credentials are wrong.
+        After any other exception, the client is told to try again."""
 
 
 class IChallengeAuthenticator(IAuthenticator):
@@ -268,8 +269,8 @@ class IThreadedAuthenticator(IAuthenticator):
     """An authenticator with slow work, which runs in threads."""
 
     def use_threads(defer_to_thread: Callable[..., Deferred[Any]]) -> None:
-        """Called once, before any client connects. ``defer_to_thread`` is Twisted's
-        ``deferToThread``."""
+        """Called once, before any client connects. ``defer_to_thread`` is that of
+        :class:`IServerAccess`."""
 
 
 class IServerAuthenticator(IAuthenticator):
@@ -436,7 +437,11 @@ class IServerAccess(Interface):
     users: IUsers = Attribute("IUsers: the users of the configuration")
 
     def defer_to_thread(function: Callable[..., _T], *arguments: object) -> Deferred[_T]:
-        """Twisted's ``deferToThread``."""
+        """Like Twisted's ``deferToThread``, in up to 10 threads that only this plugin uses.
+
+        Cancelling the Deferred drops a call that has not begun. Above 8,192 waiting calls, it fails
+        with a temporary error. Calls can begin in any order.
+        """
 
     def may_be_linked() -> bool:
         """Whether other servers can be connected through the system account."""

@@ -13,13 +13,13 @@ from functools import cache
 from types import UnionType
 from typing import Any, TypeVar, Union, cast, get_args, get_origin, get_type_hints
 
-from pubsub.errors import ClientFault, UnfitPlugin
+from pubsub.errors import AuthorizationViolation, ClientFault, LoginNotChecked, UnfitPlugin
 from pubsub.plugin_objects import wrong_type
 from pubsub.router.subjects import is_valid
 from pubsub.values.accounts import AccountOptions, TraceOptions
 from pubsub.values.identity import Identity, Permissions
 
-__all__ = ["checked", "checked_refusal"]
+__all__ = ["checked", "checked_refusal", "worded_for_login"]
 
 _T = TypeVar("_T")
 
@@ -49,6 +49,16 @@ def checked_refusal(fault: object, label: str) -> ClientFault | None:
     if refusal.closed_state is None:
         raise UnfitPlugin(f"{label} must close the client, but {type(fault).__name__} does not")
     return refusal
+
+
+def worded_for_login(fault: ClientFault | None, is_temporary: bool = False) -> ClientFault | None:
+    """Return the error for a login that a plugin has refused. If the refusal or its fault is
+    temporary, that must be none after which clients stop reconnecting."""
+    if fault is None:
+        return LoginNotChecked() if is_temporary else None
+    if (is_temporary or fault.is_temporary) and isinstance(fault, AuthorizationViolation):
+        return LoginNotChecked(fault.detail)
+    return fault
 
 
 def _checked(value: Any, kind: Any, label: str) -> Any:

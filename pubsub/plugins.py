@@ -61,6 +61,7 @@ __all__ = [
     "LazySharedStoreBackend",
     "LazyStoreBackend",
     "NamedPlugins",
+    "access_for",
     "installed",
 ]
 
@@ -365,6 +366,12 @@ class LazyEncryptionKeyPlugin:
         return plugin.keys(options)
 
 
+def access_for(server: IServerAccess, name: str) -> IServerAccess:
+    """Return the server as one plugin sees it. A test's stand-in has no such views."""
+    view: IServerAccess = server.for_plugin(name) if hasattr(server, "for_plugin") else server
+    return view
+
+
 class NamedPlugins:
     """The plugins of one kind that a configuration lists with their options: ``hooks``, ``parts``.
 
@@ -451,7 +458,7 @@ class NamedPlugins:
 
     def _create(self, plugin: Any, entry: PluginOptions, server: IServerAccess) -> Any:
         try:
-            return plugin.create(entry.options, server)
+            return plugin.create(entry.options, access_for(server, entry.name))
         except (BackendUnavailable, ConfigError):
             raise
         except Exception as error:

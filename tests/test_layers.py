@@ -49,7 +49,7 @@ LAYERS = (
     ("config", "wire", "health"),
     ("interfaces",),
     ("part_interfaces", "plugin_advice"),
-    ("plugins", "plugin_objects"),
+    ("plugins", "plugin_objects", "plugin_threads"),
     ("router",),
     ("grants",),
     ("plugin_values",),

@@ -24,6 +24,7 @@ from pubsub.errors import (
     AuthenticationFailed,
     AuthorizationViolation,
     ClientFault,
+    LoginNotChecked,
     MessageNotStored,
     UnfitPlugin,
 )
@@ -205,7 +206,8 @@ def test_refusal_cannot_leave_the_client_connected():
         raise AuthenticationFailed("no", ClientFault())
 
     for refusal in outcome(refuse), outcome(partial(maybeDeferred, refuse)):
-        assert (refusal.fault, "must close the client" in str(refusal)) == (None, True)
+        assert isinstance(refusal.fault, LoginNotChecked)
+        assert "must close the client" in str(refusal)
 
 
 def test_authenticator_needs_no_declarations():

@@ -3,7 +3,7 @@
 The authenticators come from plugins (:mod:`pubsub.auth.discovery`): first those that
 ``authorization`` names, in that order, then those of this package that the configuration needs, in
 nats-server's order. The first one that handles the client's kind of credentials decides. If an
-authenticator raises an exception, the client is refused.
+authenticator raises an exception, the client is told to try again.
 
 Before that, the signature of a proxy is checked. The client is refused if the signature is not from
 a trusted key. With ``authorization { proxy_required: true }``, it is also refused if there is no
@@ -52,6 +52,7 @@ from pubsub.interfaces import (
     IThreadedAuthenticator,
     IUsers,
 )
+from pubsub.plugins import access_for
 from pubsub.values.connection_type import ConnectionType
 
 if TYPE_CHECKING:
@@ -299,7 +300,8 @@ class AuthenticatorChain:
                 error=error,
                 where=where,
             )
-        refusal = AuthenticationFailed(f"{name} failed: {error}")
+        fault = None if name in self._built_in else LoginNotChecked()
+        refusal = AuthenticationFailed(f"{name} failed: {error}", fault)
         return refusal if is_final else temporary(refusal)
 
 
@@ -323,9 +325,8 @@ def create_chain(
     """Create and start the authenticators that ``options`` require.
 
     :param options: :class:`pubsub.config.options.Options`.
-    :param defer_to_thread: passed to those that provide
-        :class:`pubsub.interfaces.IThreadedAuthenticator`. The built-in ones share a
-        :class:`pubsub.auth.slowwork.SlowWork` that uses it.
+    :param defer_to_thread: the built-in authenticators share a
+        :class:`pubsub.auth.slowwork.SlowWork` that uses it. Others get it only without ``server``.
     :param plugins: replace the installed ones.
     :param server: passed to those that provide :class:`pubsub.interfaces.IServerAuthenticator`.
     :param mapped: returns the types of connections with ``verify_and_map`` on any port.
@@ -354,10 +355,12 @@ def create_chain(
                 authenticator.mapped_types = mapped
             if built_in and issuer_keys is not None and hasattr(authenticator, "share_keys"):
                 authenticator.share_keys(issuer_keys)
+            access = server if built_in or server is None else access_for(server, name)
             if IThreadedAuthenticator.providedBy(authenticator):
-                authenticator.use_threads(slow_work if built_in else defer_to_thread)
-            if server is not None and IServerAuthenticator.providedBy(authenticator):
-                _give_server(name, authenticator, server)
+                threads = getattr(access, "defer_to_thread", defer_to_thread)
+                authenticator.use_threads(slow_work if built_in else threads)
+            if access is not None and IServerAuthenticator.providedBy(authenticator):
+                _give_server(name, authenticator, access)
     except (BackendUnavailable, ConfigError):
         chain.stop()
         raise

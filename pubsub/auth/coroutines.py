@@ -11,16 +11,24 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from pubsub.errors import UnfitPlugin
 from pubsub.threads import OwnedThread
 
 __all__ = ["CoroutineRunner", "plugin_loop"]
 
+#: How asyncio reports that a coroutine has awaited a Deferred.
+_BAD_YIELD = "Task got bad yield: <Deferred"
+_AWAITS_DEFERRED = (
+    "an async def runs in asyncio, and cannot await a Deferred; await asyncio.to_thread(...), "
+    "or make authenticate a plain def that returns ensureDeferred(...)"
+)
+
 
 @cache
-def plugin_loop(process: int) -> asyncio.AbstractEventLoop:
-    """The loop of all plugins in a process. It outlives reloads, as their pools may."""
+def plugin_loop(process: int, plugin: str) -> asyncio.AbstractEventLoop:
+    """The loop of one plugin in a process. It outlives reloads, as the plugin's pools may."""
     loop = asyncio.new_event_loop()
-    threading.Thread(target=loop.run_forever, name=f"pubsub plugins {process}", daemon=True).start()
+    threading.Thread(target=loop.run_forever, name=f"pubsub loop {plugin}", daemon=True).start()
     return loop
 
 
@@ -59,7 +67,8 @@ class CoroutineRunner:
         if future.cancelled():
             done.errback(RuntimeError("its task was cancelled"))
         elif (error := future.exception()) is not None:
-            done.errback(error)
+            is_slip = isinstance(error, RuntimeError) and str(error).startswith(_BAD_YIELD)
+            done.errback(UnfitPlugin(_AWAITS_DEFERRED) if is_slip else error)
         else:
             done.callback(future.result())
 

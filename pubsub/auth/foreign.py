@@ -22,7 +22,7 @@ from pubsub.interfaces import (
     IThreadedAuthenticator,
 )
 from pubsub.plugin_objects import methods_of, parameters
-from pubsub.plugin_values import checked, checked_refusal
+from pubsub.plugin_values import checked, checked_refusal, worded_for_login
 from pubsub.values.identity import as_tuple
 
 __all__ = ["ForeignAuthenticator"]
@@ -35,7 +35,7 @@ class ForeignAuthenticator:
     """Calls the methods that an object has, whichever interfaces it declares.
 
     :param given: an object with a method ``authenticate``, or such a function.
-    :param run: runs what an ``async def`` returns; by default, the asyncio loop of plugins does.
+    :param run: runs what an ``async def`` returns; by default, the asyncio loop of the plugin does.
     :raises UnfitPlugin: the object would not work as it is meant.
     """
 
@@ -105,7 +105,7 @@ class ForeignAuthenticator:
         self._call("use_rest", rest)
 
     def use_threads(self, defer_to_thread: Callable[..., Deferred[Any]]) -> None:
-        """Pass on ``deferToThread``."""
+        """Pass on the threads of the plugin."""
         self._call("use_threads", defer_to_thread)
 
     def use_server(self, server: IServerAccess) -> None:
@@ -117,7 +117,7 @@ class ForeignAuthenticator:
         # imported here, since asyncio takes time and memory
         from pubsub.auth.coroutines import CoroutineRunner, plugin_loop
 
-        return CoroutineRunner(self._reactor, plugin_loop(os.getpid())).run(awaitable)
+        return CoroutineRunner(self._reactor, plugin_loop(os.getpid(), self.issuer)).run(awaitable)
 
     def stop(self) -> None:
         """Stop the object."""
@@ -154,6 +154,7 @@ class ForeignAuthenticator:
 
 
 def _refused(failure: Failure) -> Failure:
-    if isinstance(failure.value, AuthenticationFailed):
-        checked_refusal(failure.value.fault, "AuthenticationFailed.fault")
+    if isinstance(error := failure.value, AuthenticationFailed):
+        fault = checked_refusal(error.fault, "AuthenticationFailed.fault")
+        error.fault = worded_for_login(fault, error.is_temporary)
     return failure

@@ -10,7 +10,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from pubsub.auth.users import has_credentials
-from pubsub.errors import AuthenticationFailed, AuthorizationViolation, ClientFault, temporary
+from pubsub.errors import AuthenticationFailed, AuthorizationViolation, ClientFault, LoginNotChecked
 from pubsub.interfaces import ConnectionAttempt, Identity
 from pubsub.transport.admission import free_place, take_place
 
@@ -111,7 +111,7 @@ def reason_of(failure: Failure, connection: LoggedConnection) -> ClientFault:
         return fault
     if failure.check(CancelledError) is None:
         _log.failure("{peer} - The authenticator failed", failure=failure, peer=connection.label())
-    return temporary(AuthorizationViolation())
+    return LoginNotChecked()
 
 
 def identity_in(answer: object, connection: LoggedConnection) -> Identity | None:

@@ -6,12 +6,14 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, TypeVar
 from weakref import WeakSet
 
+from twisted.internet.defer import gatherResults
 from twisted.internet.threads import deferToThreadPool
 from zope.interface import implementer
 
 from pubsub.errors import UnfitPlugin
 from pubsub.interfaces import IServerAccess
 from pubsub.overloads import Overloads
+from pubsub.plugin_threads import PluginThreads
 from pubsub.router.internal import InternalClient
 from pubsub.router.subjects import has_line_break
 
@@ -25,7 +27,7 @@ if TYPE_CHECKING:
     from pubsub.interfaces import IClient, ILink, IRouter, IServerIdentity
     from pubsub.part_interfaces import IClientPort, PortSettings
 
-__all__ = ["ServerAccess"]
+__all__ = ["PluginAccess", "ServerAccess"]
 
 _T = TypeVar("_T")
 
@@ -70,6 +72,7 @@ class ServerAccess:
         self.create_port: Callable[..., IClientPort] | None = None
         #: without those that were closed and forgotten; a router keeps the others
         self._clients: WeakSet[InternalClient] = WeakSet()
+        self._plugins: dict[str, PluginAccess] = {}
 
     @property
     def server_name(self) -> str:
@@ -79,6 +82,16 @@ class ServerAccess:
     def defer_to_thread(self, function: Callable[..., _T], *arguments: object) -> Deferred[_T]:
         """Run a function in the reactor's thread pool."""
         return deferToThreadPool(self.clock, self.clock.getThreadPool(), function, *arguments)
+
+    def for_plugin(self, name: str) -> PluginAccess:
+        """Return the view of one plugin, which is the same after a reload."""
+        if name not in self._plugins:
+            self._plugins[name] = PluginAccess(self, name)
+        return self._plugins[name]
+
+    def end_threads(self) -> Deferred[Any]:
+        """Close the threads of all plugins."""
+        return gatherResults([each.threads.close() for each in self._plugins.values()])
 
     def may_be_linked(self) -> bool:
         """Whether other servers may receive messages of the system account."""
@@ -119,3 +132,18 @@ class ServerAccess:
         for client in list(self._clients):
             client.close()
         self._clients.clear()
+
+
+@implementer(IServerAccess)
+class PluginAccess:
+    """The server as one plugin sees it: with threads of its own."""
+
+    def __init__(self, server: ServerAccess, name: str) -> None:
+        self._server = server
+        self.threads = PluginThreads(server.clock, name)
+        self.defer_to_thread = self.threads.run
+        # a hook may call this for each message
+        self.client_of = server.client_of
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._server, name)

@@ -19,6 +19,8 @@ from pubsub.values.connection_type import ConnectionType
 from pubsub.values.identity import GLOBAL_ACCOUNT
 
 if TYPE_CHECKING:
+    from twisted.internet.defer import Deferred
+
     from pubsub.auth.oidc.keys import IssuerKeys
     from pubsub.config.options import Options
     from pubsub.interfaces import ILink, IRouter, IServerIdentity
@@ -153,8 +155,11 @@ class Security(ServerPart):
         self.accounts.replace_all(self.live.with_accounts(accounts_of(reload.new)))
         self.users.replace_all(self.live.with_users(reload.new.users))
 
-    def close(self) -> None:
-        """Close the server's internal clients, and the timers of the accounts."""
+    def close(self) -> Deferred[None]:
+        """Close the threads of plugins, the internal clients, and the timers of the accounts."""
+        return self.access.end_threads().addCallback(self._close_clients)
+
+    def _close_clients(self, _: object) -> None:
         self.access.close()
         self.accounts.close()
 

@@ -12,6 +12,7 @@ from pubsub.connection.handshake_settings import PeerCertificate, TlsDetails
 from pubsub.errors import (
     AuthenticationFailed,
     ClosedState,
+    LoginNotChecked,
     ProxyNotTrusted,
     ProxyRequired,
     UserAuthenticationExpired,
@@ -147,7 +148,7 @@ class TestNoAuthUser:
 
 def test_exception_in_the_authenticator_refuses_the_client(server, logged_failures):
     _, peer = start(server, ZeroDivisionError())
-    assert peer.send(b"CONNECT {}\r\n") == VIOLATION
+    assert peer.send(b"CONNECT {}\r\n") == LoginNotChecked().to_bytes()
     assert len(logged_failures.flush(ZeroDivisionError)) == 1
 
 
@@ -224,7 +225,7 @@ class TestLater:
         _, peer = start(server, deferred)
         peer.send(b"CONNECT {}\r\n")
         deferred.errback(ZeroDivisionError())
-        assert peer.received() == VIOLATION
+        assert peer.received() == LoginNotChecked().to_bytes()
         assert len(logged_failures.flush(ZeroDivisionError)) == 1
 
     def test_later_result_of_another_type_refuses_the_client(self, server, log):

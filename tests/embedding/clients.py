@@ -23,6 +23,7 @@ if sys.platform != "win32":
 
 PONG = b"PONG\r\n"
 REFUSED = b"-ERR 'Authorization Violation'\r\n"
+TRY_AGAIN = b"-ERR 'Login Not Checked, Try Again'\r\n"
 
 
 @contextmanager

@@ -29,7 +29,7 @@ from pubsub.interfaces import (
     IStreamHook,
 )
 from pubsub.server import PubSubServer
-from tests.embedding.clients import LOOPS, PONG, REFUSED, connected, log_in, store
+from tests.embedding.clients import LOOPS, PONG, REFUSED, TRY_AGAIN, connected, log_in, store
 from tests.patience import PATIENCE
 
 PATIENT = {"timeout": PATIENCE}
@@ -69,8 +69,9 @@ def test_only_an_identity_admits_a_client(caplog):
 
     block = {"user": "bob", "password": "p", **PATIENT}
     with serve(authenticators=[check], authorization=block) as server:
-        for user in ("eve", "true", "cancelled", "bob"):
-            assert log_in(server, user=user) == REFUSED
+        for user in ("eve", "true", "cancelled"):
+            assert log_in(server, user=user) == TRY_AGAIN
+        assert log_in(server, user="bob") == REFUSED
         assert log_in(server, user="ann") == log_in(server, user="bob", **{"pass": "p"}) == PONG
     assert "Authenticator check failed and refused a client: KeyError: 'eve'" in caplog.text
 
