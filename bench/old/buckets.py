@@ -162,3 +162,7 @@ class Log(_Limited):
     def _history(self) -> Iterator[bytes]:
         frames = [frame(b"S.%d" % each) for each in range(1000)]
         return itertools.islice(itertools.cycle(frames), self.size.live)
+
+    def operations(self) -> dict[str, Callable[[], int]]:
+        """None, since a write would add to the live data."""
+        return {}

@@ -147,6 +147,7 @@ def test_a_limit_excuses_only_what_the_peer_cannot_do_in_two_thirds(name, ours, 
     ("row", "scale", "mib", "result"),
     [
         ("queue", 1000, 256, "passed: complete"),
+        ("log", 1000, 256, "passed: complete"),
         ("queue", 1000, 16, "FAILED: killed"),
         ("even-memory", 1, 256, "insufficient resources"),
     ],
