@@ -6,6 +6,7 @@ parsers get UTF-8 without a mark. They accept CRLF themselves, since it may be p
 
 from __future__ import annotations
 
+import codecs
 import errno
 import json
 
@@ -48,7 +49,9 @@ def as_utf8(raw: bytes) -> bytes:
     """
     encoding = json.detect_encoding(raw)
     try:
-        return raw.decode(encoding, "surrogateescape").encode(errors="surrogateescape")
+        text = raw if encoding.startswith("utf-8") else raw.decode(encoding).encode()
     except UnicodeDecodeError as error:
         reason = f"the text begins in the encoding {encoding}, but byte {error.start} is invalid"
         raise OSError(errno.EILSEQ, reason) from None
+    # iconv keeps the mark of UTF-8 behind that of UTF-16
+    return text.removeprefix(codecs.BOM_UTF8)

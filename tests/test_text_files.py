@@ -20,7 +20,7 @@ from pubsub.errors import ConfigError, CredentialsError, InvalidOption
 from pubsub.jetstream.store.key_file import KeyFilePlugin
 from pubsub.passwd import _first_line
 from pubsub.store_interfaces import EncryptionKeys
-from pubsub.text_files import read_file
+from pubsub.text_files import as_utf8, read_file
 from pubsub.transport.tls import ClientTls
 from tests.certs import Authority
 
@@ -46,8 +46,22 @@ def test_command_reads_utf_16(tmp_path) -> None:
     assert done.returncode == 0, done.stderr
 
 
-def test_broken_utf_16_is_named(tmp_path) -> None:
-    (tmp_path / "a.conf").write_bytes("port: 1".encode("utf-16") + b"\n")
+@pytest.mark.parametrize(
+    ("raw", "text"),
+    [
+        (b"", b""),
+        (b"\xe9", b"\xe9"),
+        ("# grün €".encode("cp1252"), b"# gr\xfcn \x80"),
+        ("\ufeffa key".encode("utf-16"), b"a key"),
+    ],
+)
+def test_short_files_other_code_pages_and_two_marks(raw, text) -> None:
+    assert as_utf8(raw) == text
+
+
+@pytest.mark.parametrize("end", [b"\n", b"\xe9", b"\x80\xdc"])
+def test_broken_utf_16_is_named(tmp_path, end) -> None:
+    (tmp_path / "a.conf").write_bytes("port: 1".encode("utf-16") + end)
     with pytest.raises(ConfigError, match="begins in the encoding utf-16, but byte 16 is invalid"):
         parse_file(str(tmp_path / "a.conf"), read_file)
 
