@@ -16,8 +16,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from tqdm import tqdm
-
+from pubsub.admin.bar import progress_bar
 from pubsub.admin.move.login import find_endpoint
 from pubsub.admin.move.side import connected
 from pubsub.admin.replay.backups import BackupLetters, find_archive
@@ -93,8 +92,7 @@ async def _with_progress(
             next_line = time.monotonic() + _LOG_INTERVAL
             sys.stderr.write(printable(f"{label}: {text}") + "\n")
 
-    layout = "{l_bar}{bar:20}|{postfix}"
-    with tqdm(desc=printable(label), total=1, bar_format=layout, disable=None, leave=False) as bar:
+    with progress_bar(label, 1, "{l_bar}{bar:10}|{postfix}") as bar:
         await driver.drive(work, report)
 
 
