@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -77,5 +78,7 @@ class UsageMeter:
         with suppress(Exception):
             import psutil
 
-            self._rss = psutil.Process().memory_info().rss
+            # A sandbox may have the /proc of its parent, in which this process has another id.
+            pid = int(os.readlink("/proc/self")) if sys.platform == "linux" else None
+            self._rss = psutil.Process(pid).memory_info().rss
         return ProcessUsage(self._cpu.percent(), self._rss, allowed_cores(), self.memory_limit)

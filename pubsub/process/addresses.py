@@ -4,14 +4,26 @@ from __future__ import annotations
 
 import socket
 
+from twisted.logger import Logger
+
 __all__ = ["local_addresses"]
+
+_log = Logger()
 
 
 def local_addresses() -> list[str]:
     """Return every IP address of every interface, IPv4 first, including loopback addresses."""
     import psutil
 
-    found = [each for addresses in psutil.net_if_addrs().values() for each in addresses]
+    try:
+        found = [each for addresses in psutil.net_if_addrs().values() for each in addresses]
+    except OSError as error:
+        _log.error(
+            "Cannot list the addresses of this machine, so none is advertised: {error}. Allow "
+            "AF_NETLINK, or set client_advertise and advertise",
+            error=error,
+        )
+        return ["127.0.0.1"]
     return [
         # The zone of a link-local address means nothing to another machine.
         each.address.partition("%")[0]

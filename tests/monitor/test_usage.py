@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import errno
+import sys
+
+import pytest
 
 from pubsub.monitor.usage import CpuMeter, UsageMeter
 
@@ -41,8 +44,14 @@ def test_the_meter_reads_this_process() -> None:
     assert usage.cpu >= 0.0
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="PID namespaces")
+def test_the_id_in_a_pid_namespace_does_not_select_another_process(monkeypatch):
+    monkeypatch.setattr("os.getpid", lambda: 2**22 + 1)
+    assert UsageMeter()().rss > 1_000_000
+
+
 def test_without_a_free_descriptor_the_last_figure_stays(monkeypatch):
-    def fail():
+    def fail(pid):
         raise OSError(errno.EMFILE, "Too many open files")
 
     meter = UsageMeter()

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import errno
 import ipaddress
 import socket
 from types import SimpleNamespace
 
 import psutil
+from twisted.logger import capturedLogs, formatEvent
 
 from pubsub.process import addresses
 
@@ -31,3 +33,13 @@ def test_ipv4_comes_first_and_zones_and_hardware_addresses_are_left_out(monkeypa
     }
     monkeypatch.setattr(psutil, "net_if_addrs", lambda: interfaces)
     assert addresses.local_addresses() == ["127.0.0.1", "192.0.2.7", "::1", "fe80::1"]
+
+
+def test_a_sandbox_without_netlink_is_logged_and_stops_no_start(monkeypatch):
+    def refuse():
+        raise OSError(errno.EAFNOSUPPORT, "Address family not supported by protocol")
+
+    monkeypatch.setattr(psutil, "net_if_addrs", refuse)
+    with capturedLogs() as events:
+        assert addresses.local_addresses() == ["127.0.0.1"]
+    assert ["Allow AF_NETLINK" in formatEvent(each) for each in events] == [True]
