@@ -61,7 +61,6 @@ __all__ = [
     "LazySharedStoreBackend",
     "LazyStoreBackend",
     "NamedPlugins",
-    "access_for",
     "installed",
 ]
 

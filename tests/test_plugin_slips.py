@@ -48,6 +48,7 @@ from tests.embedding.clients import PONG, REFUSED, connected
 from tests.patience import PATIENCE
 
 SERVER = SimpleNamespace(clock=Clock(), client_of=lambda link: None, users=Users())
+LINK = SimpleNamespace(write=lambda data: None)
 ENTRIES = [PluginOptions("mine")]
 
 
@@ -136,8 +137,8 @@ def test_truth_value_decides_about_a_message(result):
 )  # fmt: skip
 def test_any_other_result_of_an_undeclared_method_refuses(result, logged_failures):
     hook = having(**dict.fromkeys(["publishing", "connecting", "storing"], lambda *_: result()))
-    assert not hooks(hook).publishing(None, b"a", b"", b"", b"")
-    assert isinstance(hooks(hook).connecting(None, Identity()), AuthorizationViolation)
+    assert not hooks(hook).publishing(LINK, b"a", b"", b"", b"")
+    assert isinstance(hooks(hook).connecting(None, Identity()), LoginNotChecked)
     with pytest.raises(MessageNotStored):
         hooks(hook).storing("A", "S", b"a", b"", b"")
     assert len(logged_failures.flush(UnfitPlugin)) == 3

@@ -86,4 +86,5 @@ class _Authenticator(ForeignAuthenticator):
 
 def _hook(given: object) -> object:
     """Return the methods of a hook without ``stop``, which a reload would call."""
-    return SimpleNamespace(**{**hook_methods(_name(given), given), "stop": None})
+    others = {"stop": None, "leaf_nodes": getattr(given, "leaf_nodes", False)}
+    return SimpleNamespace(**{**hook_methods(_name(given), given), **others})

@@ -42,4 +42,4 @@ def make_hooks(
     except Exception:
         HookChain(hooks, server.clock).stop()
         raise
-    return HookChain(hooks, server.clock, lambda link: server.client_of(link))
+    return HookChain(hooks, server.clock, server)

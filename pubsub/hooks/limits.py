@@ -19,10 +19,10 @@ from typing import TYPE_CHECKING, Any
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from pubsub.errors import ClosedState, ConnectionThrottled, MessageRefused
+from pubsub.errors import ClosedState, ConnectionThrottled, MessageRefused, temporary
 from pubsub.hooks.buckets import Bucket
-from pubsub.hooks.chain import explain_drop
 from pubsub.hooks.limit_options import LimitOptions, Over, Rates, read_limits
+from pubsub.hooks.refusals import answer_publish, explain
 from pubsub.interfaces import (
     IClient,
     IConnectionHook,
@@ -122,7 +122,8 @@ class RateLimiter:
             self._hold(client, link, user, meters, now)
             return True
         if empty:
-            self._refuse(client, link, user, subject, meters, now)
+            self._count(link, user, meters, now, "had messages dropped")
+            self._refuse(client, link, subject, reply, now)
         return not empty
 
     def _hold(
@@ -137,27 +138,23 @@ class RateLimiter:
                 client.hold(min(seconds, MAX_WAIT))
 
     def _refuse(
-        self,
-        client: IClient | None,
-        link: ILink,
-        user: str,
-        subject: bytes,
-        meters: tuple[_Meter, ...],
-        now: float,
+        self, client: IClient | None, link: ILink, subject: bytes, reply: bytes, now: float
     ) -> None:
         over = self._options.over
-        self._count(link, user, meters, now, "had messages dropped")
-        explain_drop(client, subject, "rate limit exceeded")
+        refusal = temporary(MessageRefused(subject, "rate limit exceeded"))
+        explain(client, refusal)
         if client is None or over is Over.DROP:
             return
         if over is Over.DISCONNECT:
-            client.fault(MessageRefused(subject, "rate limit exceeded"))
+            client.fault(refusal)
             client.close(ClosedState.KICKED)
+        elif answer_publish(self._server, link, subject, reply, refusal):
+            return
         elif now - self._last_errors.get(link.cid, -_QUIET) >= _QUIET:
             if len(self._last_errors) >= _MAX_LAST_ERRORS:
                 self._last_errors.clear()
             self._last_errors[link.cid] = now
-            client.fault(MessageRefused(subject, "rate limit exceeded"))
+            client.fault(refusal)
 
     def _count(
         self, link: ILink, user: str, meters: tuple[_Meter, ...], now: float, what: str

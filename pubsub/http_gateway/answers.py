@@ -82,7 +82,7 @@ def api_answer(payload: bytes, expected: str) -> dict[str, Any]:
     except ApiCallFailed as error:
         code, number, text = error.status, error.code, str(error)
     status = code if code in (400, 403, 404, 409, 429, 500, 503) else 502
-    # a stream has one code for a hook that refuses a message, and for one that has raised an error
+    # 0.6.0 has one code for a hook that refuses a message, and for one that has raised an error
     if re.fullmatch("hook .* failed", text):
         status = 503
     # Load balancers take a server out of service for 503, which one user must not cause.

@@ -63,7 +63,7 @@ class ServerHooks(ServerPart):
         before, self._chain, self._entries = self._chain, chain, options.hooks
         if chain is before:
             return
-        self._context.router.set_hook(chain)
+        self._context.router.set_hook(chain if chain and chain.checks_messages else None, self.name)
         self._context.admission = chain if chain and chain.checks_connections else None
         if before is not None:
             before.stop()

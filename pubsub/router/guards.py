@@ -18,6 +18,7 @@ __all__ = [
     "api_request",
     "header_destinations",
     "response_subject",
+    "schedule_targets",
 ]
 
 #: MQTT 5 subscribers get this header as the Response Topic, whoever has written it.
@@ -45,6 +46,11 @@ def header_destinations(headers: bytes) -> list[bytes]:
     """Return the subjects of a header block's Response Topics and schedule targets."""
     topics = _RESPONSE_TOPICS.findall(headers)
     return [*map(response_subject, topics), *_SCHEDULE_TARGETS.findall(headers)]
+
+
+def schedule_targets(headers: bytes) -> list[bytes]:
+    """Return the subjects on which a schedule with this header block would publish."""
+    return [each for each in _SCHEDULE_TARGETS.findall(headers) if each]
 
 
 def response_subject(value: bytes) -> bytes:

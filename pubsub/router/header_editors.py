@@ -11,7 +11,13 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger
 
-from pubsub.errors import ClientFault, MaximumPayloadViolation, MessageRefused, UnfitPlugin
+from pubsub.errors import (
+    ClientFault,
+    MaximumPayloadViolation,
+    MessageRefused,
+    UnfitPlugin,
+    temporary,
+)
 from pubsub.router.subjects import is_valid, matches
 from pubsub.values.links import PeerKind
 from pubsub.wire.headers import END, PREAMBLE
@@ -92,6 +98,8 @@ class HeaderEditors:
                 error = MessageRefused(subject, f"maximum payload exceeded: {error.detail}")
             sender.fault(error)
             return
+        if (explain := getattr(sender, "explain", None)) is not None:
+            explain(temporary(MessageRefused(subject, "a header editor failed")))
         self._dropped += 1
         # each message can cause this, so only powers of two are logged
         if not self._dropped & (self._dropped - 1):

@@ -214,5 +214,9 @@ class IMqttHandler(Interface):
         """Pause the input until the session has committed a number for each of these ids, and put
         the numbers into :attr:`IMqttLink.reservations`."""
 
+    def take_failure() -> bytes:
+        """Called for each message that is not accepted. Return why that is temporary, and forget
+        it; ``b""`` if it is final. With a cause, the message fails like one that was not stored."""
+
     def copy_kept() -> None:
         """:attr:`IMqttLink.copies` gets an entry, and has had none."""

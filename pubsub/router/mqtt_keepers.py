@@ -20,10 +20,12 @@ STREAM, RETAINED, SESSIONS = 1, 2, 4
 KEPT_BYTES, COPY_OVERHEAD = 64 * 1024 * 1024, 1024
 
 _TOO_LONG = re.compile(rb'"description":"(?:subject too long|message too large)"')
-#: These have the code of an invalid message, too: a full account, and a hook with an exception.
+#: These have the code of an invalid message, too: a full account, and a failing hook of 0.6.0.
 _PASSING = re.compile(rb'"err_code":10002,|"description":"hook .* failed"')
 #: The number of this error stands for any failure of a store, so only its text shows a quota.
-_QUOTA = re.compile(rb'"description":"maximum (?:messages|keys) per prefix exceeded')
+_QUOTA = re.compile(
+    rb'"description":"maximum (?:messages|keys) per prefix exceeded|^rate limit exceeded'
+)
 
 
 def is_final(keeper: int, refusal: bytes) -> bool:
@@ -36,5 +38,5 @@ def is_final(keeper: int, refusal: bytes) -> bool:
 
 
 def is_over_quota(refusal: bytes) -> bool:
-    """Whether a stream has not stored a message because its prefix has reached its quota."""
+    """Whether a message was not stored because of the quota of its prefix, or a rate limit."""
     return _QUOTA.search(refusal, 0, 256) is not None

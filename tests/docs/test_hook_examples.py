@@ -13,6 +13,7 @@ from pathlib import Path
 import nats
 import nats.errors
 import pytest
+from nats.js.errors import BadRequestError
 
 from pubsub.testing.plugin import ServerFactory
 from tests.patience import PATIENCE
@@ -54,12 +55,15 @@ async def _order(url: str) -> tuple[list[bytes], list[str], str]:
     orders = await client.subscribe("orders.>")
     await client.publish("orders.new", b'{"item": "tea", "count": 0}')
     await client.publish("orders.new", json.dumps({"item": "tea", "count": 1}).encode())
-    answer = await client.request("orders.7.changed", b"{}", timeout=PATIENCE)
+    streams = client.jetstream(timeout=PATIENCE)
+    await streams.add_stream(name="CHANGES", subjects=["orders.*.changed"])
+    with pytest.raises(BadRequestError) as refusal:
+        await streams.publish("orders.7.changed", b"{}")
     received = [(await orders.next_msg(PATIENCE)).data]
     assert client.is_connected
     assert orders.pending_msgs == 0
     await client.close()
-    return received, errors, answer.data.decode()
+    return received, errors, str(refusal.value.description)
 
 
 def test_schema_hook_refuses_invalid_messages(
@@ -68,7 +72,7 @@ def test_schema_hook_refuses_invalid_messages(
     monkeypatch.syspath_prepend(str(SCHEMA))
     config = (SCHEMA / "server.conf").read_text()
     config = config.replace('"schemas"', json.dumps(str(SCHEMA / "schemas")))
-    server = pubsub_server_factory(config, args=["--router", router])
+    server = pubsub_server_factory(config, jetstream=True, args=["--router", router])
     received, (error,), answer = asyncio.run(_order(server.url))
     assert [json.loads(text) for text in received] == [{"item": "tea", "count": 1}]
     assert "$.count: 0 is less than the minimum of 1" in error

@@ -9,7 +9,7 @@ from twisted.internet.task import Clock
 from zope.interface import implementer
 from zope.interface.verify import verifyObject
 
-from pubsub.errors import AuthorizationViolation, ClientFault, ConnectionThrottled, MessageNotStored
+from pubsub.errors import ClientFault, ConnectionThrottled, LoginNotChecked, MessageNotStored
 from pubsub.hooks.chain import HookChain, NamedHook
 from pubsub.interfaces import IConnectionHook, Identity, ILink, IMessageHook, IStreamHook
 from tests.hooks.conftest import HookedServer
@@ -103,7 +103,7 @@ def test_hook_that_raises_refuses(logged_failures: Any) -> None:
     log: list[Any] = []
     assert not publish(chain(Messages("1", log, RuntimeError("no")), Messages("2", log)))
     fault = chain(Both("1", log, RuntimeError("no"))).connecting(NO_LINK, Identity())
-    assert isinstance(fault, AuthorizationViolation)
+    assert isinstance(fault, LoginNotChecked)
     assert "no" not in fault.wire
     assert len(log) == 2
     assert len(logged_failures.flush(RuntimeError)) == 2

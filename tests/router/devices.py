@@ -42,9 +42,13 @@ class Device(Recorder):
 
     mqtt: Any
     fleet: Fleet
+    failure = b""
 
     def packet_received(self, first_byte: int, body: bytes) -> None:
         self._call("packet_received", first_byte, body)
+
+    def take_failure(self) -> bytes:
+        return self.failure
 
     def copy_kept(self) -> None:
         self._call("copy_kept")

@@ -15,7 +15,6 @@ from zope.interface import implementer
 from pubsub.errors import InvalidOption, MessageRefused
 from pubsub.interfaces import ILink, IMessageHook, IMessageHookPlugin, IServerAccess
 from pubsub.router.subjects import is_valid, matches
-from pubsub.wire.headers import build_headers
 
 #: Maximum number of subjects in the cache, since clients can use any number of subjects.
 MAX_KNOWN = 1000
@@ -28,26 +27,18 @@ class SchemaHook:
     :param schemas: schemas by subject; the first match applies.
     """
 
-    def __init__(self, schemas: Mapping[bytes, Validator], server: IServerAccess) -> None:
+    def __init__(self, schemas: Mapping[bytes, Validator]) -> None:
         self._schemas = schemas
-        self._server = server
         self._known: dict[bytes, Validator | None] = {}
 
     def publishing(
         self, link: ILink, subject: bytes, reply: bytes, headers: bytes, payload: bytes
     ) -> bool:
-        """Return False to drop the message, after sending an error to the publisher."""
+        """Accept the message, or raise the reason for the publisher."""
         schema = self._schema_of(subject)
-        wrong = "" if schema is None else what_is_wrong(schema, payload)
-        if not wrong:
-            return True
-        if reply:
-            head = build_headers(status=400, description=b"Bad Request")
-            text = wrong.encode("utf-8", "backslashreplace")
-            self._server.router.publish(link.account, reply, b"", head, text)
-        else:
-            link.write(MessageRefused(subject, wrong).to_bytes())
-        return False
+        if schema is not None and (wrong := what_is_wrong(schema, payload)):
+            raise MessageRefused(subject, wrong)
+        return True
 
     def _schema_of(self, subject: bytes) -> Validator | None:
         try:
@@ -91,7 +82,7 @@ class SchemaPlugin:
             if not is_valid(subject.encode()):
                 raise InvalidOption(f"schema: {subject!r} is no subject")
             schemas[subject.encode()] = _read(directory / str(name))
-        return SchemaHook(schemas, server)
+        return SchemaHook(schemas)
 
 
 def _read(path: Path) -> Validator:

@@ -14,70 +14,35 @@ from pubsub.errors import InvalidOption, MessageRefused
 from pubsub.interfaces import (
     IMessageHook,
     IMessageHookPlugin,
-    LinkOptions,
-    PeerKind,
-    RouterSettings,
 )
-from pubsub.router.choose import choose_backend
 
 SCHEMAS = Path(__file__).parents[1] / "schemas"
 SUBJECTS = {"orders.new": "order.json", "orders.*.changed": "order.json"}
 GOOD = b'{"item": "tea", "count": 2}'
 
 
-class Peer:
-    """A minimal client, which collects its output."""
-
-    def __init__(self):
-        self.output = b""
-
-    def transmit(self, data):
-        self.output += data
-
-    def request_info(self, detailed):
-        return b""
+@pytest.fixture
+def hook():
+    return SchemaPlugin().create({"directory": str(SCHEMAS), "subjects": SUBJECTS}, None)
 
 
-class Session:
-    """A client on a router with the hook."""
-
-    def __init__(self, backend):
-        self.router = choose_backend(backend).create(RouterSettings())
-        self.hook = SchemaPlugin().create(
-            {"directory": str(SCHEMAS), "subjects": SUBJECTS}, SimpleNamespace(router=self.router)
-        )
-        self.router.set_hook(self.hook)
-        self.peer = Peer()
-        self.link = self.router.attach(self.peer, PeerKind.CLIENT, 1, "$G")
-        self.link.options = LinkOptions(verbose=False, pedantic=False, headers=True)
-        self.link.feed(b"SUB > 1\r\n")
-
-    def publish(self, subject, payload, reply=b""):
-        reply = reply and reply + b" "
-        self.link.feed(b"PUB %b %b%d\r\n%b\r\n" % (subject, reply, len(payload), payload))
-        self.router.flush()
-        output, self.peer.output = self.peer.output, b""
-        return output
+def publish(hook, subject, payload):
+    return hook.publishing(None, subject, b"", b"", payload)
 
 
-@pytest.fixture(params=["python", "auto"])
-def session(request):
-    return Session(request.param)
-
-
-def test_hook_and_plugin_provide_their_interfaces(session):
-    assert verifyObject(IMessageHook, session.hook)
+def test_hook_and_plugin_provide_their_interfaces(hook):
+    assert verifyObject(IMessageHook, hook)
     assert verifyObject(IMessageHookPlugin, SchemaPlugin())
 
 
 @pytest.mark.parametrize("subject", [b"orders.new", b"orders.7.changed"])
-def test_valid_message_is_delivered(session, subject):
-    assert session.publish(subject, GOOD) == b"MSG %b 1 %d\r\n%b\r\n" % (subject, len(GOOD), GOOD)
+def test_valid_message_is_accepted(hook, subject):
+    assert publish(hook, subject, GOOD)
 
 
 @pytest.mark.parametrize("subject", [b"orders", b"orders.new.x", b"orders.7.gone", b"other"])
-def test_messages_on_other_subjects_are_not_checked(session, subject):
-    assert session.publish(subject, b"x") == b"MSG %b 1 1\r\nx\r\n" % subject
+def test_messages_on_other_subjects_are_not_checked(hook, subject):
+    assert publish(hook, subject, b"x")
 
 
 @pytest.mark.parametrize(
@@ -94,25 +59,17 @@ def test_messages_on_other_subjects_are_not_checked(session, subject):
         (b'"\\ud800"', '$: "\\ud800" is not of type "object"'),
     ],
 )
-def test_invalid_message_is_refused_with_an_error_for_the_publisher(session, payload, reason):
-    refused = MessageRefused(b"orders.new", reason).to_bytes()
-    assert session.publish(b"orders.new", payload) == refused
-    assert not session.link.closed
+def test_invalid_message_is_refused_with_the_reason(hook, payload, reason):
+    with pytest.raises(MessageRefused) as refusal:
+        publish(hook, b"orders.new", payload)
+    assert refusal.value.reason == reason
+    assert not refusal.value.is_temporary
 
 
-def test_invalid_request_is_answered_with_the_reason(session):
-    text = b"$.count: 'many' is not of type 'integer'"
-    head = b"NATS/1.0 400 Bad Request\r\n\r\n"
-    wrong = b'{"item": "tea", "count": "many"}'
-    assert session.publish(b"orders.new", wrong, reply=b"inbox") == (
-        b"HMSG inbox 1 %d %d\r\n%b%b\r\n" % (len(head), len(head) + len(text), head, text)
-    )
-
-
-def test_size_of_the_cache_is_limited(session):
+def test_size_of_the_cache_is_limited(hook):
     for number in range(MAX_KNOWN * 2):
-        session.publish(b"made.up.%d" % number, b"")
-    assert len(session.hook._known) <= MAX_KNOWN
+        publish(hook, b"made.up.%d" % number, b"")
+    assert len(hook._known) <= MAX_KNOWN
 
 
 @pytest.mark.parametrize(

@@ -169,7 +169,8 @@ class Checks:
         try:
             return hook.storing(account, name, subject, headers, payload)
         except MessageNotStored as refusal:
-            raise ApiError(_REFUSED, refusal) from None
+            problem = errors.STREAM_STORE_FAILED if refusal.is_temporary else _REFUSED
+            raise ApiError(problem, refusal) from None
 
     def _with_rollup(
         self, headers: bytes, given: _Given, subject: bytes, now: int

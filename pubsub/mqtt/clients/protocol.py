@@ -29,6 +29,7 @@ from pubsub.errors import (
     ClientFault,
     ClosedState,
     LoginNotChecked,
+    MessageRefused,
     StaleConnection,
     go_quote,
     quoted,
@@ -117,6 +118,7 @@ class MqttProtocol(ClientProtocol):
 
     __slots__ = (
         "_auth",
+        "_failure",
         "_has_left",
         "_keepalive",
         "_leftovers",
@@ -151,6 +153,8 @@ class MqttProtocol(ClientProtocol):
         self.is_accepted = self._has_left = False
         self.request: packets.Connect | None = None
         self.session: ClientSession | None = None
+        #: why the current message is refused temporarily
+        self._failure = b""
         self._auth: EnhancedAuth | None = None
         self._repeats: Repeats | None = None
         self._leftovers: LeftoverBudget | None = None
@@ -282,6 +286,15 @@ class MqttProtocol(ClientProtocol):
         if self.session is not None:
             self.session.released(packet_ids)
 
+    def explain(self, refusal: MessageRefused) -> None:
+        """Note that the current message is refused only temporarily."""
+        self._failure = refusal.reason.encode() or b"a hook has refused it"
+
+    def take_failure(self) -> bytes:
+        """Return what :meth:`explain` has noted."""
+        failure, self._failure = self._failure, b""
+        return failure
+
     def copy_kept(self) -> None:
         """Begin the time of ``ack_wait``."""
         if self._repeats is not None:
@@ -332,6 +345,9 @@ class MqttProtocol(ClientProtocol):
         will = self._edited(connect.will_of(request))
         if will is not None:
             will = self._admitted(will)
+        if self.take_failure():
+            # MQTT 3 would connect without its will
+            self.close(ClosedState.SESSION_UNAVAILABLE, Reason.SERVER_BUSY)
         if self.broker.is_closed:
             self.close(ClosedState.SERVER_SHUTDOWN)
         if self.closed_state is not None:
@@ -387,6 +403,8 @@ class MqttProtocol(ClientProtocol):
         reason = self._refusal_of(will, subject, headers)
         if headers is not None and not reason:
             return will._replace(headers=headers)
+        if self._failure:
+            return None
         self.log(LogLevel.error, f"Publish Violation - Will {go_quote(will.subject[:256])}")
         # MQTT 3 drops a forbidden PUBLISH, too
         if self.version == 5:
@@ -519,6 +537,8 @@ class MqttProtocol(ClientProtocol):
         """Log an error of the client, and close with its reason code if it requires that."""
         if self.closed_state is not None:
             return
+        if isinstance(fault, MessageRefused) and fault.is_temporary:
+            self.explain(fault)
         level, text = self.describe_fault(fault)
         is_routine = isinstance(fault, OverQuota) and fault.closed_state is None
         self.log(LogLevel.debug if is_routine else level, text)

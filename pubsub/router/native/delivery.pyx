@@ -731,7 +731,10 @@ cdef bint is_ordinary(Conn* conn, Message* m) noexcept:
             and not ack_end(m.reply, m.rlen) and not has_forged_reply(m)
             and (
                 conn.kind != LEAF_KIND
-                or (conn.publish_check == NULL and conn.account.mapper == NULL)
+                or (
+                    conn.publish_check == NULL and conn.account.mapper == NULL
+                    and (conn.core.hook == NULL or (<object>conn.core.router).leaf_hook is None)
+                )
             )
         )
     return (

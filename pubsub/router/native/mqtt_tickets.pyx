@@ -362,7 +362,9 @@ cdef bint needs_reservation(MqttPublisher client, Incoming* message) except -1:
 cdef int publish_received(MqttPublisher client, Incoming* message) except -1:
     """Process a valid PUBLISH."""
     if not message.packet_id:
-        return admit(client, None, message)
+        if not admit(client, None, message):
+            (<object>client.conn.handler).take_failure()
+        return 0
     cdef Answer answer = new_answer(
         client, PUBACK if message.flags & 2 else PUBREC, message.packet_id
     )
@@ -373,6 +375,9 @@ cdef int publish_received(MqttPublisher client, Incoming* message) except -1:
         raise MqttFault(Reason.RECEIVE_MAXIMUM_EXCEEDED)
     elif not admit(client, answer, message):
         answer.reason = NOT_AUTHORIZED
+        cause = (<object>client.conn.handler).take_failure()
+        if cause:
+            fail(answer, cause)
     return enqueue(client, answer)
 
 

@@ -5,6 +5,7 @@ from cpython.ref cimport PyObject
 from libc.string cimport memcmp
 
 from pubsub import errors
+from pubsub.plugin_objects import is_accepted
 
 from pubsub.router.native.delivery cimport (
     count_server_message, map_subject, match_and_deliver, match_and_deliver_parsed, publish,
@@ -118,6 +119,16 @@ cdef void show_stored_subject(Core* core, Message* m) noexcept:
         m.subject, m.slen = bare.subject, bare.slen
 
 
+cdef bint is_refused_by_hook(Conn* conn, Message* m) except -1:
+    """Ask the hooks that want the messages of leaf nodes."""
+    hook = (<object>conn.core.router).leaf_hook
+    cdef int hdr = m.hdr if m.hdr > 0 else 0
+    return hook is not None and not is_accepted(hook.publishing(
+        <object>conn.link, m.subject[:m.slen], m.reply[:m.rlen] if m.rlen else b"",
+        <bytes>m.payload[:hdr], <bytes>m.payload[hdr:m.size],
+    ))
+
+
 cdef int publish_routed(Conn* conn, Message* m) except -1:
     """Publish a complete message of another server; the number of deliveries."""
     cdef bytes subject = None
@@ -164,6 +175,8 @@ cdef int publish_routed(Conn* conn, Message* m) except -1:
                 return 0
             shown.subject, shown.slen = m.subject, m.slen
             m[0] = shown
+    if conn.kind == LEAF_KIND and conn.core.hook != NULL and is_refused_by_hook(conn, m):
+        return 0
     if m.rlen and has_prefix(m.reply, m.rlen):
         m.gateway_flags |= PREFIXED_REPLY
     if m.rlen and ack_end(m.reply, m.rlen):

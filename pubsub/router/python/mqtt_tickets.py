@@ -349,6 +349,8 @@ class MqttPublisher(MqttOutput):
             elif (admitted := admit(link, message, data)) is not None:
                 self._check_copies(flags, message, admitted)
                 self._distribute(flags, answer, message, admitted)
+            elif (cause := self.handler.take_failure()) and qos:
+                self._tickets.fail(answer, cause)
             else:
                 answer.reason = Reason.NOT_AUTHORIZED
         if qos or answer.keepers or answer.failure:

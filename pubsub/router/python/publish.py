@@ -118,6 +118,11 @@ def _publish_routed(
         if (edited := _edit_headers(link, message, payload)) is None:
             return 0
         payload = edited
+    if (hook := link.router.leaf_hook) is not None and link.kind == PeerKind.LEAF:
+        cut = message.header_size
+        fields = message.subject, message.reply, payload[:cut], payload[cut:]
+        if not is_accepted(hook.publishing(cast(ILink, link), *fields)):
+            return 0
     delivered = deliver_gateway_reply(link, home, message, payload)
     if delivered is not None:
         return delivered

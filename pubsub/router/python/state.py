@@ -344,6 +344,7 @@ class Router(ABC):
     decisions: Interned[Callable[..., bool], Decisions]
     mappings: Interned[ISubjectMapper, Mapping]
     hook: IMessageHook | None
+    leaf_hook: IMessageHook | None
     #: when ``become_late`` is due; 0.0 for never
     late_at: float
     become_late: Callable[[], None]
