@@ -143,8 +143,14 @@ class Subscribers:
 
     def may_be_streams(self, account: str, subject: bytes) -> bool:
         """Whether a subject leads to another account or over a leaf node connection, where this
-        server cannot tell a stream from a client."""
-        if self._accounts is not None and self._accounts.serving(account, subject) != account:
+        server cannot tell a stream from a client; or to a stream whose answer cannot return."""
+        if (accounts := self._accounts) is not None and (
+            accounts.serving(account, subject) != account
+            or any(
+                accounts.outlines.stored(importer).includes(imported)
+                for importer, imported in accounts.imported_as(account, subject)
+            )
+        ):
             return True
         return any(
             (each.origin or each.cid in self._of_leaves) and not is_catch_all(each.subject)

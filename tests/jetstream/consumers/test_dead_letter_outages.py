@@ -34,6 +34,16 @@ accounts {
   B { users: [{user: B, password: secret}], exports: [{service: D.a}] }
 }
 """
+_EXPORTING = """
+jetstream { store_dir: "/store", max_file_store: 1GB, max_memory_store: 1GB }
+accounts {
+  A { jetstream: enabled, users: [{user: A, password: secret}], exports: [{stream: failed}] }
+  B {
+    jetstream: enabled, users: [{user: B, password: secret}]
+    imports: [{stream: {account: A, subject: failed}, prefix: D}]
+  }
+}
+"""
 _LISTEN = "\nleafnodes { port: 7422 }"
 _REMOTE = '\nleafnodes { remotes [{url: "nats://A:secret@192.0.2.%d:7422", account: A}] }'
 
@@ -175,6 +185,19 @@ def test_move_waits_for_a_stream_that_has_never_answered() -> None:
         assert (site.queued(), site.stored()) == (0, 1)
 
 
+def test_without_its_limit_of_blocked_letters_an_outage_stalls_the_queue(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(progress, "MAX_UNCOUNTED", 2)
+    with _site() as site:
+        site.fail()
+        site.cut("closed")
+        for _ in range(3):
+            site.fail()
+        site.client.publish("S.a", b"job")
+        assert (site.queued(), site.client.pull()) == (4, [])
+
+
 def test_long_outage_does_not_stall_the_queue(monkeypatch: pytest.MonkeyPatch) -> None:
     for module in dead_letters, progress:
         monkeypatch.setattr(module, "MAX_UNCOUNTED", 2)
@@ -218,6 +241,29 @@ def test_job_stays_if_a_service_of_another_account_is_silent() -> None:
         client.connection.publish(client.pull()[0].reply, b"+TERM")
         cluster.advance(40)
         assert (len(letters), client.request("STREAM.INFO.S")["state"]["messages"]) == (1, 1)
+
+
+@pytest.mark.parametrize(("is_stream", "is_kept"), [(True, True), (True, False), (False, False)])
+def test_job_stays_if_a_stream_behind_a_stream_import_cannot_answer(
+    is_stream: bool, is_kept: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if is_stream and not is_kept:
+        monkeypatch.setattr(Subscribers, "may_be_streams", lambda *_: False)
+    with Cluster(1, start=False) as cluster:
+        (machine,) = cluster
+        machine.config = _EXPORTING
+        machine.start()
+        cluster.advance(1)
+        client, importer = cluster.client(), cluster.client(account="B")
+        letters = importer.listen("D.failed")
+        if is_stream:
+            importer.stream("D", num_replicas=1, max_msg_size=1)
+        client.stream(retention="workqueue", num_replicas=1)
+        client.consumer(metadata={SUBJECT: "failed"})
+        client.publish("S.a", b"job")
+        client.connection.publish(client.pull()[0].reply, b"+TERM")
+        cluster.advance(40)
+        assert (len(letters), client.request("STREAM.INFO.S")["state"]["messages"]) == (1, is_kept)
 
 
 def test_record_ends_with_its_consumer() -> None:

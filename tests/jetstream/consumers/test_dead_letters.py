@@ -12,6 +12,7 @@ from twisted.logger import capturedLogs, formatEvent
 from pubsub.health import DEAD_LETTERS_BLOCKED, classified
 from pubsub.jetstream.consumers import dead_letters, progress
 from pubsub.jetstream.consumers.dead_letter_headers import dead_letter_headers
+from pubsub.jetstream.consumers.dead_letter_target import DeadLetterTarget
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams.headers import MAX_HEADERS, read_headers
 from pubsub.store_interfaces import StoredMessage
@@ -258,6 +259,19 @@ def test_answer_of_a_subscriber_does_not_stand_for_that_of_a_stream(orders: Worl
     orders.advance(31)
     assert terminate(orders) == ""
     assert (stored(orders), stored(orders, "ORDERS"), warnings(orders)) == (2, 1, [])
+
+
+def test_job_is_lost_if_the_faster_answer_of_a_subscriber_counts(
+    orders: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(DeadLetterTarget, "_examine", lambda target, outcome: outcome)
+    client = orders.client()
+    client.subscribe(b"dead.>", lambda letter: client.publish(letter.reply, b"ok"))
+    orders.stream("DEAD", "dead.>", max_msg_size=1)
+    terminate(orders)
+    orders.advance(31)
+    # only the job that was added afterwards
+    assert (stored(orders), stored(orders, "ORDERS")) == (0, 1)
 
 
 @pytest.mark.parametrize("answer", [b"-NAK", b"+TERM"])
