@@ -84,6 +84,11 @@ class ServiceSpec:
     latency: LatencyOptions | None = None
     allow_trace: bool = False
 
+    def exported_as(self, subject: bytes) -> bytes:
+        """Return the subject that a request has in the exporting account."""
+        mapper = _mapper(self.local, self.inward)
+        return subject if mapper is None else mapper.map(subject)[0]
+
 
 def stream_spec(import_: StreamImport) -> StreamSpec:
     """Parse the subjects of a stream import.

@@ -203,11 +203,24 @@ class Accounts:
     def serving(self, name: str, subject: bytes) -> str:
         """Return the account from which one imports a subject as a service, or else its own name.
         Imports from the system account do not count."""
+        spec = self._service(name, subject)
+        return name if spec is None else spec.account
+
+    def service_path(self, name: str, subject: bytes) -> list[tuple[str, bytes]]:
+        """Return each account that a request passes through service imports, from its own on, and
+        its subject there. Imports from the system account do not count."""
+        path = {name: subject}
+        while (spec := self._service(name, subject)) is not None and spec.account not in path:
+            name, subject = spec.account, spec.exported_as(subject)
+            path[name] = subject
+        return [*path.items()]
+
+    def _service(self, name: str, subject: bytes) -> ServiceSpec | None:
         plan = self._plans.get(name)
         for spec in plan.services if plan is not None else ():
             if spec.account != self.system_account and matches(subject, spec.local):
-                return spec.account
-        return name
+                return spec
+        return None
 
     def imported_as(self, name: str, subject: bytes) -> list[tuple[str, bytes]]:
         """Return the accounts that import a subject as a stream, and what it is called there."""

@@ -134,16 +134,20 @@ class FreezeWatch(ServerPart):
         """Decide about a client's message after a freeze (IMessageHook)."""
         context = self._context
         client = context.registry.open.get(link.cid)
-        if client is None:
+        self._check()
+        if client is None or not self._is_late(client):
             return True
-        if answer := self.late_refusal(client, subject, payload):
+        path = context.accounts.service_path(link.account, subject)
+        if answer := next(filter(None, (_refusal(name, payload) for _, name in path)), b""):
+            self._refused += 1
             # An answer to a closed socket would cause a reset, which loses the rest of its input.
             if reply and client not in self._gone:
                 inbox = b"" if client.restriction is None else client.restriction.inbox
                 context.router.publish(link.account, inbox + reply, b"", b"", answer)
             return False
         is_abandoned = bool(reply) and client in self._gone
-        if is_abandoned and context.accounts.outlines.stored(link.account).includes(subject):
+        stored = context.accounts.outlines.stored
+        if is_abandoned and any(stored(account).includes(name) for account, name in path):
             self._dropped += 1
             return False
         return True

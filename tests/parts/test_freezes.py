@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from pubsub.config.build import configure
 from pubsub.config.options import JetStreamOptions, Options
 from pubsub.connection.keepalive import send_ping
 from pubsub.interfaces import Identity, Permissions
@@ -22,6 +23,19 @@ __all__ = ["log"]
 
 _DELETE = b"PUB $JS.API.STREAM.DELETE.S answers 0\r\n\r\n"
 _PUT = b"PUB stored answers 0\r\n\r\n"
+_IMPORTING = """
+accounts {
+  A { imports: [
+    {service: {account: B, subject: "near.>"}, to: "far.>"}
+    {service: {account: C, subject: "$JS.API.>"}, to: "JS.>"}
+  ] }
+  B {
+    exports: [{service: "near.>"}]
+    imports: [{service: {account: C, subject: "in.>"}, to: "near.>"}]
+  }
+  C { exports: [{service: "in.>"}, {service: "$JS.API.>"}] }
+}
+"""
 
 
 class Member(Server):
@@ -180,6 +194,32 @@ def test_a_stream_message_is_dropped_only_if_its_client_has_given_up(
     warnings = member.context.registry.late_deliveries.problems()
     for texts in log, map(str, warnings):
         assert sum("dropped 3 stream messages" in each for each in texts) == is_dropped
+
+
+@pytest.mark.parametrize(
+    ("subject", "seconds", "has_left", "passes"),
+    [
+        (b"far.stored", 6, True, False),
+        (b"far.stored", 6, False, True),
+        (b"far.core", 6, True, True),
+        (b"JS.STREAM.PURGE.S", 6, False, False),
+        (b"JS.STREAM.PURGE.S", 4, False, True),
+        (b"JS.STREAM.INFO.S", 6, False, True),
+    ],
+)
+def test_a_request_through_service_imports_is_judged_by_its_destination(
+    member: Member, subject: bytes, seconds: float, has_left: bool, passes: bool
+) -> None:
+    accounts = member.context.accounts
+    accounts.replace_all(configure(text=_IMPORTING).options.accounts)
+    accounts.outlines.put("C", "S", outline_of("S", {"subjects": ["in.stored"]}))
+    reader, sender = (member.connect_as(Identity(name, account=name)) for name in "CA")
+    reader.send(b"PING\r\nSUB > 1\r\n")
+    sender.send(b"PING\r\nSUB answers 1\r\n")
+    member.closed += [sender.transport] * has_left
+    member.freeze(seconds)
+    answer = sender.send(b"PUB %b answers 0\r\n\r\n" % subject)
+    assert (b"MSG" in reader.received(), b"10167" in answer) == (passes, not (passes or has_left))
 
 
 def test_a_client_that_leaves_after_the_freeze_loses_nothing(member: Member) -> None:
