@@ -209,6 +209,18 @@ STREAM_UNAVAILABLE = _row(
     "A replica, a declared stream or MQTT sessions wait for other servers.",
     "Start or repair those servers, or peer-remove the ones that are gone for good.",
 )
+REPLICAS_MISSING = _row(
+    "replicas_missing",
+    (),
+    "An imported stream has one replica, and cannot get its former number.",
+    "Add servers or space, or give the stream another number of replicas.",
+)
+SECOND_STORE = _row(
+    "second_store",
+    (),
+    "At its start, this server found a store in the temporary directory that it does not serve.",
+    "Back up its streams before a reboot deletes them. Then delete it, and restart the server.",
+)
 MEMBER_OFFLINE = _row(
     "member_offline",
     (),

@@ -20,6 +20,7 @@ from twisted.logger import Logger
 
 from pubsub.durable import sync_file_system
 from pubsub.errors import ConfigError
+from pubsub.health import SECOND_STORE, HealthProblem
 from pubsub.jetstream.other_stores import other_stores
 from pubsub.jetstream.store.files.disk import Disk
 from pubsub.planted import refuse_planted
@@ -45,9 +46,10 @@ def default_store() -> Path:
     return lasting
 
 
-def check_default_store() -> None:
+def check_default_store() -> list[HealthProblem]:
     """Log if a reboot may delete the store, and name the temporary streams that are not served.
 
+    :returns: the warning about a second store of this user, if there is one.
     :raises ConfigError: the only place belongs to another user.
     """
     store, temporary = default_store(), _temporary_store()
@@ -56,20 +58,22 @@ def check_default_store() -> None:
             raise ConfigError(f"jetstream: {store} is in another user's directory; set store_dir")
         text = "Temporary storage directory used, data could be lost on system reboot: {path}"
         _log.warn(text, path=str(store))
-        return
+        return []
+    problems = []
     if _is_own(temporary) and temporary.resolve() != store.resolve():
-        _log.warn(
-            "{path} has a second store, which is not served: start a server with the store_dir "
-            "{parent} to back up its streams, or delete it",
-            path=str(temporary),
-            parent=str(temporary.parent),
+        text = (
+            f"{temporary} has a second store, which is not served: start a server with the "
+            f"store_dir {temporary.parent} to back up its streams, or delete it"
         )
+        _log.warn("{text}", text=text)
+        problems.append(SECOND_STORE.problem(text))
     elif os.path.lexists(temporary) and _is_foreign(temporary) and not _has_files(store):
         _log.warn("{path} belongs to another user, and is not served", path=str(temporary))
     with suppress(OSError):
         for other in other_stores(temporary, "file"):
             if other.owner == "nats-server":
                 _log.warn("{store}", store=str(other))
+    return problems
 
 
 def move_default_store(backend: str) -> None:

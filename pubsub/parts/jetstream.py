@@ -125,6 +125,8 @@ class Streams(_JetStreamPart):
         self._memory_limits = 0, 0
         #: why a reload could not turn JetStream on
         self._failure: Sequence[StoreProblem] = ()
+        #: the warnings about stores that are not served
+        self._other_stores: Sequence[StoreProblem] = ()
         #: if other servers have the same streams
         self._shared: SharedStreams | SharedShards | None = None
         if options.jetstream.enabled:
@@ -148,7 +150,7 @@ class Streams(_JetStreamPart):
         # not at a reload, where clients would wait for the copy
         if not self._options.jetstream.store_dir:
             move_default_store(self._options.jetstream.backend)
-        check_other_stores(self._options.jetstream)
+        self._other_stores = check_other_stores(self._options.jetstream)
         self._follow_others()
         if self._shared is not None:
             return self._shared.start().addErrback(self._refuse)
@@ -269,7 +271,8 @@ class Streams(_JetStreamPart):
 
             text = _RIVALS.format(names=", ".join(rivals)) if rivals else "JetStream is resuming"
             problems.insert(len(self._failure), JETSTREAM_OFF.problem(text))
-        problems += self.service.problems(assigned) if self.service is not None else ()
+        if self.service is not None:
+            problems += [*self.service.problems(assigned), *self._other_stores]
         return problems
 
     # the streams
@@ -395,7 +398,7 @@ class Streams(_JetStreamPart):
             raise ConfigError("jetstream: it is still being turned off; reload again in a moment")
         from pubsub.parts.stores import check_other_stores
 
-        check_other_stores(options.jetstream)
+        self._other_stores = check_other_stores(options.jetstream)
         return self._share(options) or self._create(options)
 
     def discard(self, prepared: _Prepared | None) -> None:

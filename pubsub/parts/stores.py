@@ -53,6 +53,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
     from pubsub.config.options import JetStreamOptions
+    from pubsub.health import HealthProblem
     from pubsub.interfaces import IStreamHook
     from pubsub.jetstream.shards.catalog import Shards
     from pubsub.parts.access import ServerAccess
@@ -111,14 +112,14 @@ def check_alone(directory: str) -> None:
         )
 
 
-def check_other_stores(options: JetStreamOptions) -> None:
+def check_other_stores(options: JetStreamOptions) -> Sequence[HealthProblem]:
     """Name streams in ``store_dir`` that the store does not read.
 
+    :returns: the warnings for ``/healthz``.
     :raises ConfigError: there are some, and the store would be created empty beside them; or the
         default store belongs to another user.
     """
-    if not options.store_dir:
-        check_default_store()
+    problems = [] if options.store_dir else check_default_store()
     directory = store_directory(options)
     try:
         others = [*other_stores(directory, options.backend)]
@@ -131,6 +132,7 @@ def check_other_stores(options: JetStreamOptions) -> None:
             raise ConfigError(f"jetstream: {others[0]}")
     for other in others:
         _log.warn("{store}", store=str(other))
+    return problems
 
 
 def find_store(name: str) -> IStoreBackend:

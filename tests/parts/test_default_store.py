@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import errno
+import json
 import os
 import shutil
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
+from urllib.request import urlopen
 
 import pytest
 from twisted.internet.defer import execute
@@ -195,6 +197,22 @@ def test_two_stores_are_not_merged(root: Path) -> None:
     assert f"{old} has a second store" in start()
     assert default_store() == new
     assert (contents(old), contents(new)) == (FILES, {"pubsub-store": b"other"})
+
+
+@pytest.mark.parametrize("is_second", [True, False])
+def test_second_store_is_a_warning_of_healthz(root: Path, monkeypatch, is_second: bool) -> None:
+    monkeypatch.setattr(ChildServer, "_avoid_common_store", lambda server: None)
+    with ChildServer(root / "first", None, ["-js", "-sd", str((root / OLD).parent)]):
+        pass
+    if is_second:
+        shutil.copytree(root / OLD, root / NEW)
+    with (
+        ChildServer(root / "second", None, ["-js", "-m", "-1"]) as server,
+        urlopen(f"{server.http_url}/healthz") as page,
+    ):
+        health = json.load(page)
+    assert health["status"] == "ok"
+    assert [it["condition"] for it in health.get("warnings", ())] == ["second_store"] * is_second
 
 
 def test_streams_of_nats_server_are_named(root: Path) -> None:

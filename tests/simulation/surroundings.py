@@ -154,7 +154,7 @@ def surround(scheduler: Scheduler, patch: pytest.MonkeyPatch) -> None:
     patch.setattr("pubsub.server.UsageMeter", lambda: lambda: ProcessUsage(1.0, 2**26, 2))
     patch.setattr(Disk, "__init__", _init_disk)
     patch.setattr(stores, "_make_directory", _make_directory)
-    patch.setattr(stores, "check_other_stores", lambda options: None)
+    patch.setattr(stores, "check_other_stores", lambda options: ())
     patch.setattr(mqtt, "Listeners", _Listeners)
     patch.setattr("pubsub.parts.websocket.Listeners", _Listeners)
     for part in (routes, gateways, leafnodes):

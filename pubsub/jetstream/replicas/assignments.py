@@ -350,7 +350,8 @@ class Assignments:
 
     def problems(self) -> Sequence[StoreProblem]:
         """Return what is assigned to this server, and unavailable or in danger."""
-        return [problem for home in self if (problem := self.problem(home)) is not None]
+        found = [problem for home in self if (problem := self.problem(home)) is not None]
+        return found + self.adoption.problems(self)
 
     def problem(self, home: Home) -> StoreProblem | None:
         """The same for one stream. One that is being created has none."""

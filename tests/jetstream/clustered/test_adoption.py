@@ -302,9 +302,11 @@ def test_scaling_by_hand_ends_the_return_to_former_replicas(cluster: Cluster, fo
     client = _imported(cluster, former)
     cluster.advance(25)
     assert len(holders(cluster)) == (3 if former == 3 else 1)
+    assert sum("its former number" in health(each) for each in cluster) == (former == 5)
     for replicas in (2, 1):
         assert "error" not in client.request("STREAM.UPDATE.S", config(num_replicas=replicas))
         cluster.advance(12)
+        assert [*map(health, cluster)] == ["", "", ""]
     (holder,) = holders(cluster)
     assert not OwnRecord.FORMER_REPLICAS.get(clustered(holder).homes.find("A", "S").copy.store)
     assert sum("its former number" in line for line in cluster.log) == (former == 5)
@@ -319,7 +321,7 @@ def test_an_imported_stream_waits_for_a_server_that_joins_later(cluster: Cluster
     assert holders(cluster) == [cluster["n1"]]
     late.start()
     cluster.advance(20)
-    assert holders(cluster) == [*cluster]
+    assert (holders(cluster), health(cluster["n1"])) == ([*cluster], "")
 
 
 @pytest.mark.parametrize("change", ["another message", "a gap"])
