@@ -267,3 +267,16 @@ def test_copies_of_requests_are_forgotten_with_age(cluster, expires):
     barrier = clustered(leader).router.messages
     assert len(barrier._older) >= 5 * expires
     assert (len(barrier._originals | barrier._older) <= 10) == expires
+
+
+def test_nothing_is_forwarded_to_a_server_before_its_first_token(cluster):
+    leader, client, other = prepare(cluster)
+    other.publish("S.a")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(client.machine.meta, "note_token", lambda *_: None)
+        del client.machine.meta.tokens[leader.meta.server]
+        answers = ask(client, "STREAM.PURGE.S")
+        cluster.advance(0.5)
+        assert (answers, messages(other)) == ([], 1)
+    cluster.advance(3)
+    assert (code(answers), messages(other)) == (0, 0)
