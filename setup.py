@@ -610,6 +610,8 @@ QUICK = [
 TEST = [
     *QUICK,
     "paho-mqtt>=2.1",
+    # the authenticator of examples/ldap_authenticator
+    "ldap3>=2.9.1",
     # the hook of examples/schema_hook
     "jsonschema>=4.18",
     # the programs in which the server is embedded

@@ -86,6 +86,10 @@ def try_out(options: Options) -> None:
         check_entries(reactor, options.listen)
         check_files(options)
         _check_directories(options)
+        if options.jetstream.enabled:
+            from pubsub.parts.stores import check_plugin_options
+
+            check_plugin_options(options.jetstream)
     except PubSubError as error:
         raise options.places.located(error) from error
     resolver = options.resolver

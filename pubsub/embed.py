@@ -16,6 +16,7 @@ from dataclasses import asdict
 from typing import TypeVar
 from urllib.parse import urlsplit
 
+from pubsub.embedding.objects import check_lists
 from pubsub.embedding.thread import NOT_RUNNING, ServeArguments, ServerRun
 from pubsub.errors import PubSubError
 from pubsub.server import PubSubServer
@@ -30,6 +31,7 @@ def serve(
     *,
     authenticators: Sequence[object] = (),
     hooks: Sequence[object] = (),
+    parts: Sequence[object] = (),
     **options: object,
 ) -> EmbeddedServer:
     """Return a server for ``with`` or ``async with``.
@@ -41,19 +43,20 @@ def serve(
         method. They may be ``async def``.
     :param hooks: functions like ``IMessageHook.publishing``; objects with ``publishing``,
         ``connecting`` or ``storing``; or entries of the option ``hooks``.
+    :param parts: objects that provide ``IServerPart``, or entries of the option ``parts``.
     :param options: options of the configuration, which override the file. A block is a dictionary.
     """
-    for name, given in (("authenticators", authenticators), ("hooks", hooks)):
-        if not isinstance(given, list | tuple):
-            raise TypeError(f"{name} must be a list, not {type(given).__name__}")
-    options["hooks"] = [each for each in hooks if isinstance(each, str | Mapping)] or None
-    objects = [each for each in hooks if not isinstance(each, str | Mapping)]
+    check_lists(authenticators=authenticators, hooks=hooks, parts=parts)
+    objects = []
+    for name, given in (("hooks", hooks), ("parts", parts)):
+        options[name] = [each for each in given if isinstance(each, str | Mapping)] or None
+        objects.append([each for each in given if not isinstance(each, str | Mapping)])
     if authenticators and options.get("authorization") is None:
         # Without this block, clients need no credentials if only the system account has users.
         options["authorization"] = {}
     # absolute, since the application may change its directory before a reload
     path = "" if config is None else os.path.abspath(config)
-    return EmbeddedServer(ServeArguments(path, options, tuple(authenticators), objects))
+    return EmbeddedServer(ServeArguments(path, options, tuple(authenticators), *objects))
 
 
 class EmbeddedServer:

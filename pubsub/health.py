@@ -29,9 +29,13 @@ __all__ = [
 class HealthCheck(Enum):
     """A question about a server, and the parameter of ``/healthz`` that selects it."""
 
+    #: a supervisor restarts a server that fails it
     LIVENESS = "js-enabled-only", "Is the process alive?"
+    #: a server that fails it gets no new clients
     READINESS = "js-server-only", "Can this server take clients?"
+    #: a rolling upgrade waits for it
     STARTUP = "startup", "Has it caught up, and does it serve clients?"
+    #: plain ``/healthz``, which calls for an operator
     ALERT = "", "Does an operator need to act?"
 
     def __init__(self, parameter: str, question: str) -> None:
@@ -47,13 +51,15 @@ LIVENESS, READINESS, STARTUP, ALERT = HealthCheck
 
 
 class HealthCondition(NamedTuple):
-    """A row of the table."""
+    """A kind of problem: a row of the server's table, or a plugin's own."""
 
     #: in ``/healthz`` and in the metrics
     name: str
-    #: the other checks pass, and show it as a warning
+    #: the checks that it fails; the others pass, and show it as a warning
     fails: tuple[HealthCheck, ...]
+    #: one sentence for the documentation
     meaning: str
+    #: what an operator can do
     remedy: str
 
     def problem(
@@ -366,8 +372,9 @@ LOG_BEHIND = _row(
 
 
 class HealthProblem(StoreProblem):
-    """A problem with its row. That is no field, since plugins may unpack the tuple."""
+    """A problem with its condition. That is no field, since plugins may unpack the tuple."""
 
+    #: its kind
     condition = STORE_FAULT
 
 

@@ -26,7 +26,7 @@ This is one file because plugins import these contracts from one place, and they
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from zope.interface import Attribute, Interface
@@ -89,7 +89,19 @@ if TYPE_CHECKING:
 
     from pubsub.config.options import Options
     from pubsub.errors import ClientFault
+    from pubsub.health import HealthCheck, HealthCondition, HealthProblem
+    from pubsub.store_interfaces import StoreProblem
     from pubsub.values.jetstream import JetStreamLimits
+else:
+
+    def __getattr__(name):
+        # Each command of twistd imports this module, and needs no table of conditions.
+        if name not in ("HealthCheck", "HealthCondition", "HealthProblem"):
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from pubsub import health
+
+        return getattr(health, name)
+
 
 __all__ = [
     "ANONYMOUS",
@@ -98,6 +110,9 @@ __all__ = [
     "ClientPolicy",
     "ConnectionAttempt",
     "GatewayNames",
+    "HealthCheck",
+    "HealthCondition",
+    "HealthProblem",
     "IAccountBook",
     "IAccountMember",
     "IAccountResolver",
@@ -118,8 +133,10 @@ __all__ = [
     "IMessageHookPlugin",
     "IMessageTrace",
     "IMessageTracer",
+    "IMetricsSource",
     "IOutlet",
     "IPublishGuard",
+    "IReportingPart",
     "IRestriction",
     "IRouter",
     "IRouterBackend",
@@ -226,12 +243,13 @@ class IMessageHookPlugin(Interface):
 
     name: str = Attribute("str: the name in ``hooks`` of the configuration")
 
-    def create(options: Mapping[str, Any], server: IServerAccess) -> IMessageHook:
+    def create(options: Any, server: IServerAccess) -> object:
         """Create a hook; raise ConfigError if the options are invalid.
 
         ``pubsub-server -t`` also calls this, with a server that never opens, and stops the hook.
-        The hook can provide :class:`IConnectionHook` and :class:`IStreamHook`, too. If it has a
-        method ``stop()``, the server calls it when it stops, or when a reload replaces the hook.
+        The hook provides :class:`IMessageHook`, :class:`IConnectionHook`, :class:`IStreamHook`, or
+        several of them. If it has a method ``stop()``, the server calls it when it stops, or when a
+        reload replaces the hook.
         """
 
 
@@ -458,6 +476,10 @@ class IServerAccess(Interface):
     def client_of(link: ILink) -> IClient | None:
         """The client with this link; ``None`` if it is not the link of a client."""
 
+    def sessions(user: str | None = None) -> Sequence[IAccountMember]:
+        """The logged-in clients and leaf nodes of this process, of any protocol: all, or those
+        with this ``identity.user``. Each call visits all connections."""
+
     def client_port(
         name: str, settings: Callable[[Options], Any], factory: IProtocolFactory
     ) -> Any:
@@ -471,7 +493,8 @@ class IServerAccess(Interface):
 
 
 class IClientObserver(Interface):
-    """Is notified of every client and leaf node of a server, for example to publish events."""
+    """Is notified of every client and leaf node of a server. Any authenticator, hook or part can
+    provide it."""
 
     def client_connected(client: IAccountMember) -> None:
         """Handle a client that was authenticated."""
@@ -483,6 +506,26 @@ class IClientObserver(Interface):
         """Handle a client that the server refused."""
 
 
+class IReportingPart(Interface):
+    """A part, authenticator or hook whose work goes on after its start, and can fail."""
+
+    is_busy = Attribute("bool: the problems of a part may end soon, so ``serve()`` waits")
+
+    def problems() -> Sequence[StoreProblem]:
+        """What is wrong now; called for each check of the server's health, so it does no I/O.
+
+        A problem from :meth:`HealthCondition.problem` fails the checks of its condition. Any other
+        fails ``/healthz``, unless a request leaves out the streams.
+        """
+
+
+class IMetricsSource(Interface):
+    """An authenticator, hook, part or store with metrics for ``/metrics``."""
+
+    def collect() -> Iterable[Any]:
+        """Return the result of ``collect()`` of a metric or a registry of ``prometheus_client``."""
+
+
 class IAuthenticatorPlugin(Interface):
     """Creates authenticators from the configuration. Found with ``twisted.plugin.getPlugins``
     and under the entry point group ``pubsub.authenticators``."""
@@ -490,8 +533,8 @@ class IAuthenticatorPlugin(Interface):
     name: str = Attribute("str: the name in the configuration")
     order: int = Attribute("int: built-in authenticators are called in ascending order")
 
-    def create(options: Options) -> IAuthenticator:
-        """Create an authenticator for these options; raise
-        :class:`pubsub.errors.NotConfigured` if they do not need one.
+    def create(options: Any) -> IAuthenticator:
+        """Create an authenticator for the server's ``Options``, or for its own if the plugin has an
+        ``options_type``; raise :class:`pubsub.errors.NotConfigured` if they do not need one.
 
         ``pubsub-server -t`` also calls this, with a server that never opens, and stops it."""

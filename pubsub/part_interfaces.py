@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from zope.interface import Attribute, Interface
+
+from pubsub.interfaces import IReportingPart
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -14,7 +16,6 @@ if TYPE_CHECKING:
 
     from pubsub.config.options import Options, TlsOptions
     from pubsub.interfaces import IServerAccess
-    from pubsub.store_interfaces import StoreProblem
 
 __all__ = [
     "IClientPort",
@@ -133,24 +134,14 @@ class IClientPort(IServerPart):
         """
 
 
-class IReportingPart(Interface):
-    """A part whose work goes on after its start, and can fail. This is optional."""
-
-    is_busy = Attribute("bool: its problems may end soon, so ``serve()`` waits")
-
-    def problems() -> Sequence[StoreProblem]:
-        """What it has not achieved. ``/healthz`` fails meanwhile, unless a request leaves out the
-        streams."""
-
-
 class IServerPartPlugin(Interface):
     """Creates a server part from the configuration. Found with ``twisted.plugin.getPlugins`` and
     under the entry point group ``pubsub.parts``."""
 
     name = Attribute("str: its name in ``parts``")
 
-    def create(options: Mapping[str, Any], server: IServerAccess) -> IServerPart:
-        """Create the part for the options as written; raise ConfigError if they are invalid.
+    def create(options: Any, server: IServerAccess) -> IServerPart:
+        """Create the part for its options; raise ConfigError if they are invalid.
 
         ``pubsub-server -t`` also calls this, with a server that never opens, followed by ``stop``
         and ``close`` of the part.

@@ -11,17 +11,22 @@ import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
+from zope.interface import providedBy
 from zope.interface.interface import Method
 
 from pubsub.errors import UnfitPlugin
+from pubsub.interfaces import IClientObserver, IHeaderEditor, IMetricsSource, IReportingPart
 from pubsub.store_interfaces import StoreFailed
 
 __all__ = [
+    "Lasting",
+    "check_extras",
     "check_object",
     "check_spelling",
     "check_stored",
     "is_accepted",
     "methods_of",
+    "original",
     "parameters",
     "wrong_type",
 ]
@@ -29,6 +34,29 @@ __all__ = [
 #: Similarities by difflib: that of a typing error, and that of ``on_connect`` to ``connecting``.
 _MISTYPED = 0.84
 _RELATED = 0.5
+
+
+class Lasting:
+    """An object without its ``stop``, which a reload would call although the object goes on."""
+
+    stop = None
+
+    def __init__(self, given: object) -> None:
+        self.plugin_object = given
+
+    @property
+    def __providedBy__(self) -> Any:
+        return providedBy(self.plugin_object)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.plugin_object, name)
+
+
+def original(given: object) -> object:
+    """Return the object of a plugin or an application that the server's adapters stand for."""
+    while type(given).__module__.startswith("pubsub.") and hasattr(given, "plugin_object"):
+        given = given.plugin_object
+    return given
 
 
 def parameters(*interfaces: Any) -> dict[str, Sequence[str]]:
@@ -57,6 +85,7 @@ def methods_of(
     :raises UnfitPlugin: a method would not run, or would not be found.
     """
     _check_instance(given, label)
+    check_extras(given, label)
     found = {name: each for name in wanted if (each := getattr(given, name, None)) is not None}
     if found.keys().isdisjoint(main):
         if not callable(given):
@@ -95,6 +124,16 @@ def check_object(
     for name in names:
         method, named = getattr(given, name), f"{label}: {name}"
         _check_runs(method, named, may_wait=name in awaited, may_yield=name in iterated)
+
+
+def check_extras(given: object, label: str) -> None:
+    """Check those of the interfaces for any plugin that an object declares.
+
+    :raises UnfitPlugin: a method would not run.
+    """
+    for interface in (IClientObserver, IReportingPart, IMetricsSource, IHeaderEditor):
+        if interface.providedBy(given):
+            check_object(given, label, interface, iterated=("problems", "collect"))
 
 
 def check_stored(given: object, interface: Any) -> None:

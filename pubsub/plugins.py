@@ -24,7 +24,6 @@ from pubsub.extensions import advice_for_extra
 from pubsub.interfaces import (
     IAuthenticator,
     IAuthenticatorPlugin,
-    IMessageHook,
     IMessageHookPlugin,
     IRouter,
     IRouterBackend,
@@ -135,14 +134,62 @@ def _has_others(folder: str) -> bool:
     return any(name.endswith(".py") and name[:-3] not in _KNOWN for name in names)
 
 
-def _instance(path: str) -> Any:
-    """Create an instance of the class at ``package.module:Class``."""
+def options_for(plugin: Any, written: Mapping[str, object], *path: str) -> Any:
+    """Return the options as the plugin has declared them, or else as they were written.
+
+    :param path: leads to their block.
+    :raises pubsub.errors.ConfigError: they do not fit the declaration.
+    """
+    kind = getattr(plugin, "options_type", None)
+    if kind is None:
+        return written
+    # imported here, since only such plugins need it
+    from pubsub.config.plugin_options import read_declared_options
+
+    with concerning(*path):
+        return read_declared_options(kind, written, plugin.name)
+
+
+def options_keyword(
+    plugin: Any, noun: str, written: Mapping[str, object], *path: str
+) -> dict[str, Any]:
+    """Return the keyword ``options`` for a store or a router, if it has declared any.
+
+    :raises pubsub.errors.ConfigError: they do not fit the declaration, or there is none.
+    """
+    if getattr(plugin, "options_type", None) is not None:
+        return {"options": options_for(plugin, written, *path)}
+    if written:
+        with concerning(*path):
+            raise ConfigError(f"{path[0]}: the {noun} {plugin.name!r} has no options")
+    return {}
+
+
+def _class(path: str) -> Any:
+    """Import the class at ``package.module:Class``."""
     module, _, name = path.partition(":")
-    return getattr(importlib.import_module(module), name)()
+    return getattr(importlib.import_module(module), name)
+
+
+def _instance(path: str) -> Any:
+    return _class(path)()
+
+
+class _Lazy:
+    path: str
+
+    @property
+    def options_type(self) -> object:
+        """That of the class. If it cannot be imported, any options pass, and its first use
+        reports the cause."""
+        try:
+            return getattr(_class(self.path), "options_type", None)
+        except ImportError:
+            return dict
 
 
 @implementer(IPlugin, IRouterBackend)
-class LazyRouterBackend:
+class LazyRouterBackend(_Lazy):
     """A router backend whose module is imported when it is used.
 
     :param name: its name for ``router:`` and ``--router``.
@@ -164,7 +211,7 @@ class LazyRouterBackend:
             return f"router {self.name!r} cannot be loaded: {error}"
         return backend.unavailable()
 
-    def create(self, settings: RouterSettings) -> IRouter:
+    def create(self, settings: RouterSettings, **keywords: Any) -> IRouter:
         """Create a router.
 
         :raises pubsub.errors.BackendUnavailable: the backend cannot be used here.
@@ -173,11 +220,11 @@ class LazyRouterBackend:
         if reason:
             raise BackendUnavailable(reason)
         backend: IRouterBackend = _instance(self.path)
-        return backend.create(settings)
+        return backend.create(settings, **keywords)
 
 
 @implementer(IPlugin, IAuthenticatorPlugin)
-class LazyAuthenticatorPlugin:
+class LazyAuthenticatorPlugin(_Lazy):
     """An authenticator plugin whose module is imported when an authenticator is created.
 
     :param name: its name in ``authorization { plugin: … }``.
@@ -208,7 +255,7 @@ class LazyAuthenticatorPlugin:
 
 
 @implementer(IPlugin, IMessageHookPlugin)
-class LazyMessageHookPlugin:
+class LazyMessageHookPlugin(_Lazy):
     """A message hook plugin whose module is imported when a hook is created.
 
     :param name: its name in ``hooks``.
@@ -220,7 +267,7 @@ class LazyMessageHookPlugin:
         self.name = name
         self.path = path
 
-    def create(self, options: Mapping[str, Any], server: IServerAccess) -> IMessageHook:
+    def create(self, options: Mapping[str, Any], server: IServerAccess) -> object:
         """Create the hook for these options.
 
         :raises pubsub.errors.ConfigError: the options are invalid.
@@ -230,7 +277,7 @@ class LazyMessageHookPlugin:
 
 
 @implementer(IPlugin, IServerPartPlugin)
-class LazyServerPartPlugin:
+class LazyServerPartPlugin(_Lazy):
     """A server part plugin whose module is imported when a part is created.
 
     :param name: its name in ``parts``.
@@ -252,7 +299,7 @@ class LazyServerPartPlugin:
 
 
 @implementer(IPlugin, IStoreBackend)
-class LazyStoreBackend:
+class LazyStoreBackend(_Lazy):
     """A store of streams whose module is imported when it is opened.
 
     :param name: its name in ``jetstream { backend: … }``.
@@ -265,14 +312,19 @@ class LazyStoreBackend:
         self.path = path
 
     def open(
-        self, directory: str, clock: Any, in_thread: Any, sync_interval: float = 0.0
+        self,
+        directory: str,
+        clock: Any,
+        in_thread: Any,
+        sync_interval: float = 0.0,
+        **keywords: Any,
     ) -> IStore:
         """Open the store.
 
         :raises pubsub.store_interfaces.StoreFailed: it cannot be opened.
         """
         backend: IStoreBackend = _instance(self.path)
-        return backend.open(directory, clock, in_thread, sync_interval)
+        return backend.open(directory, clock, in_thread, sync_interval, **keywords)
 
     def __conform__(self, interface: object) -> object:
         """Return the store's own plugin for an optional interface, or ``None``."""
@@ -283,7 +335,7 @@ class LazyStoreBackend:
 
 
 @implementer(IPlugin, ISharedStoreBackend)
-class LazySharedStoreBackend:
+class LazySharedStoreBackend(_Lazy):
     """A store that several servers share, whose module is imported when it is opened.
 
     :param name: its name in ``jetstream { backend: … }``.
@@ -322,7 +374,7 @@ class LazySharedStoreBackend:
 
 
 @implementer(IPlugin, ISegmentArchivePlugin)
-class LazySegmentArchivePlugin:
+class LazySegmentArchivePlugin(_Lazy):
     """An archive for older parts of streams whose module is imported when it is opened.
 
     :param name: its name in ``jetstream { archive { plugin: … } }``.
@@ -344,7 +396,7 @@ class LazySegmentArchivePlugin:
 
 
 @implementer(IPlugin, IEncryptionKeyPlugin)
-class LazyEncryptionKeyPlugin:
+class LazyEncryptionKeyPlugin(_Lazy):
     """A source of encryption keys whose module is imported when it is used.
 
     :param name: its name in ``jetstream { key_source { plugin: … } }``.
@@ -457,7 +509,8 @@ class NamedPlugins:
 
     def _create(self, plugin: Any, entry: PluginOptions, server: IServerAccess) -> Any:
         try:
-            return plugin.create(entry.options, access_for(server, entry.name))
+            options = options_for(plugin, entry.options, "options")
+            return plugin.create(options, access_for(server, entry.name))
         except (BackendUnavailable, ConfigError):
             raise
         except Exception as error:

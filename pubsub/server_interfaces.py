@@ -5,7 +5,7 @@ Signal handlers, lame duck mode, monitoring pages and the system account use the
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
@@ -137,6 +137,9 @@ class IServerState(Interface):
 
     def client_problems() -> Sequence[HealthProblem]:
         """Why the running server does not take new clients, and its own warnings."""
+
+    def collect_from_plugins(describe: Callable[[str, Any], Any]) -> Iterable[Any]:
+        """``describe(plugin, family)`` for each metric of the plugins in this process."""
 
     def not_ready() -> str:
         """Return ``""`` if clients can connect, otherwise the name of the unavailable part:

@@ -447,7 +447,7 @@ class IStoreBackend(Interface):
         in_thread: Callable[..., Deferred[object]],
         sync_interval: float = 0.0,
     ) -> IStore:
-        """Open the store.
+        """Open the store. A plugin with an ``options_type`` also gets the keyword ``options``.
 
         :param directory: the directory of this server's streams (``store_dir``). It exists.
         :param in_thread: runs a function in a thread, and returns a Deferred with its result.
@@ -486,7 +486,7 @@ class IEncryptionKeyPlugin(Interface):
 
     name = Attribute("str: the value of ``jetstream { key_source { plugin } }`` that selects it")
 
-    def keys(options: Mapping[str, Any]) -> tuple[str, str]:
+    def keys(options: Any) -> tuple[str, str]:
         """Return the key, and the previous one or ``""``.
 
         Called once, before the store is opened. The server waits for the result.
@@ -531,7 +531,7 @@ class ISegmentArchivePlugin(Interface):
 
     name = Attribute("str: the value of ``jetstream { archive { plugin } }`` that selects it")
 
-    def open(options: Mapping[str, Any]) -> ISegmentArchive:
+    def open(options: Any) -> ISegmentArchive:
         """Open the archive.
 
         :param options: the ``options`` of the block.
@@ -672,7 +672,7 @@ class ISharedStoreBackend(Interface):
         clock: IReactorTime,
         server: str,
         sync_interval: float,
-        options: Mapping[str, Any],
+        options: Any,
         extras: StoreExtras,
     ) -> Sequence[ISharedStore]:
         """Check the options, without connecting to anything. Return one store, or several that

@@ -97,7 +97,8 @@ def _description(value: Any) -> str:
     _, node = _definition(value)
     parts = [_docstring(node)]
     if isinstance(node, ast.ClassDef):
-        bases = [f"``{base}``" for base in map(ast.unparse, node.bases) if base != "Interface"]
+        named = [base for base in map(ast.unparse, node.bases) if not base.startswith("_")]
+        bases = [f"``{base}``" for base in named if base != "Interface"]
         parts += [f"Extends {', '.join(bases)}."] if bases else []
         parts += [_entry(term, text) for name, term, text in attributes(value) if name[0] != "_"]
         parts += [

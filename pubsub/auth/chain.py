@@ -160,6 +160,11 @@ class AuthenticatorChain:
         return [name for name, _ in self._authenticators]
 
     @property
+    def objects(self) -> Sequence[tuple[str, object]]:
+        """The authenticators of plugins and applications, with their names."""
+        return [each for each in self._authenticators if each[0] not in self._built_in]
+
+    @property
     def auth_methods(self) -> Sequence[str]:
         """The Authentication Methods of MQTT 5 that plugins offer."""
         return [method for _, each in self._authenticators for method in _methods_of(each)]

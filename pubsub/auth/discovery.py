@@ -18,7 +18,7 @@ from pubsub.config.options import Options
 from pubsub.errors import BackendUnavailable, ConfigError, NotConfigured
 from pubsub.interfaces import IAuthenticator, IAuthenticatorPlugin
 from pubsub.plugin_advice import advice_to_declare
-from pubsub.plugins import installed, remedy_for_unknown
+from pubsub.plugins import installed, options_for, remedy_for_unknown
 from pubsub.values.places import Path, concerning
 
 if TYPE_CHECKING:
@@ -69,7 +69,12 @@ def make_authenticators(
             continue
         named.add(name)
         with concerning("authorization", *path):
-            authenticator = _create(_find(name, found, search_installed), name, of_its_own)
+            plugin = _find(name, found, search_installed)
+        # The options of a single plugin stand beside its name.
+        with concerning("authorization", *(path if len(path) > 1 else ())):
+            given = _argument(plugin, name, of_its_own)
+        with concerning("authorization", *path):
+            authenticator = _create(plugin, name, given)
             if name not in BUILT_IN:
                 authenticator = _adapted(name, authenticator, made)
         made.append(Made(name, authenticator, name in BUILT_IN))
@@ -78,6 +83,16 @@ def make_authenticators(
         with suppress(NotConfigured), concerning(*_ABOUT.get(plugin.name, ())):
             made.append(Made(plugin.name, _make(plugin, plugin.name, options), True))
     return made
+
+
+def _argument(plugin: IAuthenticatorPlugin, name: str, options: Options) -> Any:
+    """Return the plugin's own options if it declares them, and otherwise those of the server."""
+    try:
+        if getattr(plugin, "options_type", None) is None:
+            return options
+    except Exception as error:
+        raise _failed(name, error) from error
+    return options_for(plugin, options.authorization.options, "options")
 
 
 def _adapted(name: str, given: object, earlier: list[Made]) -> IAuthenticator:
@@ -164,6 +179,9 @@ def _make(plugin: IAuthenticatorPlugin, name: str, options: Options) -> IAuthent
     except (NotConfigured, BackendUnavailable, ConfigError):
         raise
     except Exception as error:
-        raise BackendUnavailable(
-            f"authenticator {name!r} cannot be created: {type(error).__name__}: {error}"
-        ) from error
+        raise _failed(name, error) from error
+
+
+def _failed(name: str, error: Exception) -> BackendUnavailable:
+    text = f"authenticator {name!r} cannot be created: {type(error).__name__}: {error}"
+    return BackendUnavailable(text)

@@ -25,7 +25,7 @@ from pubsub.plugin_objects import methods_of, parameters
 from pubsub.plugin_values import checked, checked_refusal, worded_for_login
 from pubsub.values.identity import as_tuple
 
-__all__ = ["ForeignAuthenticator"]
+__all__ = ["ForeignAuthenticator", "LastingAuthenticator"]
 
 _METHODS = {**parameters(IServerAuthenticator, IThreadedAuthenticator), "use_rest": ("rest",)}
 
@@ -47,7 +47,7 @@ class ForeignAuthenticator:
         #: tells its users from those of other plugins
         self.issuer = name
         self._label = f"authenticator {name}"
-        self._given = given
+        self.plugin_object = self._given = given
         self._run = run or self._run_in_loop
         self._reactor: object = None
         self._methods = methods_of(given, self._label, _METHODS, ["authenticate"], ["authenticate"])
@@ -151,6 +151,29 @@ class ForeignAuthenticator:
             return identity
         issuer = f"{self.issuer} {identity.login_issuer}" if identity.login_issuer else self.issuer
         return replace(identity, login_kind="plugin", login_issuer=issuer)
+
+
+class LastingAuthenticator(ForeignAuthenticator):
+    """Adapts an object that outlives reloads: it is started once, and its owner stops it."""
+
+    _is_started = False
+
+    def use_threads(self, defer_to_thread: Callable[..., Deferred[Any]]) -> None:
+        """Pass on ``deferToThread`` the first time."""
+        if not self._is_started:
+            super().use_threads(defer_to_thread)
+
+    def use_server(self, server: IServerAccess) -> None:
+        """Pass on the server the first time."""
+        if not self._is_started:
+            self._is_started = True
+            super().use_server(server)
+
+    def stop(self) -> None:
+        """Do nothing, since a reload calls this, too."""
+
+    def _listed(self, method: str, *arguments: object) -> None:
+        """Such an object may have methods of these names for its own purposes."""
 
 
 def _refused(failure: Failure) -> Failure:

@@ -159,6 +159,8 @@ class Options:
     mappings: tuple[MappingEntry, ...] = ()
     #: name of the router backend, ``"auto"`` for the best available
     router: str = "auto"
+    #: for a router plugin that declares options
+    router_options: Mapping[str, object] = field(default_factory=dict, repr=False)
     #: plugins that see every message of every client, in this order
     hooks: tuple[PluginOptions, ...] = ()
 

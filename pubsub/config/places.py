@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from pubsub.config.row import ValueKind
 from pubsub.config.table import children
 from pubsub.config.tokens import Token
 from pubsub.values.places import Path, Place, Places
@@ -31,13 +32,19 @@ def _walk(entries: Mapping[str, Token], above: Path, block: str, places: dict[Pa
         if chosen is not None:
             _enter(token, (*above, key), chosen.path, places)
         elif row is not None:
-            _enter(token, (*above, row.name), row.path, places)
+            # The keys in the options of a plugin have no rows.
+            is_free = row.kind is ValueKind.ANY and row.name.endswith("options")
+            _enter(token, (*above, row.name), None if is_free else row.path, places)
 
 
-def _enter(token: Token, path: Path, block: str, places: dict[Path, Place]) -> None:
+def _enter(token: Token, path: Path, block: str | None, places: dict[Path, Place]) -> None:
     places[path] = Place(token.file, token.line, token.column)
     if isinstance(token.value, dict):
-        _walk(token.value, path, block, places)
+        if block is not None:
+            _walk(token.value, path, block, places)
+            return
+        for key, element in token.value.items():
+            _enter(element, (*path, key), None, places)
     elif isinstance(token.value, list):
         for index, element in enumerate(token.value):
             _enter(element, (*path, index), block, places)

@@ -6,54 +6,91 @@ object is the same before and after, so it is started once, and stopped at the e
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from types import SimpleNamespace
-from typing import Any
+from typing import TYPE_CHECKING
 
-from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
-from pubsub.auth.coroutines import CoroutineRunner
-from pubsub.auth.foreign import ForeignAuthenticator
-from pubsub.config.blocks.authorization.options import PluginInstance
-from pubsub.config.options import Options
+from pubsub.auth.foreign import LastingAuthenticator
+from pubsub.config.blocks.authorization.options import PluginInstance, PluginOptions
+from pubsub.config.options import IMPLIED_USER, Options
+from pubsub.embedding.options import load_options
 from pubsub.hooks.chain import hook_methods
-from pubsub.interfaces import (
-    IServerAccess,
-)
+from pubsub.plugin_objects import Lasting
 
-__all__ = ["ApplicationObjects"]
+if TYPE_CHECKING:
+    from pubsub.auth.coroutines import CoroutineRunner
+
+__all__ = ["ApplicationObjects", "check_lists"]
+
+
+def check_lists(**lists: object) -> None:
+    """Refuse one object in the place of a list, since a string or a function is a likely slip.
+
+    :raises TypeError: one of them is no list.
+    """
+    for name, given in lists.items():
+        if not isinstance(given, list | tuple):
+            raise TypeError(f"{name} must be a list, not {type(given).__name__}")
 
 
 class ApplicationObjects:
-    """The authenticators and hooks that an application has passed to one server.
+    """The authenticators, hooks and parts that an application has passed to one server.
 
-    :raises pubsub.errors.UnfitPlugin: an object is neither.
+    :param runner: by default, the asyncio loop of plugins runs the coroutines of authenticators.
+    :raises pubsub.errors.UnfitPlugin: an object is unfit for its list.
     """
 
     _log = Logger()
 
     def __init__(
-        self, authenticators: Sequence[object], hooks: Sequence[object], runner: CoroutineRunner
+        self,
+        authenticators: Sequence[object],
+        hooks: Sequence[object],
+        runner: CoroutineRunner | None,
+        parts: Sequence[object] = (),
     ) -> None:
+        # The server itself stops a part, and that method may be a coroutine.
+        of_parts, run = {id(each) for each in parts}, runner.run if runner else None
+
+        def authenticator(given: object) -> object:
+            is_part = id(given) in of_parts
+            return LastingAuthenticator(_name(given), Lasting(given) if is_part else given, run)
+
         self._authenticators = tuple(
-            PluginInstance(_name(each), instance=_Authenticator(_name(each), each, runner.run))
-            for each in authenticators
+            PluginInstance(_name(each), instance=authenticator(each)) for each in authenticators
         )
-        self._hooks = tuple(PluginInstance(_name(each), instance=_hook(each)) for each in hooks)
+        self._hooks = tuple(
+            _entry(each) or PluginInstance(_name(each), instance=_hook(each, id(each) in of_parts))
+            for each in hooks
+        )
+        self._parts = tuple(
+            _entry(each) or PluginInstance(_name(each), instance=each) for each in parts
+        )
         # one object may be both
-        self._objects = {id(each): each for each in (*authenticators, *hooks)}
+        self._objects = {
+            id(each): each for each in (*authenticators, *hooks) if id(each) not in of_parts
+        }
 
     def added_to(self, options: Options) -> Options:
         """Return options that have the objects after the plugins of the configuration."""
+        if self._authenticators and options.no_auth_user == IMPLIED_USER:
+            # The configuration alone has no logins for clients, so it admits them all.
+            users = tuple(each for each in options.users if each.user != IMPLIED_USER)
+            options = replace(options, no_auth_user="", users=users)
         plugins = options.authorization.plugins + self._authenticators
-        authorization = replace(options.authorization, plugins=plugins)
-        return replace(options, authorization=authorization, hooks=options.hooks + self._hooks)
+        return replace(
+            options,
+            authorization=replace(options.authorization, plugins=plugins),
+            hooks=options.hooks + self._hooks,
+            parts=options.parts + self._parts,
+        )
 
     def stop(self) -> None:
-        """Stop the objects that have a method for it."""
-        for each in self._objects.values():
+        """Stop the objects that have a method for it, once."""
+        objects, self._objects = self._objects, {}
+        for each in objects.values():
             try:
                 if hasattr(each, "stop"):
                     each.stop()
@@ -61,30 +98,20 @@ class ApplicationObjects:
                 self._log.failure("{name} failed to stop", name=_name(each))
 
 
+def _entry(given: object) -> PluginOptions | None:
+    """Read an entry of ``hooks`` or ``parts`` that names a plugin; ``None`` for an object."""
+    if not isinstance(given, str | Mapping):
+        return None
+    return load_options("", {"hooks": [given]}).options.hooks[0]
+
+
 def _name(given: object) -> str:
     return str(getattr(given, "__name__", type(given).__name__))
 
 
-class _Authenticator(ForeignAuthenticator):
-    _is_started = False
-
-    def use_threads(self, defer_to_thread: Callable[..., Deferred[Any]]) -> None:
-        if not self._is_started:
-            super().use_threads(defer_to_thread)
-
-    def use_server(self, server: IServerAccess) -> None:
-        if not self._is_started:
-            self._is_started = True
-            super().use_server(server)
-
-    def stop(self) -> None:
-        """Do nothing, since a reload calls this, too."""
-
-    def _listed(self, method: str, *arguments: object) -> None:
-        """An application's object may have methods of these names for its own purposes."""
-
-
-def _hook(given: object) -> object:
-    """Return the methods of a hook without ``stop``, which a reload would call."""
-    others = {"stop": None, "leaf_nodes": getattr(given, "leaf_nodes", False)}
-    return SimpleNamespace(**{**hook_methods(_name(given), given), **others})
+def _hook(given: object, is_part: bool) -> object:
+    """Return a hook without ``stop``, which a reload would call."""
+    hook = Lasting(given)
+    # a function stands for a method that it does not have
+    vars(hook).update(hook_methods(_name(given), hook if is_part else given), stop=None)
+    return hook

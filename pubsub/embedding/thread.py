@@ -60,6 +60,7 @@ class ServeArguments(NamedTuple):
     keywords: Mapping[str, object]
     authenticators: Sequence[object]
     hooks: Sequence[object]
+    parts: Sequence[object] = ()
 
 
 class ServerRun:
@@ -142,9 +143,9 @@ class ServerRun:
             self._reactor.run(installSignalHandlers=False)
 
     async def _open(self) -> None:
-        path, _, authenticators, hooks = self._arguments
+        path, _, authenticators, hooks, parts = self._arguments
         try:
-            self._objects = ApplicationObjects(authenticators, hooks, self._runner)
+            self._objects = ApplicationObjects(authenticators, hooks, self._runner, parts)
             self._reactor.addSystemEventTrigger("before", "shutdown", self._objects.stop)
             options = self._read_options()
             self._open_log(options)

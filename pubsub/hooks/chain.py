@@ -22,10 +22,11 @@ from pubsub.errors import (
     temporary,
 )
 from pubsub.hooks.refusals import FOR_MQTT, SilentLink, answer_publish, explain
-from pubsub.interfaces import IConnectionHook, IMessageHook, IStreamHook, PeerKind
+from pubsub.interfaces import IConnectionHook, IHeaderEditor, IMessageHook, IStreamHook, PeerKind
 from pubsub.plugin_objects import is_accepted, methods_of, parameters
 from pubsub.plugin_values import checked, checked_refusal, worded_for_login
 from pubsub.router.guards import schedule_targets
+from pubsub.router.header_editors import HeaderEditors
 from pubsub.wire.headers import END, PREAMBLE
 
 if TYPE_CHECKING:
@@ -49,7 +50,13 @@ def hook_methods(name: str, hook: object) -> dict[str, Callable[..., Any]]:
 
     :raises UnfitPlugin: the hook would not work as it is meant.
     """
-    methods = methods_of(hook, f"hook {name}", {**_CHECKS, "stop": ()}, [*_CHECKS])
+    wanted = dict(_CHECKS)
+    if IHeaderEditor.providedBy(hook):
+        wanted |= parameters(IHeaderEditor)
+    methods = methods_of(hook, f"hook {name}", {**wanted, "stop": ()}, [*wanted])
+    if "edit" in methods:
+        # checks its subjects, since a reload must not fail when it is applied
+        HeaderEditors({name: IHeaderEditor(hook)})
     for interface in _INTERFACES:
         (method,) = interface.names()
         if interface.providedBy(hook) and method not in methods:

@@ -80,4 +80,5 @@ def reduced(value: Any, shape: Shape) -> Any:
 
 def health_text(condition: str, text: str) -> str:
     """Return an error or a warning of ``/healthz``, or the general meaning of its condition."""
-    return text if condition in _OF_SERVERS else f"{_MEANINGS[condition]} {WITHHELD}"
+    meaning = _MEANINGS.get(condition, "A plugin reports a problem.")
+    return text if condition in _OF_SERVERS else f"{meaning} {WITHHELD}"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, TypeVar
 from weakref import WeakSet
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from pubsub.accounts.registry import Accounts
     from pubsub.accounts.users import Users
     from pubsub.config.options import Options
-    from pubsub.interfaces import IClient, ILink, IRouter, IServerIdentity
+    from pubsub.interfaces import IAccountMember, IClient, ILink, IRouter, IServerIdentity
     from pubsub.part_interfaces import IClientPort, PortSettings
 
 __all__ = ["PluginAccess", "ServerAccess"]
@@ -70,6 +70,8 @@ class ServerAccess:
         self.gateways: Callable[[str, bytes, bytes, bytes, bytes], bool] = lambda *message: False
         #: implements :meth:`client_port`; set when the server has its authenticators
         self.create_port: Callable[..., IClientPort] | None = None
+        #: returns the clients and leaf nodes; set when the server has their tables
+        self.connections: Callable[[], Iterable[Any]] = tuple
         #: without those that were closed and forgotten; a router keeps the others
         self._clients: WeakSet[InternalClient] = WeakSet()
         self._plugins: dict[str, PluginAccess] = {}
@@ -114,6 +116,16 @@ class ServerAccess:
     def client_of(self, link: ILink) -> IClient | None:
         """Return the client of a link, ``None`` if there is none."""
         return self.accounts.client_of(link)
+
+    def sessions(self, user: str | None = None) -> list[IAccountMember]:
+        """Return the logged-in clients and leaf nodes: all, or those of a user."""
+        return [
+            each
+            for each in self.connections()
+            if (user is None or each.identity.user == user)
+            and each.announced
+            and each.closed_state is None
+        ]
 
     def client_port(
         self, name: str, settings: Callable[[Options], PortSettings], factory: IProtocolFactory

@@ -8,6 +8,8 @@ from pubsub.config.blocks.operator.reload import check_times
 from pubsub.parts.part import ServerPart
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from pubsub.auth.chain import AuthenticatorChain
     from pubsub.client.context import ClientContext
     from pubsub.config.options import Options
@@ -35,6 +37,11 @@ class Authentication(ServerPart):
         self._context = context
         self._chain = self.prepare(options)
         context.authenticator = self._chain
+
+    @property
+    def objects(self) -> Sequence[tuple[str, object]]:
+        """The present authenticators of plugins, with their names."""
+        return self._chain.objects
 
     def prepare(self, options: Options) -> AuthenticatorChain:
         """Create the configured authenticators.

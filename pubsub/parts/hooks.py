@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from pubsub.interfaces import IHeaderEditor
 from pubsub.parts.part import ServerPart
+from pubsub.plugin_objects import original
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
     from pubsub.client.context import ClientContext
     from pubsub.config.options import Options, PluginOptions
     from pubsub.hooks.chain import HookChain
@@ -21,16 +25,24 @@ class ServerHooks(ServerPart):
 
     :param access: the interface of the server for hooks.
     :param context: shared by the client connections.
+    :param with_parts: puts the objects of server parts in the place of their names.
     :raises pubsub.errors.PubSubError: a hook cannot be created.
     """
 
     name = "hooks"
 
-    def __init__(self, options: Options, access: IServerAccess, context: ClientContext) -> None:
-        self._access = access
+    def __init__(
+        self,
+        options: Options,
+        access: IServerAccess,
+        context: ClientContext,
+        with_parts: Callable[[Options], Options] = lambda options: options,
+    ) -> None:
+        self._access, self._with_parts = access, with_parts
         self._context = context
         self._entries: tuple[PluginOptions, ...] = ()
         self._chain: HookChain | None = None
+        self._editors: list[str] = []
         self._use(options, self.prepare(options))
 
     def for_messages(self) -> HookChain | None:
@@ -53,7 +65,7 @@ class ServerHooks(ServerPart):
         # imported here, so that a server without hooks does not load it
         from pubsub.hooks.discovery import make_hooks
 
-        return make_hooks(options.hooks, self._access)
+        return make_hooks(self._with_parts(options).hooks, self._access)
 
     def apply(self, reload: Reload, prepared: HookChain | None) -> None:
         """Pass messages to the new hooks, and stop the old ones."""
@@ -67,6 +79,18 @@ class ServerHooks(ServerPart):
         self._context.admission = chain if chain and chain.checks_connections else None
         if before is not None:
             before.stop()
+        self._use_editors(chain.objects if chain is not None else ())
+
+    def _use_editors(self, hooks: Iterable[tuple[str, object]]) -> None:
+        router = self._context.router
+        while self._editors:
+            router.set_header_editor(self._editors.pop(), None)
+        # a hook may have set itself as an editor
+        present = [*router.header_editors.editors.values()] if router.header_editors else []
+        for name, hook in hooks:
+            if IHeaderEditor.providedBy(hook) and original(hook) not in present:
+                self._editors.append(f"hook {name} #{len(self._editors) + 1}")
+                router.set_header_editor(self._editors[-1], IHeaderEditor(hook))
 
     def discard(self, prepared: HookChain | None) -> None:
         """Stop new hooks that will not be used."""

@@ -75,6 +75,8 @@ class Security(ServerPart):
     ) -> None:
         self.system_account = system_account_of(options)
         self._reactor = reactor
+        #: puts the objects of server parts in the place of their names
+        self.with_parts: Callable[[Options], Options] = lambda options: options
         self._mapped = mapped_types(options)
         self._issuer_keys: dict[tuple[object, ...], IssuerKeys] = {}
         #: for each port of a plugin, whether it has ``verify_and_map``
@@ -112,7 +114,7 @@ class Security(ServerPart):
         """
         access = self.access
         return create_chain(
-            options,
+            self.with_parts(options),
             self._reactor,
             access.defer_to_thread,
             server=access,

@@ -24,7 +24,7 @@ from pubsub.jetstream.usage import Usage, disk_space, most_in_memory, most_on_di
 from pubsub.parts.default_store import SUBDIRECTORY, check_default_store, default_store
 from pubsub.plugin_objects import check_object
 from pubsub.plugin_values import checked
-from pubsub.plugins import installed, remedy_for_unknown
+from pubsub.plugins import installed, options_for, options_keyword, remedy_for_unknown
 from pubsub.process.files import check_directory
 from pubsub.store_interfaces import (
     EncryptionKeys,
@@ -61,6 +61,7 @@ if TYPE_CHECKING:
 __all__ = [
     "check_alone",
     "check_other_stores",
+    "check_plugin_options",
     "check_store_directory",
     "create_jetstream",
     "encryption_keys",
@@ -150,6 +151,31 @@ def find_store(name: str) -> IStoreBackend:
     return backends[name]
 
 
+def _store_keywords(backend: IStoreBackend, options: JetStreamOptions) -> dict[str, Any]:
+    written = options.backend_options
+    return options_keyword(backend, "store", written, "jetstream", "backend_options")
+
+
+def check_plugin_options(options: JetStreamOptions) -> None:
+    """Read the options of the store, the archive and the key source, without opening them.
+
+    :raises ConfigError: a plugin is not installed, or has declared other options.
+    """
+    shared = [each for each in installed(ISharedStoreBackend) if each.name == options.backend]
+    if shared:
+        options_for(shared[-1], options.backend_options, "jetstream", "backend_options")
+    else:
+        _store_keywords(find_store(options.backend), options)
+    for name, interface, block in (
+        ("key_source", IEncryptionKeyPlugin, options.key_source),
+        ("archive", ISegmentArchivePlugin, options.archive),
+    ):
+        if block is not None:
+            with concerning("jetstream", name):
+                plugin = _find_plugin(interface, name.replace("_", " "), block.plugin)
+                options_for(plugin, block.options, "options")
+
+
 def open_shared_stores(
     options: JetStreamOptions, access: ServerAccess
 ) -> Sequence[ISharedStore] | None:
@@ -161,17 +187,16 @@ def open_shared_stores(
     """
     backends = {backend.name: backend for backend in installed(ISharedStoreBackend)}
     backend: ISharedStoreBackend | None = backends.get(options.backend)
+    if backend is None:
+        _store_keywords(find_store(options.backend), options)
+        return None
     with concerning("jetstream", "backend_options"):
-        if backend is None:
-            if options.backend_options:
-                raise ConfigError(f"jetstream: the store {options.backend!r} has no options")
-            return None
         stores: Sequence[ISharedStore] = backend.open_shared(
             str(store_directory(options)),
             access.clock,
             access.server_name,
             options.sync_interval,
-            options.backend_options,
+            options_for(backend, options.backend_options),
             store_extras(options),
         )
         awaited = ("acquire", "lost", "release", "close")
@@ -256,12 +281,13 @@ def open_store(
     """
     backend, directory = find_store(options.backend), directory or store_directory(options)
     place = str(directory), clock, in_thread, options.sync_interval
+    keywords = _store_keywords(backend, options)
     try:
         _make_directory(directory)
         if options.encryption_key or options.key_source or options.archive:
-            store = _extended(backend).open_extended(*place, store_extras(options))
+            store = _extended(backend).open_extended(*place, store_extras(options), **keywords)
         else:
-            store = backend.open(*place)
+            store = backend.open(*place, **keywords)
     except (OSError, StoreFailed) as error:
         raise _unusable(directory, error) from None
     label = f"jetstream: the store {backend.name!r}"
@@ -305,7 +331,8 @@ def encryption_keys(options: JetStreamOptions) -> EncryptionKeys | None:
         with concerning("jetstream", "key_source"):
             plugin = _find_plugin(IEncryptionKeyPlugin, "key source", source.plugin)
             label = f"jetstream: the result of {source.plugin!r}"
-            keys = checked(plugin.keys(source.options), tuple[str | None, str | None], label)
+            found = plugin.keys(options_for(plugin, source.options, "options"))
+            keys = checked(found, tuple[str | None, str | None], label)
             current, previous = keys[0] or "", keys[1] or ""
             if not current:
                 raise ConfigError(f"jetstream: {source.plugin!r} returned no key")
@@ -330,7 +357,7 @@ def store_extras(options: JetStreamOptions) -> StoreExtras:
         return StoreExtras(keys)
     with concerning("jetstream", "archive"):
         plugin = _find_plugin(ISegmentArchivePlugin, "archive", options.archive.plugin)
-        archive = plugin.open(options.archive.options)
+        archive = plugin.open(options_for(plugin, options.archive.options, "options"))
         check_object(archive, f"jetstream: the archive {plugin.name!r}", ISegmentArchive)
     return StoreExtras(keys, archive, options.archive.keep)
 

@@ -212,7 +212,8 @@ class Identity:
     #: what has verified ``user``: ``user``, ``nkey``, ``jwt``, ``callout``, ``plugin`` or ``oidc``.
     #: The server sets this and the next field for a plugin.
     login_kind: str = field(default="", compare=False)
-    #: within that kind, the authority for which ``user`` is unique
+    #: within that kind, the authority for which ``user`` is unique. If a plugin sets it, the server
+    #: puts the plugin's name and a space in front.
     login_issuer: str = field(default="", compare=False)
 
     @property

@@ -72,7 +72,7 @@ class WorkerPages:
     def __init__(self, server: PubSubServer, routes: WorkerRoutes, index: int) -> None:
         self._server = server
         self._routes = routes
-        self._first = not index
+        self._index, self._first = index, not index
         self._readers: Mapping[str, Callable[..., Steps[Iterable[Any]]]] = {
             "varz": self._varz,
             "connz": self._connz,
@@ -86,6 +86,7 @@ class WorkerPages:
             "count_subscribers": self._count_subscribers,
             "user_details": self._user_details,
             "overloads": self._show_overloads,
+            "plugin_metrics": self._plugin_metrics,
         }
         self._tables: ConnectionTables | None = None
         self._unused: IDelayedCall | None = None
@@ -134,6 +135,17 @@ class WorkerPages:
         for event, client in events if self._first else ():
             self._server.registry.overloads.show(OverloadEvent(*event), client)
         return ()
+
+    # /metrics
+
+    def _plugin_metrics(self) -> Steps[Iterable[Any]]:
+        from pubsub.monitor.metrics.plugins import plugin_metrics
+
+        yield
+        return plugin_metrics(self._server, str(self._index))
+
+    def _all_plugin_metrics(self) -> Steps[list[Any]]:
+        return [each for part in (yield from self._parts("plugin_metrics")) for each in part]
 
     # /varz and STATSZ
 

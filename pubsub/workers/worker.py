@@ -122,7 +122,6 @@ class Worker:
             cluster=ClusterOptions(name=options.cluster.name),
             gateway=GatewayOptions(name=options.gateway.name),
             mapped_by_first_worker=mapped_types(options),
-            parts=(),
             pid_file="",
             ports_file_dir="",
         )

@@ -52,6 +52,7 @@ def test_top_level_keys_are_those_of_nats_server_and_our_own() -> None:
         "log_stalls",
         "max_metric_series",
         "parts",
+        "router_options",
     }
 
 

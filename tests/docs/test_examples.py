@@ -186,6 +186,8 @@ def test_python_in_a_page_runs(
 CONFIGS = sorted({*EXAMPLES.rglob("*.conf")} - {*(EXAMPLES / "security").rglob("*.conf")})
 # This overlay includes a file of its container: test_deploy_examples checks it.
 CONFIGS.remove(EXAMPLES / "deploy/system-user.conf")
+# Its plugin has to be installed: test_ldap_example checks it.
+CONFIGS.remove(EXAMPLES / "ldap_authenticator/server.conf")
 #: environment variables that some of them use
 VARIABLES = {
     "PASSWORD": "secret",

@@ -210,6 +210,9 @@ class FakeServer:
     def jetstream_problems(self, assigned: bool = True) -> Sequence[StoreProblem]:
         return self.jetstream.problems() if self.jetstream is not None else ()
 
+    def collect_from_plugins(self, describe: Any) -> Sequence[Any]:
+        return ()
+
     def client_problems(self) -> Sequence[Any]:
         return ()
 

@@ -162,6 +162,11 @@ def _feature_flags(row: Option, token: Token, settings: Settings, warn: Warn) ->
     settings["feature_flags"] = flags
 
 
+def _router_options(row: Option, token: Token, settings: Settings, warn: Warn) -> None:
+    map_of(token, "router_options must be a block")
+    settings["router_options"] = convert(row, token, warn)
+
+
 def _mappings(row: Option, token: Token, settings: Settings, warn: Warn) -> None:
     entries = read_mappings(token)
     settings["mappings"] = expanded(expand_mapping, entries, GLOBAL_ACCOUNT, token)
@@ -190,6 +195,7 @@ _SPECIAL: dict[str, Read] = {
     "stamp_sender": _stamp_sender,
     "feature_flags": _feature_flags,
     "mappings": _mappings,
+    "router_options": _router_options,
     "prof_block_rate": lambda row, token, settings, warn: without_effect(row, token, warn),
     "hooks": authorization_read.read_plugins,
     "parts": authorization_read.read_plugins,

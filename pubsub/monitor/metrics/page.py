@@ -12,6 +12,7 @@ from pubsub.monitor.healthz import HealthzOptions, findings
 from pubsub.monitor.metrics import links, mqtt, process, replicas, server, streams
 from pubsub.monitor.metrics.late import import_late
 from pubsub.monitor.metrics.pauses import PauseMeter
+from pubsub.monitor.metrics.plugins import merged, plugin_metrics
 from pubsub.monitor.metrics.table import SERVER, Labelled, Scrape
 from pubsub.monitor.metrics.text import CONTENT_TYPE, MetricsText
 from pubsub.monitor.varz import varz
@@ -100,6 +101,7 @@ class MetricsPage:
         self._pauses.extend()
         most, left_out = yield from _limits(self._state)
         general = yield from combined(self._state, varz)
+        of_plugins = yield from combined(self._state, plugin_metrics)
         found = yield from findings(self._state, HealthzOptions())
         scrape = Scrape(self._state, self._pauses, left_out, general, found, is_public)
         body = _Body()
@@ -107,6 +109,10 @@ class MetricsPage:
             rows = yield from _read(group, scrape, most.get(group.key))
             yield from self._write(text, group, rows, body)
             yield from discard(rows)
+        for family in merged(of_plugins):
+            for lines in text.family(*family):
+                body.add(lines)
+                yield
         yield from empty(text.end())
         return body.end()
 

@@ -245,7 +245,9 @@ CHECKS = MetricGroup(
 
 def _conditions(scrape: Scrape) -> Rows:
     counts = Counter(each.condition.name for each in scrape.findings)
-    for each in CONDITIONS:
+    # Those of plugins are known only while they last.
+    present = {each.condition.name: each.condition for each in scrape.findings}
+    for each in ({each.name: each for each in CONDITIONS} | present).values():
         yield Labelled((each.name, "error" if each.fails else "warning"), counts[each.name])
 
 

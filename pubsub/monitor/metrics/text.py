@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 __all__ = ["CONTENT_TYPE", "MetricsText"]
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
+#: The samples that the library writes at once, in 3 ms.
+_SAMPLES = 128
 
 
 class _One:
@@ -79,6 +81,19 @@ class MetricsText:
         if metric.kind != HISTOGRAM:
             return f"{metric.name}{labels} {value}\n"
         return "".join(_histogram(metric.name, labels, value))
+
+    def family(
+        self, name: str, description: str, kind: str, samples: Sequence[Any]
+    ) -> Iterator[str]:
+        """The text of a plugin's metric, in pieces that take a few milliseconds each."""
+        # The library would make a gauge of each, with a description in the middle of the others.
+        kept = [each for each in samples if each[0] != f"{name}_created"]
+        for at in range(0, len(kept), _SAMPLES):
+            family = self._create(name, description, kind)
+            for series, labels, value in kept[at : at + _SAMPLES]:
+                family.add_sample(series, labels, float(value))
+            lines = self._write(_One(family)).decode()
+            yield lines.split("\n", 2)[2] if at else lines
 
     def end(self) -> dict[tuple[str, ...], str]:
         """End a page, and return the labels of the one before, which can be many."""

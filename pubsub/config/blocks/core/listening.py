@@ -63,6 +63,14 @@ ROWS = (
         flag=Flag(("router",), "<name>"),
     ),
     Option(
+        "router_options",
+        K.ANY,
+        "Options of the router plugin",
+        own=True,
+        secret=True,
+        go_name="RouterOptions",
+    ),
+    Option(
         "stamp_sender",
         K.STRINGS,
         "Subjects whose messages get the headers Pubsub-User and Pubsub-Account",
