@@ -58,7 +58,7 @@ LAYERS = (
     ("ocsp",),
     ("accounts", "consensus"),
     ("jetstream",),
-    ("auth", "replay"),
+    ("auth", "replay", "key_value"),
     ("client", "hooks"),
     ("cluster", "mqtt"),
     ("server_interfaces",),
@@ -131,6 +131,8 @@ REACTOR = (
     "pubsub/main.py",
     # an in-process server runs on the reactor of the test
     "pubsub/testing/inprocess.py",
+    # the main function of a process
+    "pubsub/testing/store_process.py",
 )
 
 #: Words that public names must not contain. The nouns and verbs of NATS say more: announce, send,

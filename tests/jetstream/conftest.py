@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import pytest
+from twisted.internet.task import Clock
 
+from pubsub.jetstream.store.keyvalue import stream as key_value_stream
+from pubsub.store_interfaces import IStore
+from tests.jetstream.store.stores import DictBackend, Threads
 from tests.jetstream.world import World, example_store, file_store
 from tests.router.recording import native_backend
 
 #: The tests of streams also run on the example store. Those that write records do so in each run.
 _WITH_RECORDS = {"test_conditions", "test_expiry", "test_retention", "test_scheduler"}
+#: These also run on a key-value store that caches no message which it writes.
+_FETCHING = {"test_conditions", "test_expiry"}
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
@@ -20,6 +26,9 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         if test.path.parent.name == "streams" and test.path.stem != "test_arrivals":
             marks = () if test.path.stem in _WITH_RECORDS else pytest.mark.slow
             kinds.append(pytest.param("example", marks=marks))
+        # some of the others call functions whose callers would wait for a fetch
+        if test.path.parent.name == "streams" and test.path.stem in _FETCHING:
+            kinds.append(pytest.param("key-value", marks=pytest.mark.slow))
         metafunc.parametrize("backend", kinds, indirect=True)
 
 
@@ -35,6 +44,15 @@ def backend(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> 
         monkeypatch.setattr("os.fsync", lambda descriptor: None)
         files = staticmethod(lambda clock: example_store(clock, directories.mktemp("store")))
         monkeypatch.setattr(World, "files", files)
+    elif request.param == "key-value":
+        directories = request.getfixturevalue("tmp_path_factory")
+        # each read has to fetch its message
+        monkeypatch.setattr(key_value_stream, "GENERATION", 0)
+
+        def open_store(clock: Clock) -> IStore:
+            return DictBackend().open(str(directories.mktemp("store")), clock, Threads(clock))
+
+        monkeypatch.setattr(World, "files", staticmethod(open_store))
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, filterfalse, islice
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
 from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.sequence_sets import SequenceSorter
@@ -381,8 +381,8 @@ def is_lost_after(miss: NotCached, store: IStreamStore, seq: int) -> Steps[bool]
 
 def last_up_to(store: IStreamStore, subject: bytes, seq: int) -> int:
     """The last message of a subject at or before a sequence; 0 if there is none."""
-    if capabilities(store).prefetches:
-        return cast("IndexedStream", store).message_index.last_of(subject, seq)
+    if isinstance(store, IndexedStream) and capabilities(store).fetches:
+        return store.message_index.last_of(subject, seq)
     older = store.last_message(SubjectFilter([subject]), seq)
     return older.seq if older is not None else 0
 

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import errno
 import itertools
 import os
 import shutil
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from copy import deepcopy
 from random import Random
@@ -26,6 +27,7 @@ from pubsub.jetstream.store.files.store import FileStore
 from pubsub.jetstream.store.memory import MemoryStore
 from pubsub.jetstream.store.sqlite.store import SqliteStore
 from pubsub.jetstream.store.subjects import SubjectTable
+from pubsub.key_value import KeyValueBackend
 from pubsub.store_interfaces import (
     EncryptionKeys,
     IDistantArchive,
@@ -343,6 +345,70 @@ class Sqlite:
         """Close the files as a killed server does, without ending transactions."""
         self.store._reader.close()
         self.store._database.close()
+        os.close(self.store._lock)
+
+
+class DictBackend(KeyValueBackend):
+    """A key-value database in a dictionary, which all copies of the plugin share.
+
+    :ivar faults: by the name of a method, a function that is called before it.
+    """
+
+    name = "dict"
+
+    def __init__(self) -> None:
+        self.data: dict[bytes, bytes] = {}
+        self.faults: dict[str, Callable[..., object]] = {}
+
+    def connect(self, directory: str) -> None:
+        pass
+
+    def get(self, key: bytes) -> bytes | None:
+        self.faults.get("get", bool)(key)
+        return self.data.get(key)
+
+    def scan(self, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
+        return ((key, self.data[key]) for key in sorted(k for k in self.data if start <= k < end))
+
+    def write(self, changes: Iterable[tuple[bytes, bytes | None]]) -> None:
+        changes = dict(changes)
+        self.faults.get("write", bool)(changes)
+        for key, value in changes.items():
+            assert len(key) <= 27
+            self.data.pop(key, None) if value is None else self.data.update({key: value})
+        self.faults.get("written", bool)(changes)
+
+    def close(self) -> None:
+        pass
+
+
+class KeyValue(Sqlite):
+    """A store in a key-value database."""
+
+    def __init__(self) -> None:
+        self.backend = DictBackend()
+        super().__init__()
+
+    def open(self, directory: str) -> None:
+        self.clock = Clock()
+        self.threads = Threads(self.clock)
+        self.store: Any = self.backend.open(directory, self.clock, self.threads)
+        self.streams = {stream.name: stream for _, stream in self.store.recover()}
+
+    @contextmanager
+    def full_disk(self) -> Iterator[None]:
+        def refuse(changes: dict[bytes, bytes | None]) -> None:
+            raise OSError(errno.ENOSPC, "No space left on device")
+
+        self.backend.faults["write"] = refuse
+        yield
+        del self.backend.faults["write"]
+
+    def crash(self, seed: int) -> None:
+        self.abandon()
+        self.open(self.directory.name)
+
+    def abandon(self) -> None:
         os.close(self.store._lock)
 
 

@@ -14,6 +14,7 @@ from tests.jetstream.store.histories import Crashes, Histories
 from tests.jetstream.store.stores import (
     EncryptedFiles,
     Files,
+    KeyValue,
     Memory,
     Postgresql,
     Sqlite,
@@ -49,6 +50,10 @@ class SqliteHistories(Crashes):
     make = Sqlite
 
 
+class KeyValueHistories(Crashes):
+    make = KeyValue
+
+
 class PostgresqlHistories(Crashes):
     make = Postgresql
 
@@ -60,11 +65,13 @@ TestMemory = MemoryHistories.TestCase
 TestFiles = FileHistories.TestCase
 TestEncrypted = EncryptedHistories.TestCase
 TestSqlite = SqliteHistories.TestCase
+TestKeyValue = KeyValueHistories.TestCase
 TestPostgresql = with_database(PostgresqlHistories.TestCase)
 TestMemory.settings = settings(max_examples=rounds(30, 150), stateful_step_count=30)
 TestFiles.settings = TestEncrypted.settings = TestSqlite.settings = settings(
     max_examples=rounds(40, 200), stateful_step_count=30
 )
+TestKeyValue.settings = TestSqlite.settings
 TestPostgresql.settings = settings(max_examples=rounds(15, 150), stateful_step_count=30)
 
 

@@ -21,6 +21,7 @@ from tests.jetstream.store.stores import (
     CREATED,
     EncryptedFiles,
     Files,
+    KeyValue,
     Memory,
     Postgresql,
     Sqlite,
@@ -31,6 +32,7 @@ STORES = {
     "file": Files,
     "encrypted": EncryptedFiles,
     "sqlite": Sqlite,
+    "key-value": KeyValue,
     "postgresql": Postgresql,
 }
 
