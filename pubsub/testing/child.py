@@ -28,7 +28,7 @@ from urllib.parse import urlsplit
 
 from pubsub.errors import PubSubError
 from pubsub.testing.logged import LogFiles, logged_exception
-from pubsub.testing.processes import send_signal, start_guard, start_program
+from pubsub.testing.processes import import_path, send_signal, start_guard, start_program
 from pubsub.testing.stores import CannotReset, delete, stored_state
 
 if TYPE_CHECKING:
@@ -670,13 +670,12 @@ class ChildServer:
             guard.communicate()
 
     def _environment(self) -> dict[str, str]:
-        path = os.pathsep.join(entry or os.getcwd() for entry in sys.path)
         # A reload may turn JetStream on, which must neither use nor move the user's own store.
         may_lack_store = "-c" in self._args and "-sd" not in self._args
         return {
             **os.environ,
             **({"TMPDIR": str(self.directory.absolute())} if may_lack_store else {}),
-            "PYTHONPATH": path,
+            "PYTHONPATH": import_path(),
             "PYTHONSAFEPATH": "",
             "PUBSUB_STREAMS_REPORT": _REPORT,
         }

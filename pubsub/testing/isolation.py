@@ -20,7 +20,7 @@ from pubsub.config.tokens import Token
 from pubsub.config.values import invalid
 from pubsub.config.written import read_entries
 from pubsub.errors import ConfigError
-from pubsub.testing.stores import LOCAL_STORES
+from pubsub.testing.stores import is_shared
 from pubsub.text_files import read_file
 
 __all__ = ["as_text", "isolate", "read_config"]
@@ -154,8 +154,8 @@ def isolate(config: _Block, directory: Path, size: int, port: Callable[[str], in
         _remove(block, _ADDRESS)
         if listens:
             block["listen"] = f"127.0.0.1:{port(name)}"
-    backend = _block(config, "jetstream").get("backend")
-    if backend not in LOCAL_STORES or (backend, sys.platform) == ("sqlite", "win32"):
+    backend = _block(config, "jetstream").get("backend", "file")
+    if is_shared(backend) or (backend, sys.platform) == ("sqlite", "win32"):
         _remove(_block(config, "jetstream"), "backend")
     if "parts" in config:
         config["parts"] = [

@@ -14,7 +14,14 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import IO, Any
 
-__all__ = ["HAS_SIGNALS", "PipedServer", "send_signal", "start_guard", "start_program"]
+__all__ = [
+    "HAS_SIGNALS",
+    "PipedServer",
+    "import_path",
+    "send_signal",
+    "start_guard",
+    "start_program",
+]
 
 HAS_SIGNALS = sys.platform != "win32"
 
@@ -32,6 +39,14 @@ kill -KILL "$1"
 _PYTHON_GUARD = "import os, sys; os.read(0, 1); os.kill(int(sys.argv[1]), 9)"
 #: the access right PROCESS_SUSPEND_RESUME
 _SUSPEND_RESUME = 0x0800
+
+
+def import_path() -> str:
+    """The ``PYTHONPATH`` of a child: the import path of the tests, and what they have added to the
+    variable since they began."""
+    own = [entry or os.getcwd() for entry in sys.path]
+    added = filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep))
+    return os.pathsep.join(dict.fromkeys([*own, *map(os.path.abspath, added)]))
 
 
 class PipedServer(subprocess.Popen[bytes]):

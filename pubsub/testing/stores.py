@@ -10,16 +10,26 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from pubsub.config.options import Options
 
-__all__ = ["LOCAL_STORES", "CannotReset", "delete", "stored_state"]
+__all__ = ["CannotReset", "delete", "is_shared", "stored_state"]
 
-#: These stores keep everything in the store directory.
-LOCAL_STORES = ("file", "memory", "sqlite")
+#: These need no search for plugins.
+_BUILT_IN = ("file", "memory", "sqlite")
 #: What this server and nats-server create in ``store_dir``. Other files there are the user's.
 _SUBDIRECTORIES = ("pubsub", "jetstream")
 
 
 class CannotReset(Exception):
     """The text says which state is not the fixture's own."""
+
+
+def is_shared(backend: str) -> bool:
+    """Whether several servers share a store, which is then in a database of its own."""
+    if backend in _BUILT_IN:
+        return False
+    from pubsub.plugins import installed
+    from pubsub.store_interfaces import ISharedStoreBackend
+
+    return any(each.name == backend for each in installed(ISharedStoreBackend))
 
 
 def stored_state(options: Options, directory: Path | None, base: Path) -> list[Path]:
@@ -39,8 +49,10 @@ def stored_state(options: Options, directory: Path | None, base: Path) -> list[P
         )
     if not jetstream.enabled:
         return []
-    if jetstream.backend not in LOCAL_STORES:
+    if is_shared(jetstream.backend):
         raise CannotReset(f"the store {jetstream.backend!r} is outside the fixture's directory")
+    if jetstream.backend_options:
+        raise CannotReset("backend_options may name a place outside the fixture's directory")
     if jetstream.archive is not None:
         raise CannotReset("the archive is outside the fixture's directory")
     if directory is None:

@@ -173,6 +173,13 @@ def test_external_stores_are_replaced(tmp_path: Path) -> None:
     assert (tmp_path / "jwt/A.jwt").read_text() == "token"
 
 
+def test_store_of_a_plugin_stays_without_the_options_that_may_name_a_database(
+    tmp_path: Path,
+) -> None:
+    text = "jetstream { backend: custom, backend_options { url: external } }"
+    assert isolated(text, tmp_path)["jetstream"] == {"backend": "custom"}
+
+
 @pytest.mark.parametrize(
     "row", [r for r in TABLE if r.kind.name in ("PORT", "ADDRESS")], ids=lambda r: r.path
 )

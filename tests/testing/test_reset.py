@@ -240,7 +240,8 @@ def options_of(text):
         ("jetstream {}", "default directory is outside"),
         ("jetstream { store_dir: '..' }", "is outside"),
         ("jetstream { store_dir: 'a/../../b' }", "is outside"),
-        ("jetstream { store_dir: a, backend: custom }", "'custom' is outside"),
+        ("jetstream { store_dir: a, backend: postgresql }", "'postgresql' is outside"),
+        ("jetstream { store_dir: a, backend: b, backend_options { url: c } }", "may name a place"),
         ("jetstream { store_dir: a, archive { plugin: directory } }", "archive is outside"),
     ],
 )
