@@ -614,6 +614,8 @@ TEST = [
     "ldap3>=2.9.1",
     # the hook of examples/schema_hook
     "jsonschema>=4.18",
+    # the store of examples/store
+    "lmdb>=1.7",
     # the programs in which the server is embedded
     "fastapi>=0.115",
     "faststream[nats]>=0.7",

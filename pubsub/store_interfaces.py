@@ -2,7 +2,7 @@
 
 ``storage: file`` and ``storage: memory`` of a stream select two stores of this package. Other
 packages can add stores as plugins, see :class:`IStoreBackend`. All stores use these interfaces and
-pass the same tests (``tests/jetstream/store``).
+pass the same tests (:mod:`pubsub.testing.store_tests`).
 
 **Guarantees of a store.** Readers see a change at once. It is *durable* when the Deferred of the
 :meth:`IStreamStore.commit` that follows it has fired. The server sends nothing that depends on a
@@ -439,7 +439,7 @@ class IReportingStore(Interface):
 class IStoreBackend(Interface):
     """A plugin that opens stores. Found with ``twisted.plugin.getPlugins``."""
 
-    name = Attribute("str: the value of ``storage`` that selects it")
+    name = Attribute("str: the value of ``backend`` that selects it")
 
     def open(
         directory: str,

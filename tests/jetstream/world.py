@@ -55,11 +55,11 @@ def loader(store: object) -> str:
 
 @cache
 def _example() -> Any:
-    return runpy.run_path(str(Path(__file__).parents[2] / "examples/store/json_lines.py"))
+    return runpy.run_path(str(Path(__file__).with_name("json_lines.py")))
 
 
 def example_store(clock: Clock, directory: Path) -> IStore:
-    """Streams in the store of the manual, which stands for the plugins of users."""
+    """Streams in the store of the manual of 0.6.0, which stands for the plugins of users."""
     store: IStore = _example()["JsonLinesBackend"]().open(str(directory), clock, Threads(clock))
     return store
 

@@ -31,7 +31,7 @@ MODULES = """
     jetstream.store.revocable main part_interfaces parts.part passwd plugins router.choose
     router.python.backend router.subjects router_interfaces server service steps store_interfaces
     tap testing.child testing.inprocess testing.plugin transport.inprocess values.accounts
-    wire.headers embed testing.cluster transport.http_agent
+    wire.headers embed testing.cluster transport.http_agent key_value testing.store_tests
     jetstream.declarations jetstream.responses values.digests router.mqtt_interfaces
 """.split()  # noqa: SIM905
 #: Of their members, only those of their interfaces are public.

@@ -1,8 +1,6 @@
 """Stores streams as text: a file for each stream, which contains a line of JSON for each commit.
 
-Try it from this directory::
-
-    PYTHONPATH=. pubsub-server -c server.conf
+This is the example of release 0.6.0, which has to keep working unchanged.
 """
 
 import json
