@@ -15,7 +15,7 @@ import pytest
 import pytest_twisted
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram
 from prometheus_client.parser import text_string_to_metric_families
-from zope.interface import implementer
+from zope.interface import alsoProvides, implementer
 
 from pubsub import plugins
 from pubsub.config.build import configure
@@ -37,6 +37,7 @@ from pubsub.interfaces import (
     IMetricsSource,
     IReportingPart,
 )
+from pubsub.jetstream.streams.config import FILE
 from pubsub.monitor.metrics import plugins as plugin_metrics
 from pubsub.monitor.metrics.page import GROUPS
 from pubsub.monitor.public import health_text
@@ -272,6 +273,18 @@ def test_metrics_of_two_plugins_share_the_page():
         ]
         assert [each.value for each in samples(server, "guard_many")] == [*range(300)]
         assert [each.value for each in samples(server, "guard_seconds_sum")] == [2]
+
+
+def test_store_has_metrics_too():
+    def declare(inner):
+        store = inner.jetstream.stores[FILE]
+        alsoProvides(store, IMetricsSource)
+        store.collect = Gauge("store_pages", "Pages.", registry=None).collect
+
+    with serve(jetstream={"backend": "sqlite"}, http_port=-1) as server:
+        assert samples(server, "store_pages") == []
+        call(server, declare)
+        assert [each.labels["plugin"] for each in samples(server, "store_pages")] == ["sqlite"]
 
 
 def test_names_of_the_server_are_reserved():
