@@ -256,7 +256,8 @@ class TestFloods:
         assert log == ["Too many logins: refused 1 without a check, the last one from 10.0.0.1"]
         while threads.held:
             threads.go()
-        assert threads.calls == PARALLEL + PER_HOST
+        checked = [error for error in refused if not isinstance(error.fault, LoginNotChecked)]
+        assert (len(refused), len(checked)) == (1000, PARALLEL + PER_HOST)
         assert len(refused) == 1000
 
     @pytest.mark.parametrize("name", HASHED)

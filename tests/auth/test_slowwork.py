@@ -54,7 +54,7 @@ def test_the_newest_checks_go_first_while_many_wait(work, threads):
     begin(work, "other", 1, done)
     while threads.held:
         threads.go()
-    assert done[PARALLEL : PARALLEL + 2] == [("other", 0), ("busy", PARALLEL + PER_HOST - 1)]
+    assert done[:3] == [("busy", 0), ("other", 0), ("busy", PARALLEL + PER_HOST - 1)]
     assert len(set(done)) == PARALLEL + PER_HOST + 1
 
 
@@ -64,7 +64,23 @@ def test_all_clients_behind_one_proxy_are_checked(work, threads, log):
     assert (done, log) == ([], [])
     while threads.held:
         threads.go()
-    assert threads.calls == 2000
+    assert sorted(done) == [("proxy", number) for number in range(2000)]
+
+
+@pytest.mark.parametrize(("seconds", "checked"), [(0.002, 16), (0.02, 3), (0.1, 1)])
+def test_a_thread_checks_a_crowd_without_waiting_for_the_reactor(threads, seconds, checked):
+    threads.hold()
+    time, done = Time(), []
+    work = SlowWork(threads, time)
+
+    def check():
+        time.now += seconds
+        raise ValueError
+
+    for _ in range(100):
+        work.of("proxy")(check).addErrback(done.append)
+    threads.go()
+    assert [each.type for each in done] == [ValueError] * checked
 
 
 def test_results_and_failures_are_returned():
