@@ -409,8 +409,8 @@ def test_sessions_of_each_kind_are_listed_closed_and_seen_to_end(no_system_accou
             device.sendall(MQTT_LOGIN)
             assert device.recv(4) == b"\x20\x02\x00\x00"
             count += 1
-        wait_for(lambda: sorted(users()) == ["ann"] * count + ["bob"])
-        assert users("bob") == ["bob"]
+        wait_for(lambda: users("ann") == ["ann"] * count and users("bob") == ["bob"])
+        assert sorted(users()) == ["ann"] * count + ["bob"]
         call(server, close)
         assert users() == ["bob"]
         assert (guard.calls.count("+ann"), guard.calls.count("-ann")) == (count, count)
