@@ -99,7 +99,7 @@ class SentFences:
         """End all requests, since nothing more arrives."""
         requests, self._open = self._open, {}
         for each in requests.values():
-            each.has_pong, each.is_relayed = True, False
+            each.has_pong, each.is_relayed, each.is_late = True, False, False
             each.changed()
 
 

@@ -108,6 +108,20 @@ def test_a_path_that_ends_is_no_longer_awaited():
         assert fence.is_lifted
 
 
+def test_a_route_that_ends_before_its_pong_is_no_longer_awaited():
+    with Cluster(3) as cluster:
+        cluster.client().stream()
+        old = cluster.leader_of()
+        cluster.partition(old)
+        cluster.until(lambda: {*cluster.serving()} - {old})
+        (new,) = {*cluster.serving()} - {old}
+        fence = new.server.jetstream.accounts["A"].streams["S"].fence
+        assert not fence.is_lifted
+        cluster.network.reset(new.address, old.address)
+        cluster.advance(0.5)
+        assert fence.is_lifted
+
+
 def use_pools(cluster):
     for each in cluster.machines[3:]:
         _edit(each, "pool_size: 1", "pool_size: 3")
