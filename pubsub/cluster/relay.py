@@ -39,6 +39,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import count
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from weakref import WeakSet
 
 from twisted.internet.defer import ensureDeferred
 from twisted.internet.task import deferLater
@@ -95,6 +96,7 @@ class MarkerRelay:
     :param sources: returns its routes, inbound gateways and connections to hubs.
     :ivar watchers: by token; called with the connection, the path and the server of each marker.
         The connection of this server's own is ``None``.
+    :ivar fences: those of JetStream; see :class:`~pubsub.jetstream.interfaces.HubFence`.
     """
 
     def __init__(
@@ -109,6 +111,7 @@ class MarkerRelay:
     ) -> None:
         self.sources, self.deliveries = sources, deliveries
         self.watchers: dict[bytes, Callable[[Any, bytes, bytes], object]] = {}
+        self.fences: WeakSet[Any] = WeakSet()
         self._clock, self._deadlines = clock, deadlines
         self._id, self._has_workers = server_id[-12:].encode(), has_workers
         self._numbers = count(1)
@@ -117,6 +120,17 @@ class MarkerRelay:
         self._receivers: dict[SynchronizedConnection, int] = {}
         #: by the number of a request in flight
         self._answers: dict[bytes, dict[SynchronizedConnection, Flushed]] = {}
+
+    def hub_linked(self, hub: SynchronizedConnection) -> None:
+        """Offer all fences one request on a new connection."""
+
+        def changed() -> None:
+            for call in calls:
+                call()
+
+        if self.fences:
+            request = hub.fence(changed, is_far=True)
+            calls = [call for each in self.fences if (call := each.extend(hub, request))]
 
     # round trips
 

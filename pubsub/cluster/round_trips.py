@@ -84,6 +84,11 @@ class SynchronizedConnection(Connection):
         self.sent_fences.close()
 
     @property
+    def hub_key(self) -> object:
+        """See :class:`~pubsub.jetstream.interfaces.SourceConnection`."""
+        return None
+
+    @property
     def leads_to_gateways(self) -> bool:
         """Whether this is a route in a cluster with gateways."""
         return False

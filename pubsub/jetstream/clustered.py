@@ -173,9 +173,8 @@ class ClusteredJetStream:
             line = "Stream {account} > {stream}: {text}"
             self._log.warn(line, account=account.name, stream=stream, text=text)
 
-        sources = self._handovers.links.sources(is_far=True)
         dropped = partial(account.late_drops.add, stream)
-        return Fence(account.clock, sources, warn, dropped, is_far=True)
+        return Fence(account.clock, self._handovers.links, warn, dropped, is_far=True)
 
     @property
     def is_suspended(self) -> bool:

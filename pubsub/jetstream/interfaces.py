@@ -10,6 +10,7 @@ from zope.interface import Attribute, Interface
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
     from typing import Any, TypeAlias
+    from weakref import WeakSet
 
     from twisted.internet.defer import Deferred
 
@@ -82,6 +83,14 @@ class RelayedMarkers(Protocol):
     """See :mod:`pubsub.cluster.relay`."""
 
     watchers: dict[bytes, Callable[[Any, bytes, bytes], object]]
+    fences: WeakSet[HubFence]
+
+
+class HubFence(Protocol):
+    """A fence that may be older than a connection to a hub."""
+
+    def extend(self, hub: SourceConnection, request: FencedSource) -> Callable[[], object] | None:
+        """Adopt the request on a new connection, if necessary; return what its changes call."""
 
 
 class FencedSource(Protocol):
@@ -105,6 +114,10 @@ class SourceConnection(Protocol):
     @property
     def link(self) -> object:
         """``None`` when the connection has ended."""
+
+    @property
+    def hub_key(self) -> object:
+        """The same for all connections to one cluster of hubs, until they end; otherwise false."""
 
     def synchronize(self) -> Deferred[None]:
         """Send a PING; the Deferred fires at its PONG, in order with the messages."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pubsub.cluster.fences import ReceivedFences
+from pubsub.cluster.relay import MarkerRelay
 from pubsub.parts.interest_flush import InterestFlush
 from tests.consensus.kit import needs_engine
 from tests.jetstream.clustered.looking import config
@@ -120,6 +121,58 @@ def test_a_route_that_ends_before_its_pong_is_no_longer_awaited():
         cluster.network.reset(new.address, old.address)
         cluster.advance(0.5)
         assert fence.is_lifted
+
+
+def cut_off(cluster, hubs):
+    """End the connections of n2 and n3 to their hubs; return what allows new ones."""
+    pairs = [(each.address, hub.address) for each in cluster.machines[1:3] for hub in hubs]
+    for pair in pairs:
+        cluster.network.reset(*pair)
+        cluster.network.block(*pair)
+    cluster.advance(0.1)
+
+    def reconnect():
+        for it in 1, 2:
+            cluster.network.unblock(cluster.machines[it].address, hubs[it].address)
+        cluster.until(lambda: all(cluster[it].server.leafs.linked() for it in ("n2", "n3")), 60)
+        cluster.advance(1)
+
+    return reconnect
+
+
+@pytest.mark.parametrize("cut", ["before the election", "before the answer"])
+@pytest.mark.parametrize("is_fenced", [True, False])
+def test_a_hub_that_connects_after_the_election_is_fenced(cut, is_fenced):
+    with behind("cluster") as (cluster, hubs):
+        if not is_fenced:
+            cluster.patch.setattr(MarkerRelay, "hub_linked", lambda *_: None)
+        for each in hubs[1:]:
+            cluster.client(each).listen("S.>")
+        if cut == "before the election":
+            cut_off(cluster, hubs)
+        fail_over(cluster, "n4", "n4", ["n5", "n6"])
+        cut_off(cluster, hubs)()
+        assert [cluster.client(each).publish("S.a")["seq"] for each in ("n5", "n6")] == [2, 3]
+        cluster.heal()
+        cluster.advance(1)
+        assert stored(cluster) == 4 - is_fenced
+        assert cluster.client("n4").publish("S.a")["seq"] == 5 - is_fenced
+        assert_nothing_is_left(cluster)
+
+
+def test_a_reconnection_keeps_what_waits_behind_the_hub():
+    with behind("cluster") as (cluster, hubs):
+        cluster.client().stream()
+        if cluster.leader_of().name != "n2":
+            cluster.client().request("STREAM.LEADER.STEPDOWN.S", {"placement": {"preferred": "n2"}})
+        cluster.advance(1)
+        cluster.block(["n4"], ["n5"])
+        cluster.client("n4").connection.publish("S.a")
+        cut_off(cluster, hubs)()
+        assert stored(cluster) == 0
+        cluster.heal()
+        cluster.advance(1)
+        assert stored(cluster) == 1
 
 
 def use_pools(cluster):

@@ -383,7 +383,7 @@ class AcceptedLeaf(LeafProtocol):
         self.expire_at(identity.expires)
         keepalive.plan_first_ping(self)
         self._send_second_info()
-        context.propagation.join(self, self.account)
+        self.share_interest()
         self.announce()
 
     def _permissions_in(self, account: AccountOptions | None) -> LeafPermissions:

@@ -440,6 +440,17 @@ class LeafProtocol(CompressibleConnection, SynchronizedConnection):
             self.watch_network()
         return fault
 
+    @property
+    def hub_key(self) -> object:
+        """See :class:`~pubsub.jetstream.interfaces.SourceConnection`."""
+        return self.spoke and self.closed_state is None and (self.account, self.remote_cluster)
+
+    def share_interest(self) -> None:
+        """Begin to propagate interest. Whatever a hub sends because of it passes the fences."""
+        if self.spoke and self.context.relay is not None:
+            self.context.relay.hub_linked(self)
+        self.context.propagation.join(self, self.account)
+
     def outage_timeout(self) -> float:
         """Return the option. The default also leaves a slow reader its ``write_deadline``."""
         default = max(OUTAGE_TIMEOUT, self.table.write_deadline())

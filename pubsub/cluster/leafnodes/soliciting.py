@@ -380,7 +380,7 @@ class SolicitedLeaf(LeafProtocol):
         if self.info is not None and (self.info.jetstream or self.info.domain):
             self.warn_of_extension(self.info.domain)
         self.remote.linked()
-        self.context.propagation.join(self, self.account)
+        self.share_interest()
         self.announce()
         keepalive.plan_first_ping(self)
 

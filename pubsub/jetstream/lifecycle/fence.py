@@ -8,20 +8,22 @@ those answers: see :mod:`pubsub.cluster.fences`.
 
 The only exception is a handover, whose buffer knows exactly what the old leader has taken.
 
-Precondition: the connections exist at the election. A delay behind a nats-server or an earlier
-release is not fenced.
+A leader may be elected while a hub is out of reach, so it fences each new connection to that hub
+until one has answered. It fences no later one: what waits behind the hub then was sent to this
+leader, and is usually the only copy. Nor is a delay behind a nats-server or an earlier release
+fenced.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
-    from pubsub.jetstream.interfaces import FencedSource, SourceConnection
+    from pubsub.jetstream.interfaces import FencedSource, LinkFlush, SourceConnection
     from pubsub.router.internal import MessageSink
 
 __all__ = ["Fence"]
@@ -44,7 +46,7 @@ class Fence:
     def __init__(
         self,
         clock: IReactorTime,
-        connections: Iterable[SourceConnection],
+        links: LinkFlush,
         warn: Callable[[str], object],
         dropped: Callable[[], object],
         *,
@@ -52,17 +54,31 @@ class Fence:
     ) -> None:
         self._clock, self._warn, self._dropped = clock, warn, dropped
         self._unlogged = 0
-        self._filters: dict[MessageSink, Callable[[object], bool]] = {}
+        self._sinks: tuple[MessageSink, ...] = ()
+        #: the hubs that have answered
+        self._hubs: tuple[object, ...] = ()
         self._open: dict[object, FencedSource] = {
-            each: each.fence(partial(self._changed, each), is_far=is_far) for each in connections
+            each: each.fence(partial(self._changed, each), is_far=is_far)
+            for each in links.sources(is_far=is_far)
         }
+        links.relay.fences.add(self)
+
+    def extend(self, hub: SourceConnection, request: FencedSource) -> Callable[[], object] | None:
+        """See :class:`~pubsub.jetstream.interfaces.HubFence`."""
+        if hub.hub_key in self._hubs:
+            return None
+        self._open[hub] = request
+        self._changed(hub)
+        return partial(self._changed, hub)
 
     def _changed(self, connection: SourceConnection) -> None:
         if connection in self:
             # The router remembers that it has admitted the connection.
-            for sink, admits in self._filters.items():
-                sink.filter_senders(admits)
+            for sink in self._sinks:
+                self.protect(sink)
         elif connection in self._open and not self._open[connection].is_open:
+            if (key := connection.hub_key) and key not in self._hubs:
+                self._hubs += (key,)
             self.lift(connection)
 
     def __contains__(self, connection: object) -> bool:
@@ -84,23 +100,21 @@ class Fence:
     def lift(self, connection: SourceConnection) -> None:
         """Admit all further messages of a connection."""
         self._open.pop(connection, None)
-        if self.is_lifted:
-            self._filters.clear()
 
     def protect(self, sink: MessageSink) -> None:
         """Keep the messages of the fenced connections from a sink."""
-
-        def admits(sender: object) -> bool:
-            if sender in self:
-                self.count_drop()
-                return False
-            if self.is_lifted:
-                sink.filter_senders(None)
-            return True
-
+        if sink not in self._sinks:
+            self._sinks += (sink,)
         if not self.is_lifted:
-            self._filters[sink] = admits
-            sink.filter_senders(admits)
+            sink.filter_senders(partial(self._admits, sink))
+
+    def _admits(self, sink: MessageSink, sender: object) -> bool:
+        if sender in self:
+            self.count_drop()
+            return False
+        if self.is_lifted:
+            sink.filter_senders(None)
+        return True
 
     def count_drop(self) -> None:
         """Count a dropped message, and log it soon."""

@@ -1,6 +1,7 @@
 """Each fence of a server that begins to take changes or messages, with its negative control."""
 
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 from twisted.internet.defer import ensureDeferred, fail
@@ -24,7 +25,8 @@ both_ways = pytest.mark.parametrize("way", ["hub", "plain member"])
 
 
 def no_fence(cluster):
-    return Fence(cluster.scheduler, (), id, bool)
+    links = SimpleNamespace(sources=lambda is_far: (), relay=SimpleNamespace(fences=set()))
+    return Fence(cluster.scheduler, links, id, bool)
 
 
 def remove_stream_fences(cluster):
