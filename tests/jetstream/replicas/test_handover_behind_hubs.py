@@ -116,7 +116,8 @@ def surplus(cluster, send, pause=0.004):
             cluster.advance(pause)
         assert done[0].json["success"]
         cluster.advance(3)
-    return operator.request("STREAM.INFO.S")["state"]["messages"] - sent
+    # Through hubs in two clusters, an answer can reach another member twice.
+    return cluster.client(cluster.leader_of()).request("STREAM.INFO.S")["state"]["messages"] - sent
 
 
 def is_duplicate_logged(cluster):
