@@ -50,7 +50,7 @@ class PluginThreads:
         self._drained: Deferred[None] | None = None
 
     def run(
-        self, function: Callable[..., _T], /, *arguments: object, **keywords: object
+        self, function: Callable[..., _T], *arguments: object, **keywords: object
     ) -> Deferred[_T]:
         """Call a function in a thread; fail with a temporary error if too many calls wait."""
         result: Deferred[_T] = Deferred(self._forget)

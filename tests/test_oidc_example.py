@@ -165,8 +165,8 @@ async def _exchange(url: str, token: str) -> list[str]:
     return errors
 
 
-async def _refused(url: str, token: str | None) -> None:
-    with pytest.raises((nats.errors.Error, OSError)):
+async def _refused(url: str, token: str | None, error: str | None = None) -> None:
+    with pytest.raises((nats.errors.Error, OSError), match=error):
         await nats.connect(url, token=token, allow_reconnect=False, connect_timeout=PATIENCE)
 
 
@@ -206,7 +206,8 @@ class TestInstalled:
     def test_invalid_tokens_are_refused_with_the_reason(
         self, server: ChildServer, token: str, reason: str
     ) -> None:
-        asyncio.run(_refused(server.url, token))
+        error = "Try Again" if reason.startswith("the endpoint") else "Authorization Violation"
+        asyncio.run(_refused(server.url, token, error))
         assert reason in server.log
         assert "hush" not in server.log
 
