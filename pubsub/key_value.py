@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger
 from twisted.plugin import IPlugin
-from zope.interface import implementer
+from zope.interface import alsoProvides, implementer
 
+from pubsub.interfaces import IMetricsSource
 from pubsub.jetstream.store.keyvalue.interfaces import IOrderedDatabase
 from pubsub.jetstream.store.keyvalue.store import KeyValueStore
 from pubsub.plugin_objects import check_object
@@ -33,6 +34,8 @@ class KeyValueBackend(ABC):
     These five run in a thread of the store's own, one at a time, and may block. They may raise any
     exception, which clients get as an error and ``/healthz`` reports. Keys have at most 27 bytes;
     a value has up to 8 bytes more than a message, or is a configuration.
+
+    A subclass may also declare ``IMetricsSource``, whose ``collect`` runs in the reactor's thread.
     """
 
     #: the value of ``backend`` that selects it
@@ -92,4 +95,8 @@ class KeyValueBackend(ABC):
         own = copy(self)
         if options is not None:
             own.options = options
-        return KeyValueStore(own, self.name, directory, clock, in_thread)
+        store = KeyValueStore(own, self.name, directory, clock, in_thread)
+        if IMetricsSource.providedBy(own):
+            vars(store)["collect"] = IMetricsSource(own).collect
+            alsoProvides(store, IMetricsSource)
+        return store

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import asyncio
 import os
 from pathlib import Path
@@ -9,6 +10,7 @@ from pathlib import Path
 import nats
 import pytest
 
+from docs.refresh.names import documented
 from pubsub.testing.plugin import ServerFactory
 from pubsub.testing.store_tests import StoreTests
 
@@ -24,6 +26,19 @@ def _example(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.slow
 class TestLmdb(StoreTests):
     backend = "lmdb"
+    backend_options = "map_size: 64MB"
+
+
+def test_example_imports_only_documented_names() -> None:
+    imported = {
+        f"{node.module.removeprefix('pubsub.')}:{each.name}"
+        for path in (EXAMPLE / "lmdb_store.py", EXAMPLE / "twisted/plugins/lmdb_plugin.py")
+        for node in ast.walk(ast.parse(path.read_text()))
+        if isinstance(node, ast.ImportFrom) and str(node.module).startswith("pubsub")
+        for each in node.names
+    }
+    assert imported == {"key_value:KeyValueBackend", "plugins:LazyStoreBackend"}
+    assert {"KeyValueBackend", "LazyStoreBackend"} <= documented().keys()
 
 
 def test_fixture_runs_the_configuration_with_its_store(

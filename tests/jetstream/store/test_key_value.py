@@ -9,9 +9,11 @@ from typing import Any
 
 import pytest
 from twisted.internet.task import Clock
+from zope.interface import implementer
 from zope.interface.verify import verifyObject
 
 from pubsub.errors import UnfitPlugin
+from pubsub.interfaces import IMetricsSource
 from pubsub.jetstream.store.keyvalue import cache, layout
 from pubsub.jetstream.store.keyvalue.interfaces import IOrderedDatabase
 from pubsub.jetstream.streams.search import last_up_to
@@ -273,16 +275,40 @@ def test_removed_data_is_deleted_in_steps(place: KeyValue, is_interrupted: bool)
     ends = [purged.commit(), place.streams.pop("deleted").destroy()]
     if is_interrupted:
         place.backend.faults["write"] = lambda changes: (
-            writes.append(changes) or (len(writes) == 3 and away(None))
+            writes.append(changes) or (len(writes) >= 3 and away(None))
         )
     assert [place.settle(each) for each in ends] == [None, None]
     if is_interrupted:
         assert "cannot delete removed data" in texts(place)[0]
+        place.backend.faults.clear()
         place.crash(0)
         assert [*messages_of(place.streams["S"])] == [2500]
     place.clock.advance(0)
     assert sorted(key[:1] for key in place.backend.data) == [b"i", b"m", b"s", b"t", b"v", b"w"]
     assert max(map(len, writes)) <= 2002
+
+
+def test_full_database_is_emptied_in_smaller_steps_and_again_after_an_outage(
+    place: KeyValue,
+) -> None:
+    stream = filled(place, 300)
+    stream.remove_before(301)
+    place.backend.faults["write"] = lambda changes: stream.contents_key(1) in changes and away(None)
+    assert place.settle(stream.commit()) is None
+    assert len(texts(place)) == 1
+    place.backend.faults["write"] = lambda changes: len(changes) > 10 and away(None)
+    place.clock.advance(5)
+    assert (len(place.backend.data), texts(place)) == (4, [])
+
+
+def test_metrics_of_the_plugin_are_those_of_its_store(place: KeyValue, tmp_path: Path) -> None:
+    @implementer(IMetricsSource)
+    class Measured(DictBackend):
+        def collect(self) -> list[str]:
+            return ["metric"]
+
+    assert IMetricsSource(opened(Measured(), tmp_path)).collect() == ["metric"]
+    assert not IMetricsSource.providedBy(place.store)
 
 
 def test_failed_deletion_does_not_leave_two_streams_of_a_name(place: KeyValue) -> None:

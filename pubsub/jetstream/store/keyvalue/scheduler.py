@@ -28,8 +28,8 @@ if TYPE_CHECKING:
 
 __all__ = ["Scheduler"]
 
-#: The least number of keys that a step deletes; it takes some milliseconds.
-_SWEPT = 1000
+#: The usual number of keys that a step deletes, which takes some milliseconds; and the smallest.
+_SWEPT, _FEWEST = 1000, 1
 #: The bytes of messages from which on further reads wait for the next job; far below the cache's.
 _READ = 1024 * 1024
 #: Seconds until garbage is tried again after a failure.
@@ -69,6 +69,9 @@ class Scheduler:
         self._has_garbage = True
         #: the number of messages in the last write, with which deleting has to keep up
         self._written = 0
+        #: After a failed step, the most keys of the next one: a full database that copies on write
+        #: has room only for a small change. 0 means no limit.
+        self._most_swept = 0
         #: when the job that is under way began
         self._began: float | None = None
         self._soon: IDelayedCall | None = None
@@ -80,12 +83,12 @@ class Scheduler:
 
     # problems
 
-    def report(self, key: object, problem: StoreProblem | None) -> None:
+    def report(self, key: object, problem: StoreProblem | None, *, log: bool = True) -> None:
         """Log a problem and keep it, or end the one with this key."""
         if problem is None:
             self._problems.pop(key, None)
             return
-        if key not in self._problems:
+        if log and key not in self._problems:
             where = f"Stream '{problem.account} > {problem.stream}'" if problem.stream else "Store"
             self._log.error("{where}: {text}", where=where, text=problem.text)
         self._problems[key] = problem
@@ -245,17 +248,22 @@ class Scheduler:
             return
 
         def ended(outcome: Failure | bool) -> Callable[[], None]:
-            self._has_garbage, problem = outcome is True, None
-            if isinstance(outcome, Failure):
-                problem = StoreProblem(str(failure_of("delete removed data from", outcome.value)))
+            self._has_garbage = outcome is not False
+            if not isinstance(outcome, Failure):
+                self._most_swept = 2 * self._most_swept if most < _SWEPT else 0
+                self.report("sweep", None)
+            elif most > _FEWEST:
+                self._most_swept = max(most // 8, _FEWEST)
+            else:
+                failure = failure_of("delete removed data from", outcome.value)
+                self.report("sweep", StoreProblem(str(failure)))
                 if self._stopped is None:
                     self._retry = self._clock.callLater(_RETRY, self._sweep_again)
-            self.report("sweep", problem)
             return lambda: None
 
-        most, self._written = max(_SWEPT, 2 * self._written), 0
+        most, self._written = self._most_swept or max(_SWEPT, 2 * self._written), 0
         self._begin(ended, self._database.sweep, most)
 
     def _sweep_again(self) -> None:
-        self._retry, self._has_garbage = None, True
+        self._retry = None
         self._plan()

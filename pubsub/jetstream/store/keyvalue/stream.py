@@ -108,7 +108,8 @@ class KeyValueStream(IndexedStream):
     def _report(self, kind: str, text: str) -> None:
         is_active = text and not self._is_destroyed
         problem = StoreProblem(text, self._account, self.name) if is_active else None
-        self._scheduler.report((self._id, kind), problem)
+        # the server logs a failed commit
+        self._scheduler.report((self._id, kind), problem, log=kind != "write")
 
     # changes
 
