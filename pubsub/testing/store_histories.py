@@ -13,7 +13,7 @@ from pubsub.store_interfaces import ConsumerProgress, PendingAck
 if TYPE_CHECKING:
     from pubsub.store_interfaces import IStreamStore
 
-__all__ = ["CREATED", "Change", "History", "apply", "contents", "sequences"]
+__all__ = ["CREATED", "StoreCall", "History", "apply", "contents", "sequences"]
 
 CREATED = 1_700_000_000_000_000_000
 
@@ -22,7 +22,7 @@ _FILTERS: tuple[list[str], ...] = ([], ["a.*"], ["b"], ["a.1", "c.>"], ["none"])
 _HEADERS = (b"", b"NATS/1.0\r\nA: b\r\n\r\n")
 
 
-class Change(NamedTuple):
+class StoreCall(NamedTuple):
     """A call of a method of a stream, or of one of its consumers."""
 
     method: str
@@ -30,7 +30,7 @@ class Change(NamedTuple):
     consumer: str = ""
 
 
-def apply(stream: IStreamStore, change: Change) -> object:
+def apply(stream: IStreamStore, change: StoreCall) -> object:
     """Make a change; return its result if that is a plain value."""
     if change.method == "together":
         with stream.together():
@@ -98,43 +98,43 @@ class History:
         """What a store has to show after the changes so far."""
         return contents(self._model, {seq: self._model.load(seq) for seq in sequences(self._model)})
 
-    def add(self, change: Change) -> Change:
+    def add(self, change: StoreCall) -> StoreCall:
         """Apply a change to the model, and return it."""
         self.results.append(apply(self._model, change))
         return change
 
-    def message(self, size: int | None = None) -> Change:
+    def message(self, size: int | None = None) -> StoreCall:
         """A change that appends a message. It is not applied."""
         choice = self._random.choice
         self._time += choice((0, 1, 1000))
         payload = self._random.randbytes(choice((0, 5, 100, 5000)) if size is None else size)
-        return Change("append", (self._time, choice(_SUBJECTS), choice(_HEADERS), payload))
+        return StoreCall("append", (self._time, choice(_SUBJECTS), choice(_HEADERS), payload))
 
-    def changes(self, count: int) -> list[Change]:
+    def changes(self, count: int) -> list[StoreCall]:
         """Apply random changes, and return them."""
         kinds = (self.message, self.message, self._of_stream, self._of_consumer, self._of_consumer)
         return [self.add(self._random.choice(kinds)()) for _ in range(count)]
 
-    def _of_stream(self) -> Change:
+    def _of_stream(self) -> StoreCall:
         random, model = self._random, self._model
         seqs = [*sequences(model)]
         seq = random.choice([*seqs, model.last_seq + 1])
         return random.choice(
             (
-                Change("together", tuple(self.message() for _ in range(5))),
-                Change("skip", (random.choice((1, 300)),)),
-                Change("remove", (seq, random.random() < 0.3)),
-                Change("remove_all", (seqs[1::3],)),
-                Change("remove_before", (min(seq, random.choice([*seqs, seq])),)),
-                Change("update", (b'{"n": %d}' % random.getrandbits(32),)),
+                StoreCall("together", tuple(self.message() for _ in range(5))),
+                StoreCall("skip", (random.choice((1, 300)),)),
+                StoreCall("remove", (seq, random.random() < 0.3)),
+                StoreCall("remove_all", (seqs[1::3],)),
+                StoreCall("remove_before", (min(seq, random.choice([*seqs, seq])),)),
+                StoreCall("update", (b'{"n": %d}' % random.getrandbits(32),)),
             )
         )
 
-    def _of_consumer(self) -> Change:
+    def _of_consumer(self) -> StoreCall:
         random, consumers = self._random, self._model.consumers()
         name, config = random.choice(("C", "d-é")), b'{"n": %d}' % random.getrandbits(32)
         if name not in consumers:
-            return Change("add_consumer", (name, config))
+            return StoreCall("add_consumer", (name, config))
         (number, last), floor, pending, counts = consumers[name][1].progress()
         calls: list[tuple[Any, ...]] = [("update", config)]
         if seq := self._model.next_seq(None, last + 1):
@@ -151,4 +151,4 @@ class History:
                 ("replace", ConsumerProgress((number, last), floor, kept, {})),
             ]
         method, *arguments = ("destroy",) if random.random() < 0.05 else random.choice(calls)
-        return Change(method, tuple(arguments), name)
+        return StoreCall(method, tuple(arguments), name)

@@ -28,7 +28,7 @@ from pubsub.key_value import KeyValueBackend
 from pubsub.parts.stores import open_store
 from pubsub.store_interfaces import IConsumerStore, IStore, IStreamStore, StoreFailed
 from pubsub.testing.processes import import_path
-from pubsub.testing.store_histories import CREATED, Change, apply, contents, sequences
+from pubsub.testing.store_histories import CREATED, StoreCall, apply, contents, sequences
 
 if TYPE_CHECKING:
     from pubsub.store_interfaces import StoredMessage
@@ -137,7 +137,7 @@ class _Child:
         """Delete a stream."""
         await maybeDeferred(self._streams.pop(key).destroy)
 
-    def change(self, key: str, changes: Sequence[Change]) -> list[object]:
+    def change(self, key: str, changes: Sequence[StoreCall]) -> list[object]:
         """Make changes, and return their results."""
         results = [apply(self._streams[key], each) for each in changes]
         for _, consumer in self._streams[key].consumers().values():
@@ -145,7 +145,7 @@ class _Child:
         return results
 
     async def commit(
-        self, key: str, commits: Sequence[Sequence[Change]], fatal: int = -1
+        self, key: str, commits: Sequence[Sequence[StoreCall]], fatal: int = -1
     ) -> list[str]:
         """Begin several commits at once; return ``""`` or the ``StoreFailed`` of each.
 

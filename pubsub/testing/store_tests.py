@@ -8,7 +8,7 @@ from pathlib import Path
 from reprlib import repr as shortened
 from typing import Any
 
-from pubsub.testing.store_histories import Change, History
+from pubsub.testing.store_histories import History, StoreCall
 from pubsub.testing.store_process import KILLED, StoreProcess
 
 __all__ = ["StoreTests"]
@@ -99,7 +99,9 @@ class StoreTests:
             store.call("create", _STREAM, 1)
             _commit(store, _STREAM, [history.changes(40)])
             allowed = [history.contents()]
-            messages = history.add(Change("together", tuple(history.message() for _ in range(50))))
+            messages = history.add(
+                StoreCall("together", tuple(history.message() for _ in range(50)))
+            )
             allowed.append(history.contents())
             store.call("kill_in_write")
             _require(
@@ -116,9 +118,9 @@ class StoreTests:
             last = history.contents()["last_seq"]
             changes = [
                 history.message(100_000),
-                Change("remove_before", (last,)),
-                Change("update", (b'{"lost": true}',)),
-                Change("add_consumer", ("lost", b"{}")),
+                StoreCall("remove_before", (last,)),
+                StoreCall("update", (b'{"lost": true}',)),
+                StoreCall("add_consumer", ("lost", b"{}")),
             ]
             with self._failing(store):
                 outcomes = store.call("commit", _STREAM, [changes, [history.message(100_000)]])
@@ -166,7 +168,7 @@ class StoreTests:
             _require(found is not None, f"{when}, the stream is missing")
             if found not in allowed:
                 _compare(found, allowed[0], when)
-            message = Change("append", (2**62, b"a", b"", b""))
+            message = StoreCall("append", (2**62, b"a", b"", b""))
             seqs = store.call("change", _STREAM, [message])
             _require(seqs == [found["last_seq"] + 1], f"{when}, a message gets another sequence")
             _commit(store, _STREAM, [[]])
@@ -179,7 +181,7 @@ def _require(condition: object, text: str) -> None:
         raise AssertionError(text)
 
 
-def _commit(store: StoreProcess, key: str, commits: Sequence[Sequence[Change]]) -> None:
+def _commit(store: StoreProcess, key: str, commits: Sequence[Sequence[StoreCall]]) -> None:
     for outcome in store.call("commit", key, commits):
         _require(not outcome, f"a commit has failed with {outcome}")
 

@@ -16,7 +16,7 @@ from pubsub.store_interfaces import ConsumerProgress, PendingAck, StoredMessage,
 if TYPE_CHECKING:
     from pubsub.jetstream.store.keyvalue.interfaces import Changes, IOrderedDatabase
 
-__all__ = ["Batch", "Database", "SavedStream", "counted_size", "failure_of"]
+__all__ = ["CommitChanges", "Database", "SavedStream", "counted_size", "failure_of"]
 
 
 def counted_size(subject: bytes, headers: bytes, payload: bytes) -> int:
@@ -32,7 +32,7 @@ def failure_of(action: str, error: BaseException | None) -> StoreFailed:
     return StoreFailed(f"cannot {action} the database: {type(error).__name__}: {error}", full=full)
 
 
-class Batch(NamedTuple):
+class CommitChanges(NamedTuple):
     """The changes of one commit of a stream. Their values have no checksums yet."""
 
     stream_id: bytes
@@ -175,7 +175,7 @@ class Database:
         return value[4:end], value[end:]
 
     def write(
-        self, streams: Sequence[Sequence[Batch]], repeated: Changes
+        self, streams: Sequence[Sequence[CommitChanges]], repeated: Changes
     ) -> list[StoreFailed | None]:
         """Write the commits of several streams at once; return the failure of each stream.
 
@@ -192,7 +192,7 @@ class Database:
         # One stream may be the cause, with a value that is too large.
         return [self._attempt(each, repeated) for each in streams]
 
-    def _attempt(self, batches: Sequence[Batch], repeated: Changes) -> StoreFailed | None:
+    def _attempt(self, batches: Sequence[CommitChanges], repeated: Changes) -> StoreFailed | None:
         changes: Changes = {}
         pack = layout.INDEX_HEAD.pack
         for stream_id, messages, others in batches:

@@ -22,11 +22,11 @@ from pubsub.store_interfaces import StoreFailed, StoreProblem
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-    from pubsub.jetstream.store.keyvalue.database import Batch, Database
+    from pubsub.jetstream.store.keyvalue.database import CommitChanges, Database
     from pubsub.jetstream.store.keyvalue.interfaces import Changes
     from pubsub.jetstream.store.keyvalue.stream import KeyValueStream
 
-__all__ = ["Scheduler"]
+__all__ = ["DatabaseScheduler"]
 
 #: The usual number of keys that a step deletes, which takes some milliseconds; and the smallest.
 _SWEPT, _FEWEST = 1000, 1
@@ -37,10 +37,10 @@ _RETRY = 5.0
 #: Seconds after which a job counts as hanging.
 _HANGING = 10.0
 
-_Commits = list[tuple["Batch", Deferred[None]]]
+_Commits = list[tuple["CommitChanges", Deferred[None]]]
 
 
-class Scheduler:
+class DatabaseScheduler:
     """The jobs of one database, and its problems.
 
     :param in_thread: runs a function in the database's thread.
@@ -107,7 +107,7 @@ class Scheduler:
 
     # requests
 
-    def commit(self, stream: KeyValueStream, batch: Batch) -> Deferred[None]:
+    def commit(self, stream: KeyValueStream, batch: CommitChanges) -> Deferred[None]:
         """Add the changes of a commit to the next write."""
         done: Deferred[None] = Deferred()
         self._commits.setdefault(stream, []).append((batch, done))

@@ -13,7 +13,7 @@ from zope.interface import implementer
 from pubsub.jetstream.store.files.disk import lock_failed
 from pubsub.jetstream.store.keyvalue.cache import MessageCache
 from pubsub.jetstream.store.keyvalue.database import Database, SavedStream, failure_of
-from pubsub.jetstream.store.keyvalue.scheduler import Scheduler
+from pubsub.jetstream.store.keyvalue.scheduler import DatabaseScheduler
 from pubsub.jetstream.store.keyvalue.stream import KeyValueStream
 from pubsub.jetstream.store.keyvalue.thread import DatabaseThread
 from pubsub.jetstream.store.revocable import RevocableIndex
@@ -75,7 +75,7 @@ class KeyValueStore:
             self._release(None)
             raise failure_of("open", error) from error
         self._in_thread = in_thread
-        self._scheduler = Scheduler(self._database, clock, in_thread, wait_for)
+        self._scheduler = DatabaseScheduler(self._database, clock, in_thread, wait_for)
         self._cache = MessageCache()
 
     def recover(self) -> Iterable[tuple[str, IStreamStore]]:

@@ -21,7 +21,7 @@ from pubsub.jetstream.store.indexed import IndexedStream
 from pubsub.jetstream.store.keyvalue import layout
 from pubsub.jetstream.store.keyvalue.cache import GENERATION, heap_size
 from pubsub.jetstream.store.keyvalue.consumer import KeyValueConsumer
-from pubsub.jetstream.store.keyvalue.database import Batch, counted_size
+from pubsub.jetstream.store.keyvalue.database import CommitChanges, counted_size
 from pubsub.jetstream.store.keyvalue.layout import Corrupt, end_of, numbered
 from pubsub.store_interfaces import (
     ConsumerProgress,
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.keyvalue.cache import MessageCache
     from pubsub.jetstream.store.keyvalue.database import SavedStream
     from pubsub.jetstream.store.keyvalue.interfaces import Changes
-    from pubsub.jetstream.store.keyvalue.scheduler import Scheduler
+    from pubsub.jetstream.store.keyvalue.scheduler import DatabaseScheduler
     from pubsub.jetstream.store.revocable import Mark, RevocableIndex
 
 __all__ = ["KeyValueStream"]
@@ -74,7 +74,7 @@ class KeyValueStream(IndexedStream):
     """
 
     def __init__(
-        self, saved: SavedStream, scheduler: Scheduler, cache: MessageCache, *, is_new: bool
+        self, saved: SavedStream, scheduler: DatabaseScheduler, cache: MessageCache, *, is_new: bool
     ) -> None:
         self.name, self.config, self.created = saved.name, saved.config, saved.created
         self.last_time = saved.last_time
@@ -216,7 +216,9 @@ class KeyValueStream(IndexedStream):
         commit, self._next = self._next, _Commit()
         commit.mark = self._index.mark()
         self._committing.append(commit)
-        return self._scheduler.commit(self, Batch(self._id, commit.messages, commit.changes))
+        return self._scheduler.commit(
+            self, CommitChanges(self._id, commit.messages, commit.changes)
+        )
 
     def keep(self, count: int) -> None:
         """Note that the oldest commits have succeeded."""
