@@ -41,7 +41,7 @@ def expand(column: Column, base: int, wide: bool) -> array[int]:
     """
     if wide:
         return array("Q", [base + number for number in column])
-    if base or (isinstance(column, array) and column.itemsize > 4):
+    if base or getattr(column, "itemsize", 8) > 4:
         return array("I", [base + number & 0xFFFFFFFF for number in column])
     return array("I", column)
 

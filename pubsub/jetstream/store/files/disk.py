@@ -14,7 +14,7 @@ import os
 import sys
 import time
 from collections import OrderedDict, deque
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from typing import TYPE_CHECKING, Any
 
 from pubsub import durable, portable_files
@@ -45,6 +45,8 @@ __all__ = [
     "sync_paths",
 ]
 
+#: The bytes of a new file that are written at once.
+_PIECE = 512 * 1024
 #: errors for a full file system or an exceeded quota
 _FULL = (errno.ENOSPC, errno.EDQUOT)
 #: errors for too many open files, in this process or on this machine
@@ -270,15 +272,26 @@ class Disk:
         finally:
             self.close(descriptor)
 
-    def replace(self, path: str, data: bytes) -> None:
+    def replace(self, path: str, *parts: bytes | bytearray | memoryview) -> None:
         """Write a new file, or replace an existing one."""
         with contextlib.suppress(FileNotFoundError):
             self.remove(path)
         descriptor = self.open(path, create=True)
         try:
-            self.write(descriptor, data, 0)
+            self.write_parts(descriptor, parts)
         finally:
             self.close(descriptor)
+
+    def write_parts(self, descriptor: int, parts: Iterable[bytes | bytearray | memoryview]) -> None:
+        """Fill a new file in pieces, since joining or encrypting all at once would copy it."""
+        piece, offset = bytearray(), 0
+        for part in parts:
+            for at in range(0, len(part), _PIECE):
+                piece += part[at : at + _PIECE]
+                if len(piece) >= _PIECE:
+                    self.write(descriptor, piece, offset)
+                    piece, offset = bytearray(), offset + len(piece)
+        self.write(descriptor, piece, offset)
 
     def size(self, descriptor: int) -> int:
         """The size of a file."""

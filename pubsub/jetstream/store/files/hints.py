@@ -29,8 +29,10 @@ import struct
 import sys
 from array import array
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import reduce
+from heapq import merge
 from io import BytesIO
-from itertools import chain
+from itertools import chain, groupby
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.jetstream.store import blocks
@@ -51,6 +53,7 @@ __all__ = [
     "HintPage",
     "HintedSubjects",
     "Slice",
+    "frozen_columns",
     "hint_path",
     "list_pages",
     "read_hint",
@@ -182,17 +185,18 @@ def write_hint(
             entries.append(disk.read(descriptor, length, offset))
     finally:
         disk.close(descriptor)
-    numbers: Iterable[int] | None = new
-    if numbers is None:
-        numbers = set[int]()
-        # One call for all slices would hold the GIL, and so block the reactor.
-        for each in _resting(disk, hint.slices):
-            numbers.update(each.columns[0])
-        numbers.discard(0)
-    hint = hint._replace(removals=b"".join(entries), subjects=pack_subjects(numbers))
-    # the set is the largest part of a peak that no memory budget counts
-    del numbers
-    return store_hint(disk, path, size, hint, pages)
+    numbers = _numbers_in(disk, hint.slices) if new is None else new
+    hint = hint._replace(removals=b"".join(entries))
+    return store_hint(disk, path, size, hint._replace(subjects=pack_subjects(numbers)), pages)
+
+
+def _numbers_in(disk: Disk, slices: Iterable[Slice]) -> Iterator[int]:
+    """The subject numbers of slices, each once. One set of all would take ten times the memory."""
+    parts = [array("Q", sorted({*each.columns[0]} - {0})) for each in _resting(disk, slices)]
+    for count, (number, _) in enumerate(groupby(merge(*parts)), 1):
+        yield number
+        if not count % _REST_AFTER:
+            disk.rest()
 
 
 def store_hint(
@@ -201,31 +205,36 @@ def store_hint(
     """The same for a complete hint, with these pages of headers."""
     descriptor = disk.open(path)
     try:
-        sections = [_fingerprint(disk, descriptor, size), _numbers.pack(*hint[:4]), hint.removals]
+        sections: list[bytes | memoryview] = [_fingerprint(disk, descriptor, size)]
     finally:
         disk.close(descriptor)
-    numbers, lengths, texts = map(bytes, hint.subjects)
+    numbers, lengths = map(bytes, hint.subjects[:2])
     if len(numbers) > len(lengths) and pack(wide := array("Q", numbers))[0] != "Q":
         numbers = bytes(expand(wide, 0, False))
-    sections += [array("Q", hint.lost).tobytes(), numbers, lengths, texts]
-    table, rest, columns = bytearray(), bytearray(), bytearray()
+    sections += [_numbers.pack(*hint[:4]), hint.removals, array("Q", hint.lost).tobytes()]
+    sections += [numbers, lengths, hint.subjects.texts]
+    table, columns = bytearray(), bytearray()
     for each in _resting(disk, hint.slices):
         _encode_slice(each, table, columns)
-    front, listed = MAGIC + _join([*sections, bytes(table)]), bytearray()
-    start = len(front) + _length.size
+    front, listed = [MAGIC, *_with_lengths([*sections, bytes(table)])], bytearray()
+    end = sum(map(len, front))
+    at = start = end + _length.size
     for page in pages or ():
-        listed += _page.pack(*page_range(page), start + len(rest), len(page), crc32(page))
-        rest += page
-    summary = _join([bytes(listed), bytes(columns)])
-    summary += _footer.pack(len(front), start + len(rest), pages is not None)
-    rest += summary + _length.pack(crc32(summary, crc32(front))) + _APPENDIX
-    disk.replace(hint_path(path), b"".join((front, _length.pack(len(rest)), rest)))
-    del front, sections
+        listed += _page.pack(*page_range(page), at, len(page), crc32(page))
+        at += len(page)
+    summary = b"".join(_with_lengths([bytes(listed), bytes(columns)]))
+    summary += _footer.pack(end, at, pages is not None)
+    checksum = reduce(lambda before, part: crc32(part, before), [*front, summary], 0)
+    summary += _length.pack(checksum) + _APPENDIX
+    length = _length.pack(at - start + len(summary))
+    disk.replace(hint_path(path), *front, length, *pages or (), summary)
+    # the subjects must not be in memory twice
+    del front, sections, hint, numbers, lengths
     return read_hint(disk, path, least_rows=blocks.FEW_ROWS + 1)
 
 
-def _join(sections: Iterable[bytes]) -> bytes:
-    return b"".join(part for section in sections for part in (_length.pack(len(section)), section))
+def _with_lengths(sections: Iterable[bytes | memoryview]) -> list[bytes | memoryview]:
+    return [part for section in sections for part in (_length.pack(len(section)), section)]
 
 
 def _split(data: bytes, at: int = 0) -> Iterator[bytes]:
@@ -263,6 +272,17 @@ def _encode_slice(each: Slice, table: bytearray, out: bytearray) -> None:
     ]
     table += _slice.pack(each.start, each.length, len(columns[0]), live, size, *map(len, parts))
     out += b"".join(parts)
+
+
+def frozen_columns(block: Block) -> tuple[list[Column], int]:
+    """The columns and the base of a block, as compact as a hint would have them."""
+    base = min(block.place) >> 32 << 32
+    if max(block.place) - base >> 32:
+        # no hint has a block that lies in several segments
+        base, place = 0, CompressedColumn.encode(block.place, ascending=False)
+    else:
+        place = _encode(expand(block.place, 0, False), True)
+    return [_decode(each, block.room) for each in (*map(_encode, block.columns[:3]), place)], base
 
 
 def _encode(numbers: array[int], ascending: bool = False) -> bytes:

@@ -12,7 +12,7 @@ from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.blocks import BLOCK
 from pubsub.jetstream.store.compressed import ColumnCache, server_cache
-from pubsub.jetstream.store.files.hints import Slice
+from pubsub.jetstream.store.files.hints import Slice, frozen_columns
 from pubsub.jetstream.store.revocable import RevocableIndex
 from pubsub.jetstream.store.subjects import PackedSubjects
 
@@ -217,6 +217,19 @@ class PlacedIndex(RevocableIndex):
                     block.freeze(each.columns, segment << 32, each.positions)
                     self._decoded.manage(block)
 
+    def freeze_whole_blocks(self) -> Iterator[None]:
+        """Compress the full blocks that no hint has frozen, in steps: those of the active segment,
+        and those in two segments. One that has lost a message would soon be thawed again."""
+        for count, number in enumerate([*self._blocks], 1):
+            block = self._blocks.get(number)
+            is_whole = block is not None and block.live == BLOCK and not block.frozen
+            if block is not None and is_whole and number < self.last_seq // BLOCK:
+                columns, base = frozen_columns(block)
+                block.freeze(columns, base, block.positions)
+                self._decoded.manage(block)
+            if is_whole or not count % _PACKED:
+                yield
+
     @property
     def has_old_numbers(self) -> bool:
         """Whether a message has a number that its subject does not have any more."""
@@ -224,11 +237,12 @@ class PlacedIndex(RevocableIndex):
 
     def pack_subjects(self, numbers: Iterable[int]) -> PackedSubjects:
         """The subjects with these numbers that have messages. A thread may call this."""
-        rest, parts = iter(numbers), []
+        rest, whole = iter(numbers), (bytearray(), bytearray(), bytearray())
         # the reactor cannot run during a call of the table
         while some := [*islice(rest, _PACKED)]:
-            parts.append(self.table.pack(some))
-        return PackedSubjects(*map(b"".join, zip(*parts, strict=True)))
+            for column, part in zip(whole, self.table.pack(some), strict=True):
+                column.extend(part)
+        return PackedSubjects(*map(memoryview, whole))
 
     # loading hints: first the blocks of all segments, then the subjects
 

@@ -210,7 +210,7 @@ def _write_joined(disk: Disk, path: str, data: bytearray) -> None:
     try:
         descriptor = disk.open(path, create=True)
         try:
-            disk.write(descriptor, data, 0)
+            disk.write_parts(descriptor, [data])
             disk.sync(descriptor)
         finally:
             disk.close(descriptor)
@@ -317,8 +317,12 @@ class Reclaimer:
     def _is_urgent(self) -> bool:
         """Whether removed messages have left room for only a few more segments."""
         reserve = self._group.reserve
-        room = _LAST_SEGMENTS * largest_segment(self._index().size, reserve.free)
-        return reserve.free < min(room, reserve.waste)
+        return reserve.free < min(_LAST_SEGMENTS * self._largest, reserve.waste)
+
+    @property
+    def _largest(self) -> int:
+        group = self._group
+        return largest_segment(self._index().size, group.reserve.free, group.backlog.limit)
 
     def _next_join(self) -> Job | None:
         older, live = self._log.closed(), self._index().live
@@ -354,8 +358,7 @@ class Reclaimer:
             return stuck[:1]
         reserve = self._group.reserve
         least, fitting = reserve.least_gain, most
-        if reserve.free:
-            most = min(most, largest_segment(self._index().size, reserve.free))
+        most = min(most, self._largest)
 
         def is_thin(each: Segment) -> bool:
             return _gain(each, live, least) > 0 and (least == 1 or _copied(each, live) <= fitting)
@@ -386,8 +389,7 @@ class Reclaimer:
         """The bytes of about as many messages as a full segment has, which no join exceeds.
 
         Small messages fill a segment long before its size does. One removal must not make a million
-        of them move, and the hint of a segment takes about 200 bytes of memory for each subject
-        while it is written, which no memory budget counts.
+        of them move.
         """
         index = self._index()
         return MOST_SEQUENCES * index.size // index.messages if index.messages else default

@@ -35,17 +35,21 @@ _CHURNED, _CHURNING_SEGMENT, _CHURNING_SECONDS = 128 * 1024, 4 * 1024 * 1024, 1.
 _ROOMY = 512 * 1024 * 1024
 
 
-def largest_segment(size: int, free: int) -> int:
+def largest_segment(size: int, free: int, memory: int = LARGEST_SEGMENT) -> int:
     """The most bytes that a segment should have.
 
     :param size: the bytes of the stream's messages.
     :param free: the free bytes of the disk; 0 if unknown.
+    :param memory: the bytes that the store may buffer. A start, a join, and the hint of a segment
+        each hold up to its whole size in memory, which no memory budget counts.
     """
-    share = max((size + free) // _LEAST_SEGMENTS, SMALLEST_SEGMENT)
-    return min(share, LARGEST_SEGMENT) if free else LARGEST_SEGMENT
+    share = (size + free) // _LEAST_SEGMENTS if free else LARGEST_SEGMENT
+    return min(max(min(share, memory), SMALLEST_SEGMENT), LARGEST_SEGMENT)
 
 
-def is_rollover_due(log: StreamLog, size: int, last_seq: int, free: int = 0) -> bool:
+def is_rollover_due(
+    log: StreamLog, size: int, last_seq: int, free: int = 0, memory: int = LARGEST_SEGMENT
+) -> bool:
     """Whether to begin a new segment now; see :func:`largest_segment` for the arguments."""
     segment = log.active
     if segment.size <= SMALLEST_SEGMENT and last_seq - segment.base <= MOST_SEQUENCES:
@@ -53,7 +57,8 @@ def is_rollover_due(log: StreamLog, size: int, last_seq: int, free: int = 0) -> 
     if segment.size > HUGE_SEGMENT:
         return True
     smallest = SMALLEST_SEGMENT * (_QUEUE if log.is_queue else 1)
-    largest = max(min(max(size, smallest), largest_segment(size, free)), _STATES * segment.state)
+    largest = min(max(size, smallest), largest_segment(size, free, memory))
+    largest = max(largest, _STATES * segment.state)
     most = MOST_SEQUENCES + segment.state // _RUN
     is_full = segment.size > largest or last_seq - segment.base > most
     return is_full and log.checkpoint == segment.number

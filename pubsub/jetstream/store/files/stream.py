@@ -346,12 +346,18 @@ class FileStream(ReadableStream):
             if is_short and is_wasteful(self.log, 0, _SHORT_SEGMENT):
                 self._reclaimer.removed()
                 self.renew()
-            elif is_rollover_due(log, self._index.size, self._index.last_seq, self._reserve.free):
+            elif is_rollover_due(
+                log, self._index.size, self._index.last_seq, self._reserve.free, self.backlog.limit
+            ):
                 self._roll_over()
         if self._upkeep.waits:
             self._upkeep.written()
         if due:
             self._upkeep.wake()
+
+    def compact_memory(self, *, has_shrunk: bool) -> Iterator[None]:
+        """Compress the index, in steps."""
+        return self._index.freeze_whole_blocks()
 
     def _roll_over(self) -> None:
         now, free = self._group.clock.seconds(), self._reserve.available
