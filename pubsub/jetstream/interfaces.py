@@ -227,7 +227,7 @@ class IReplication(Interface):
     def describe() -> dict[str, Any]:
         """``ClusterInfo``, as answers contain it."""
 
-    def memory_room(size: int, excess: float) -> MemoryRoom:
+    def memory_room(size: int, with_reserve: bool) -> MemoryRoom:
         """The least room in the other replicas' memory budgets; the stream takes ``size`` here."""
 
     def consumer_added(name: str) -> None:

@@ -91,7 +91,7 @@ OUT_OF_REACH = {
     "mqtt.clients.subscriptions: MAX_FILTERS": _MEMORY,
     "mqtt.pieces: _MOST _MOST_BYTES": _MEMORY,
     "transport.websocket: MAX_REQUESTS": _MEMORY,
-    "jetstream.streams.memory_budget: RESERVE FOR_ROWS": "They apply only beyond the budget.",
+    "jetstream.streams.memory_budget: RESERVE": "It applies only beyond the memory budget.",
     "parts.replication: _ENTRY_SHARE": _FAULT,
     "jetstream.lifecycle.members: PATIENCE": _FAULT,
     "mqtt.channel: SILENCE": _FAULT,

@@ -495,7 +495,9 @@ class MetaGroup:
         is_weak |= config.storage == MEMORY and 0 <= report.memory_budget < config.max_bytes
         return Candidate(server, is_online, available, streams, replicated, is_weak, is_full)
 
-    def without(self, record: StreamRecord, server: int, *, shrink: bool = True) -> StreamRecord:
+    def without(
+        self, record: StreamRecord, server: int, avoid: Collection[int] = (), *, shrink: bool = True
+    ) -> StreamRecord:
         """Return the record with another wanted server in the place of one.
 
         :param shrink: whether the stream may have fewer replicas if there is no other server.
@@ -508,7 +510,7 @@ class MetaGroup:
         config = replace(config, num_replicas=len(keep) + 1)
         try:
             cluster = leaving.cluster if leaving else ""
-            wanted = self.place(config, cluster, keep, [server], moves=True)
+            wanted = self.place(config, cluster, keep, [server, *avoid], moves=True)
         except ApiError:
             if not keep or not shrink:
                 raise ApiError(errors.PEER_REMAP) from None

@@ -9,7 +9,7 @@ time. A move needs a stream at rest, and allows no other move and no scaling unt
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
@@ -26,13 +26,15 @@ from pubsub.jetstream.usage import no_space
 if TYPE_CHECKING:
     from pubsub.jetstream.catalog.meta import MetaGroup
     from pubsub.jetstream.catalog.records import ServerRecord, StreamRecord
-    from pubsub.jetstream.streams.stream import Stream
+    from pubsub.jetstream.interfaces import IStreamAccount
+
+    #: Returns a record with other servers, and adds none of some.
+    Change = Callable[[StreamRecord, Collection[int]], StreamRecord]
 
 __all__ = [
     "UNMOVABLE",
     "cancelled",
     "check_change",
-    "check_memory",
     "check_room",
     "fits",
     "given_up",
@@ -40,6 +42,7 @@ __all__ = [
     "moved",
     "replaced",
     "updated",
+    "within_memory",
 ]
 
 UNMOVABLE = "this server's store supports neither several replicas nor moves"
@@ -84,14 +87,20 @@ def check_room(
         raise no_space(after.storage)
 
 
-def check_memory(
-    meta: MetaGroup, before: StreamRecord, after: StreamRecord, stream: Stream
-) -> None:
-    """Check that a stream fits into the memory budget of each server that is added to it."""
-    for key in {*after.wanted} - {*before.wanted, *before.present}:
-        report, size = meta.reports.get(key), stream.context.memory.holdings().nbytes
-        if report is not None and 0 <= report.memory_budget < report.memory_used + size:
-            raise out_of_memory(stream.context.account, meta.catalog.servers[key].name)
+def within_memory(
+    meta: MetaGroup, account: IStreamAccount, record: StreamRecord, size: int, change: Change
+) -> StreamRecord:
+    """Make a change that adds only servers whose memory budgets have room for ``size`` bytes."""
+    full = {k for k, r in meta.reports.items() if 0 <= r.memory_budget < r.memory_used + size}
+    full -= {*record.wanted, *record.present}
+    changed = change(record, ())
+    # a server that is given up must not wait for room
+    if changed.copies != record.copies or full.isdisjoint(changed.wanted):
+        return changed
+    with suppress(ApiError):
+        if full.isdisjoint((other := change(record, full)).wanted):
+            return other
+    raise out_of_memory(account, meta.name_of(min(full.intersection(changed.wanted))))
 
 
 def _check_at_rest(record: StreamRecord) -> None:
@@ -112,7 +121,12 @@ def _wanting(record: StreamRecord, wanted: Sequence[int], now: int, *, moves: bo
 
 
 def updated(
-    meta: MetaGroup, record: StreamRecord, before: StreamConfig, after: StreamConfig, now: int
+    meta: MetaGroup,
+    before: StreamConfig,
+    after: StreamConfig,
+    now: int,
+    record: StreamRecord,
+    avoid: Collection[int],
 ) -> StreamRecord:
     """Return the record with the servers that an update calls for. This server leads the stream.
 
@@ -121,16 +135,18 @@ def updated(
     # the leader stays, and rather one that is online than one that is not
     keep = sorted(record.wanted, key=lambda key: (key != meta.server, not meta.is_online(key)))
     if _is_move(before, after):
-        return _wanting(record, _placed_again(meta, after, keep), now, moves=True)
+        return _wanting(record, _placed_again(meta, after, keep, avoid), now, moves=True)
     if after.num_replicas == before.num_replicas:
         return record
     only = meta.catalog.servers.get(keep[0]) if len(keep) == 1 < after.num_replicas else None
     if only is not None and 0 < only.max_ha_assets <= meta.catalog.load[only.key, "replicated"]:
         raise ApiError(errors.INSUFFICIENT_RESOURCES)
-    return _wanting(record, meta.place(after, keep=keep), now, moves=False)
+    return _wanting(record, meta.place(after, keep=keep, avoid=avoid), now, moves=False)
 
 
-def _placed_again(meta: MetaGroup, config: StreamConfig, servers: Sequence[int]) -> Sequence[int]:
+def _placed_again(
+    meta: MetaGroup, config: StreamConfig, servers: Sequence[int], avoid: Collection[int]
+) -> Sequence[int]:
     """Choose servers for a new placement. Those that fit it stay, and need not copy anything."""
     known = meta.catalog.servers
     keep = [
@@ -139,8 +155,8 @@ def _placed_again(meta: MetaGroup, config: StreamConfig, servers: Sequence[int])
     if keep:
         # another cluster may have enough suitable servers
         with suppress(ApiError):
-            return meta.place(config, keep=keep)
-    return meta.place(config, meta.cluster, moves=True)
+            return meta.place(config, keep=keep, avoid=avoid)
+    return meta.place(config, meta.cluster, avoid=avoid, moves=True)
 
 
 def fits(placement: Placement, server: ServerRecord) -> bool:
@@ -153,11 +169,12 @@ def fits(placement: Placement, server: ServerRecord) -> bool:
 
 def moved(
     meta: MetaGroup,
-    record: StreamRecord,
     config: StreamConfig,
     server: int,
     tags: Sequence[str],
     now: int,
+    record: StreamRecord,
+    avoid: Collection[int],
 ) -> StreamRecord:
     """Return the record with another server in the place of one. If its cluster has none, the
     whole stream goes to another cluster.
@@ -174,17 +191,19 @@ def moved(
     leaving = server or min(record.wanted, key=meta.is_online)
     keep = [key for key in record.wanted if key != leaving]
     try:
-        wanted = meta.place(config, meta.cluster, keep, [leaving], moves=True)
+        wanted = meta.place(config, meta.cluster, keep, [leaving, *avoid], moves=True)
     except ApiError as error:
         near = [key for key, each in meta.catalog.servers.items() if each.cluster == meta.cluster]
         try:
-            wanted = meta.place(config, avoid=near, moves=True)
+            wanted = meta.place(config, avoid=[*near, *avoid], moves=True)
         except ApiError:
             raise error from None
     return _wanting(record, wanted, now, moves=True)
 
 
-def replaced(meta: MetaGroup, record: StreamRecord, server: int, now: int) -> StreamRecord:
+def replaced(
+    meta: MetaGroup, record: StreamRecord, server: int, now: int, avoid: Collection[int] = ()
+) -> StreamRecord:
     """Return the record with another server of the same cluster in the place of a wanted one. That
     cannot be cancelled, and a cancelled move does not return to that server either.
 
@@ -193,7 +212,7 @@ def replaced(meta: MetaGroup, record: StreamRecord, server: int, now: int) -> St
     known = meta.catalog.servers
     if is_unmovable(meta, record):
         raise ApiError(errors.PEER_REMAP)
-    changed = meta.without(record, server, shrink=False)
+    changed = meta.without(record, server, avoid, shrink=False)
     (added,) = {*changed.wanted} - {*record.wanted}
     if server in known and known[added].cluster != known[server].cluster:
         raise ApiError(errors.PEER_REMAP)

@@ -345,20 +345,25 @@ class JetStreamAccount:
         if config.persist_mode == ASYNC:
             self._defer_syncs(config, store)
         stream = Stream(config, store, self, self.client, self.clock, self.now)
-        make_sink = partial(MessageSink, self._router, self.name, self.clock, self.slices)
-        sink = make_sink(stream.context.notices.paced(stream.receive), stream.traces.watch)
-        origins = StreamOrigins(stream, self.client, make_sink, self.interest, self.blocked_origins)
-        hosted = HostedStream(stream, self.client, sink, self._inbox, self.advisories, origins)
-        assert config.name not in self.streams
-        # The commits that have failed with this one end first.
-        stream.on_stale = partial(self.clock.callLater, 0, self._stop_stale, hosted)
-        hosted.counts = self.consumer_counts
-        hosted.service = self.create_service(self, hosted)
+        with stream.context.closed_on_error():
+            hosted = self._hosted(stream)
         if hosted.service is not None:
             self.serviced.add(config.name)
         self.streams[config.name] = hosted
         insort(self.names, config.name)
         self.stream_changed(config.name)
+        return hosted
+
+    def _hosted(self, stream: Stream) -> HostedStream:
+        make_sink = partial(MessageSink, self._router, self.name, self.clock, self.slices)
+        sink = make_sink(stream.context.notices.paced(stream.receive), stream.traces.watch)
+        origins = StreamOrigins(stream, self.client, make_sink, self.interest, self.blocked_origins)
+        hosted = HostedStream(stream, self.client, sink, self._inbox, self.advisories, origins)
+        assert stream.name not in self.streams
+        # The commits that have failed with this one end first.
+        stream.on_stale = partial(self.clock.callLater, 0, self._stop_stale, hosted)
+        hosted.counts = self.consumer_counts
+        hosted.service = self.create_service(self, hosted)
         return hosted
 
     def _remove(self, name: str) -> HostedStream:

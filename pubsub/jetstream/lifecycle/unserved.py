@@ -129,15 +129,13 @@ class UnservedStreams:
     def _count(self, stream: UnservedStream) -> None:
         stream.size = stream.store.size if stream.store is not None else 0
         self._server.stored[stream.storage] += stream.size
-        if stream.store is not None:
-            holdings = partial(Holdings, stream.store)
-            stream.memory = MemoryShare(self._server.memory, self._account, stream.name, holdings)
-            stream.memory.count()
+        stream.memory = MemoryShare(self._server.memory, self._account)
+        stream.memory.hold(partial(Holdings, stream.store))
 
     def _release(self, stream: UnservedStream) -> None:
         self._server.stored[stream.storage] -= stream.size
         if stream.memory is not None:
-            stream.memory.close()
+            stream.memory.hold(None)
 
     def stop(self, stream: Stream, reason: str = "") -> Deferred[None]:
         """Add a running stream. The Deferred fires when it has stopped.

@@ -63,8 +63,18 @@ _RECENT, _REST = 600.0, 5.0
 _STALLED = 5.0
 #: Seconds that a commit may take while a quorum seems current: a large entry on a narrow link.
 _SLOW_COMMIT = 15.0
+#: A copy that has not fitted into memory begins again when there is so many times the room for it.
+_MORE = 1.05
 #: The most ranges of sequences in a line of the log.
 _MOST_RANGES = 10
+
+
+class _NoMemory(Interrupted):
+    """The copy of a stream with so many bytes does not fit."""
+
+    def __init__(self, size: int) -> None:
+        super().__init__("the memory budget is used up: purge streams, or raise the limit")
+        self.size = size
 
 
 class Recovery:
@@ -103,6 +113,10 @@ class Recovery:
         self._beside: IReplicatedStream | None = None
         #: the free bytes without which it is not begun again
         self._needed = 0
+        #: the free memory for each byte of the stream with which the last new copy has failed
+        self._too_little = 0.0
+        #: the store that was made for the present copy
+        self._made: IReplicatedStream | None = None
         #: when the last copy has replaced the store
         self._rebuilt = -inf
         self._status = ""
@@ -425,6 +439,12 @@ class Recovery:
             self.rebuild(str(error), keep=error.keep)
             yield self._replacing.run(self._drop_copy)
             raise Interrupted(str(error)) from None
+        except _NoMemory as error:
+            if self._made is not None and self._made in (self._beside, self._replica.store):
+                # it must not keep the budget from other streams, nor fill it again and again
+                yield self._replacing.run(self._drop_made)
+                self._too_little = self._replica.free_memory(None) / max(error.size, 1)
+            raise
         except StoreFailed:
             if self._beside is not None and self._transfer is not None:
                 # the copy must not keep the disk full, nor fill it again and again
@@ -464,8 +484,16 @@ class Recovery:
         return self._stores.open_late(self._account, self._name).addCallback(opened)
 
     def _drop_copy(self) -> Deferred[None]:
-        beside, self._beside, self._transfer = self._beside, None, None
+        beside, self._beside, self._transfer, self._made = self._beside, None, None, None
         return succeed(None) if beside is None else beside.destroy().addErrback(_ignore_failed)
+
+    def _drop_made(self) -> Deferred[None]:
+        """Delete an incomplete copy that has only what it has got from other replicas."""
+        made, self._made = self._made, None
+        if made is not None and made is self._replica.store:
+            self._transfer = None
+            return self._replace(lambda: made.destroy().addCallback(lambda _: None))
+        return self._drop_copy()
 
     def _forget_piece(self) -> Deferred[None]:
         """Get rid of a store that has refused a piece, and accepts nothing more."""
@@ -504,7 +532,9 @@ class Recovery:
             state = pieces.State.decode(donor.answer.body)
             if free < (needed := min(self._needed, state.size)):
                 raise Interrupted(f"its copy needs at least {needed} free bytes")
-            store = self._create(state, donor.answer, is_rebuilt)
+            if self._replica.free_memory(None) <= max(self._too_little * _MORE * state.size, 0):
+                raise _NoMemory(state.size)
+            store = self._made = self._create(state, donor.answer, is_rebuilt)
         if self._transfer is None or self._transfer.store is not store:
             self._transfer = Transfer(
                 self._peers, store, self._account, self._progress, self._may_lose
@@ -515,6 +545,7 @@ class Recovery:
             yield from awaited(store.set_position(self._group, None))
         transfer = self._transfer
         state = yield from transfer.run(*donor)
+        self._made, self._too_little = None, 0.0
         yield from awaited(store.set_position(self._group, state.position, state.erased_at))
         if is_rebuilt:
             yield from awaited(self._replacing.run(self._swap, store, bool(transfer.lost)))
@@ -584,8 +615,8 @@ class Recovery:
         assert self._transfer is not None
         if self._fault and self._beside is None:
             raise Interrupted("its store is damaged")
-        if not self._replica.has_memory_for(self._transfer.store):
-            raise Interrupted("the memory budget is used up: purge streams, or raise the limit")
+        if self._replica.free_memory(self._transfer.store) <= 0:
+            raise _NoMemory(state.size)
         done = self._transfer.store.last_seq - state.first_seq + 1
         share = min(done / (state.last_seq - state.first_seq + 1), 1)
         self._report(f"{share:.0%} of the messages from {self._peers.name(source)}")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, ensureDeferred
@@ -27,6 +28,7 @@ from pubsub.jetstream.lifecycle.operations import check_identical
 from pubsub.jetstream.lifecycle.shared import SharedCatalog
 from pubsub.jetstream.replicas.creation import StreamCreation
 from pubsub.jetstream.store.interfaces import IReplicatedStream
+from pubsub.jetstream.streams.memory_budget import Holdings
 from pubsub.jetstream.streams.memory_share import check_ring
 from pubsub.jetstream.usage import FIELDS
 from pubsub.steps import awaited
@@ -259,8 +261,16 @@ class ClusterHomes(SharedCatalog):
         return ensureDeferred(self._restore(config, store)).addCallback(self._added, config.name)
 
     async def _restore(self, config: StreamConfig, store: IStreamStore) -> None:
+        meta, account, here = self._meta, self._account, (self._meta.server,)
+
+        def placed(record: StreamRecord, avoid: Collection[int]) -> StreamRecord:
+            return record._replace(wanted=meta.place(config, keep=here, avoid=avoid))
+
+        alone = StreamRecord(account.name, config.name, store.created, store.config, 0, here, here)
         try:
-            servers = self._meta.place(config, keep=[self._meta.server])
+            servers = moves.within_memory(
+                meta, account, alone, Holdings(store).nbytes, placed
+            ).wanted
             await self._creation(config, store.config, store.created, servers).restore(store)
         except ApiError as error:
             if isinstance(error, Unavailable) and error.is_uncertain:
@@ -353,10 +363,13 @@ class ClusterHomes(SharedCatalog):
             moves.check_room(self._meta, record, before, config)
         elif origin is not None and origin.config == stream.store.config:
             return record._replace(wanted=origin.servers, origin=None)
-        placed = moves.updated(self._meta, record, before, config, self._account.now())
-        if config is not stream.config:
+        change = partial(moves.updated, self._meta, before, config, self._account.now())
+        if config is stream.config:
+            placed = change(record, ())
+        else:
+            size = stream.context.memory.holdings().nbytes
+            placed = moves.within_memory(self._meta, self._account, record, size, change)
             check_ring(self._account, before.max_bytes, config, placed.wanted)
-            moves.check_memory(self._meta, record, placed, stream)
         if placed != record and not IReplicatedStream.providedBy(stream.store):
             raise ApiError(errors.STREAM_INVALID_CONFIG, moves.UNMOVABLE)
         return placed

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from pubsub.gojson import InvalidJson, decode_object
 from pubsub.jetstream.fields import InvalidField
-from pubsub.jetstream.streams.config import FILE, StreamConfig
-from pubsub.jetstream.streams.memory_budget import FOR_ROWS, RESERVE, Holdings, MemoryShare
+from pubsub.jetstream.streams.config import StreamConfig
+from pubsub.jetstream.streams.memory_budget import Holdings, MemoryShare
 from pubsub.jetstream.streams.notes import MessageNotes, as_long_as
 from pubsub.store_interfaces import ICompressingStore, StoreFailed
 
@@ -27,8 +27,7 @@ class Following:
     """
 
     def __init__(self, site: ReplicaSite, storage: str, account: str) -> None:
-        self._site, self._account = site, account
-        self._storage = storage
+        self._site, self._storage = site, storage
         self.config: StreamConfig | None = None
         self.has_local_reads = False
         self.notes: MessageNotes | None = None
@@ -37,9 +36,7 @@ class Following:
         self._record = b""
         #: the bytes that count for the limits of the server
         self._stored = self._reserved = 0
-        #: the store that counts for the memory budget, and its share
-        self._counted: IStreamStore | None = None
-        self._memory: MemoryShare | None = None
+        self._memory = MemoryShare(site.usage.memory, account)
 
     def begin(self, notes: MessageNotes | None = None) -> None:
         """Begin again, as the store is another one, or has changed without entries."""
@@ -65,24 +62,13 @@ class Following:
         usage.stored[self._storage] += stored - self._stored
         usage.reserved[self._storage] += reserved - self._reserved
         self._stored, self._reserved = stored, reserved
-        if (counted := None if is_running else store) is not self._counted:
-            if self._memory is not None:
-                self._memory.close()
-            self._counted, self._memory = counted, None
-            if counted is not None:
-                holdings = partial(self._holdings, counted)
-                self._memory = MemoryShare(usage.memory, self._account, counted.name, holdings)
-        if self._memory is not None and usage.memory.is_active:
-            self._memory.count()
+        self._memory.hold(None if is_running or store is None else partial(self._holdings, store))
 
-    def has_memory_for(self, copy: IStreamStore) -> bool:
-        """Whether a copy may grow. It needs the reserve, since leaders fill the whole budget."""
-        if self._memory is not None:
-            self._memory.count()
-        beside = 0 if copy is self._counted else Holdings(copy).nbytes
-        # a key takes as much as dozens of compressed rows
-        has_rows = self._storage == FILE and 100 * copy.subject_count <= copy.messages
-        return beside < self._site.usage.memory.room(FOR_ROWS if has_rows else RESERVE).free
+    def free_memory(self, copy: IStreamStore | None) -> int:
+        """The bytes left beside a copy. It needs the reserve, since leaders fill the budget."""
+        self._memory.count()
+        beside = 0 if copy is self._memory.holdings().store else Holdings(copy).nbytes
+        return self._memory.budget.room(True).free - beside
 
     def _holdings(self, store: IStreamStore) -> Holdings:
         notes = self.notes

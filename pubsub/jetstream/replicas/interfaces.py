@@ -35,8 +35,8 @@ class IRecoveringReplica(Interface):
     def erased() -> None:
         """Overwrite the applied entries in the Raft log, as one may have an erased message."""
 
-    def has_memory_for(copy: IReplicatedStream) -> bool:
-        """Whether the memory budget allows to add messages to its store, or to one beside it."""
+    def free_memory(copy: IReplicatedStream | None) -> int:
+        """What the memory budget leaves for its store, one beside it, or a new one."""
 
     def recovery_changed() -> None:
         """``busy`` or ``problem`` of the recovery has changed."""

@@ -135,9 +135,9 @@ class Leadership:
             self._described = key, info.cluster_info(self._replica)
         return {**self._described[1]}
 
-    def memory_room(self, size: int, excess: float) -> MemoryRoom:
+    def memory_room(self, size: int, with_reserve: bool) -> MemoryRoom:
         """The least room in the memory budgets of the other replicas."""
-        return self._budgets.room(size, excess)
+        return self._budgets.room(size, with_reserve)
 
     def consumer_added(self, name: str) -> None:
         """Announce the leader of a new consumer."""

@@ -419,9 +419,9 @@ class Replica:
         self.health.unstartable = ""
         self._adopt(store)
 
-    def has_memory_for(self, copy: IReplicatedStream) -> bool:
-        """Whether the memory budget allows a copy to grow."""
-        return self._following.has_memory_for(copy)
+    def free_memory(self, copy: IReplicatedStream | None) -> int:
+        """The bytes by which the memory budget allows a copy to grow."""
+        return self._following.free_memory(copy)
 
     def recovery_changed(self) -> None:
         """Catching up has begun or ended."""

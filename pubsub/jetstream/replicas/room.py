@@ -131,7 +131,7 @@ class ReplicaBudgets:
         #: by server: its last report, and the memory of the stream when that was first seen
         self._seen: dict[int, tuple[Report, int]] = {}
 
-    def room(self, size: int, excess: float) -> MemoryRoom:
+    def room(self, size: int, with_reserve: bool) -> MemoryRoom:
         """See :meth:`pubsub.jetstream.interfaces.IReplication.memory_room`."""
         site, least = self._replica.site, MemoryRoom()
         for key in self._replica.servers:
@@ -139,7 +139,7 @@ class ReplicaBudgets:
                 if (seen := self._seen.get(key)) is None or seen[0] is not report:
                     seen = self._seen[key] = report, size
                 used, name = report.memory_used + size - seen[1], site.name_of(key)
-                least = min(least, MemoryRoom.of(report.memory_budget, used, excess, name))
+                least = min(least, MemoryRoom.of(report.memory_budget, used, with_reserve, name))
         return least
 
 

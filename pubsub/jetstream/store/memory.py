@@ -125,9 +125,9 @@ class MemoryStream(ReplicatedStream):
         index, places = self._index, 8 * len(self._messages) + 4 * len(self._vacant)
         return index.nbytes + index.size + _OBJECT * index.messages + places
 
-    def defragment(self) -> Steps[None]:
+    def compact_memory(self, *, has_shrunk: bool) -> Steps[None]:
         """Allocate the messages again, side by side: gaps between them fit only similar objects."""
-        at, is_worth = 0, 16 * len(self._vacant) > len(self._messages)
+        at, is_worth = 0, has_shrunk and 16 * len(self._vacant) > len(self._messages)
         while is_worth and at < len(messages := self._messages):
             count = bisect_left([*accumulate(map(len, messages[at : at + blocks.BLOCK]))], _COPIED)
             part = slice(at, at + count)

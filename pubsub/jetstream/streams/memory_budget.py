@@ -20,9 +20,6 @@ __all__ = ["UNLIMITED", "Holdings", "MemoryBudget", "MemoryRoom", "MemoryShare",
 
 #: The reserve above a budget, as a share of it. Writes that free memory may need some first.
 RESERVE = 1 / 16
-#: The same for messages in files that add only rows: all that the processes leave. Most of a row's
-#: bytes are freed again when its segment is complete.
-FOR_ROWS = 3 / 7
 #: The memory of a process without streams, and what Raft and its recent entries add to that.
 _PROCESS, _MEMBER = 64 << 20, 24 << 20
 #: More bytes than any machine has.
@@ -42,7 +39,7 @@ def budget_for(limit: int, processes: int = 1, *, is_member: bool = False) -> in
 class Holdings(NamedTuple):
     """What a stream or a replica keeps in memory. Each part knows its bytes on the heap."""
 
-    store: IStreamStore
+    store: IStreamStore | None = None
     ids: Duplicates | None = None
     ttls: MessageTtls | None = None
 
@@ -60,9 +57,9 @@ class MemoryRoom(NamedTuple):
     server: str = ""
 
     @classmethod
-    def of(cls, most: int, used: int, excess: float, server: str = "") -> MemoryRoom:
+    def of(cls, most: int, used: int, with_reserve: bool, server: str = "") -> MemoryRoom:
         """What is left of a budget, which is -1 if the server has none."""
-        return cls() if most < 0 else cls(most + int(most * excess) - used, server)
+        return cls() if most < 0 else cls(most + int(most * RESERVE * with_reserve) - used, server)
 
 
 class MemoryBudget:
@@ -106,27 +103,27 @@ class MemoryBudget:
             self._highest = self.used
             self.on_freed()
 
-    def room(self, excess: float = 0.0) -> MemoryRoom:
-        """What is left, if the budget may be exceeded by a share of it."""
-        return MemoryRoom.of(self.most, self.used, excess)
+    def room(self, with_reserve: bool = False) -> MemoryRoom:
+        """What is left."""
+        return MemoryRoom.of(self.most, self.used, with_reserve)
 
 
 class MemoryShare:
-    """The part of the budget that one stream or replica takes, until it is closed."""
+    """The part of the budget that one stream, replica or restore takes, while it has a store."""
 
-    def __init__(
-        self, budget: MemoryBudget, account: str, name: str, holdings: Callable[[], Holdings]
-    ) -> None:
-        self.budget, self.account, self.name, self.holdings = budget, account, name, holdings
-        self.size, budget.shares[self] = 0, None
+    def __init__(self, budget: MemoryBudget, account: str) -> None:
+        self.budget, self.account, self.size = budget, account, 0
+        self.holdings: Callable[[], Holdings] = Holdings
+
+    def hold(self, holdings: Callable[[], Holdings] | None) -> None:
+        """Count other parts from now on, or nothing."""
+        self.holdings, self.budget.shares[self] = holdings or Holdings, None
+        if holdings is None:
+            del self.budget.shares[self]
+        self.count()
 
     def count(self) -> None:
         """Report the change of the size to the budget."""
-        size = self.holdings().nbytes if self in self.budget.shares else 0
-        self.size, before = size, self.size
-        self.budget.add(size - before)
-
-    def close(self) -> None:
-        """Count nothing any more."""
-        self.budget.shares.pop(self, None)
-        MemoryShare.count(self)
+        if self.budget.is_active or self.size:
+            self.size, before = self.holdings().nbytes, self.size
+            self.budget.add(self.size - before)

@@ -8,14 +8,7 @@ from typing import TYPE_CHECKING
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.config import LIMITS, MEMORY, NEW, StreamConfig
-from pubsub.jetstream.streams.memory_budget import (
-    FOR_ROWS,
-    RESERVE,
-    UNLIMITED,
-    Holdings,
-    MemoryRoom,
-    MemoryShare,
-)
+from pubsub.jetstream.streams.memory_budget import UNLIMITED, Holdings, MemoryRoom, MemoryShare
 from pubsub.values.marks import marks_of
 
 if TYPE_CHECKING:
@@ -42,8 +35,9 @@ class StreamMemory(MemoryShare):
     expiry: Expiry | None = None
 
     def __init__(self, stream: StreamContext) -> None:
-        self._stream, account = stream, stream.account
-        super().__init__(account.memory, account.name, stream.config.name, self._holdings)
+        self._stream = stream
+        super().__init__(stream.account.memory, stream.account.name)
+        self.hold(self._holdings)
 
     def _holdings(self) -> Holdings:
         stream, ttls = self._stream, None if self.expiry is None else self.expiry.ttls
@@ -53,25 +47,24 @@ class StreamMemory(MemoryShare):
         """Report the change of the size to the budget."""
         if (replication := self._stream.replication) is not None and self.size:
             # The reports that have arrived so far cannot include this change.
-            replication.memory_room(self.size, 0.0)
+            replication.memory_room(self.size, False)
         super().count()
 
-    def room(self, excess: float = 0.0) -> MemoryRoom:
+    def room(self, with_reserve: bool = False) -> MemoryRoom:
         """The least room of all replicas."""
         self.count()
-        own, others = self.budget.room(excess), self._stream.replication
-        return own if others is None else min(own, others.memory_room(self.size, excess))
+        own, others = self.budget.room(with_reserve), self._stream.replication
+        return own if others is None else min(own, others.memory_room(self.size, with_reserve))
 
     def free_bytes(self, *, in_memory: bool = False) -> int:
-        """The bytes that may be added without ``Space``; -1 if not even rows. A service that checks
-        no keys may add any to files, until the reserve is used up.
+        """The bytes that may be added without a check of each message; -1 beyond the reserve.
+        Messages in files take only rows of the index, so they have no limit until then.
 
-        :param in_memory: whether the caller counts just the bytes that stay in memory.
+        :param in_memory: whether to return the room for keys, ids and TTLs, also in files.
         """
         if not self.budget.is_active:
             return UNLIMITED
-        excess = FOR_ROWS if in_memory else RESERVE
-        if (free := self.room().free) <= 0 and self.room(excess).free <= 0:
+        if (free := self.room().free) <= 0 and self.room(True).free <= 0:
             return -1
         return max(free, 0) if in_memory or self._stream.config.storage == MEMORY else UNLIMITED
 

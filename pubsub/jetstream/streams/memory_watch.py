@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 from twisted.logger import Logger
 
 from pubsub.health import MEMORY_LOW
-from pubsub.jetstream.store.memory import MemoryStream
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.memory_budget import MemoryBudget
@@ -109,20 +108,20 @@ class MemoryWatch:
 
     def _largest(self) -> str:
         """The end of a warning. Without a budget, no share knows its size."""
-        sizes = ((each.holdings().nbytes, each.account, each.name) for each in self._budget.shares)
+        shares = ((each.account, each.holdings()) for each in self._budget.shares)
+        sizes = ((h.nbytes, a, h.store.name) for a, h in shares if h.store is not None)
         named = [f"{a} > {s} ({n / 2**20:.1f} MiB)" for n, a, s in heapq.nlargest(3, sizes) if n]
         return f". The largest streams in memory: {', '.join(named)}" if named else ""
 
     def _sweep(self) -> Steps[None]:
-        """Close the gaps that removed messages have left, and free expired ids: a stream does that
-        only when it gets new ones, so those of an idle one would keep the budget from others."""
-        shares = self._budget.shares
+        """Let stores compact their memory, and free expired ids: a stream does that only when it
+        gets new ones, so those of an idle one would keep the budget from others."""
         try:
-            defragments, self._is_fragmented = self._is_fragmented, False
-            for share in filter(shares.__contains__, [*shares]):
-                if defragments and isinstance(store := share.holdings().store, MemoryStream):
-                    yield from store.defragment()
-                while share in shares and (ids := share.holdings().ids):
+            has_shrunk, self._is_fragmented = self._is_fragmented, False
+            for share in [*self._budget.shares]:
+                if compact := getattr(share.holdings().store, "compact_memory", None):
+                    yield from compact(has_shrunk=has_shrunk)
+                while ids := share.holdings().ids:
                     before = len(ids)
                     ids.forget(self._now())
                     if len(ids) == before:

@@ -17,7 +17,6 @@ from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.store.indexed import IndexedStream
 from pubsub.jetstream.streams import headers as h
 from pubsub.jetstream.streams.config import MEMORY, NEW
-from pubsub.jetstream.streams.memory_budget import FOR_ROWS, RESERVE
 from pubsub.jetstream.streams.overdraft import may_overdraw_memory
 from pubsub.jetstream.streams.prefix_index import is_delete_marker
 from pubsub.jetstream.streams.prefixes import prefix_of
@@ -119,7 +118,7 @@ class Space:
             for *_, headers in messages
         )
         if is_relief or is_row_only or 0 <= rows < len(messages):
-            room = stream.memory.room(FOR_ROWS if is_row_only else RESERVE)
+            room = stream.memory.room(True)
         if max(size, 0) >= room.free:
             raise stream.memory.refusal(room)
 

@@ -87,11 +87,12 @@ class Stream:
         self.on_stale: Callable[[str], object] = lambda reason: None
         if (files := files_of(store)) is not None:
             files.on_stale = self._sync_failed
-        self.retention = Retention(self.context)
-        self.expiry = Expiry(self.context, self._mark_all)
-        self._intake = Intake(self.context, self.retention, self.expiry)
-        #: stores the messages of mirrors and sources
-        self.copies = Copies(self.context, self._intake, self.expiry)
+        with self.context.closed_on_error():
+            self.retention = Retention(self.context)
+            self.expiry = Expiry(self.context, self._mark_all)
+            self._intake = Intake(self.context, self.retention, self.expiry)
+            #: stores the messages of mirrors and sources
+            self.copies = Copies(self.context, self._intake, self.expiry)
         self.context.on_setback = self._set_back
         #: returns the state of the mirror or the sources, as the info contains it
         self.describe_origins: Callable[[], Mapping[str, Any]] = dict

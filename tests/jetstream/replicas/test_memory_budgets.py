@@ -5,8 +5,10 @@ import pytest
 from pubsub.jetstream.replicas.room import ReplicaBudgets
 from pubsub.jetstream.streams.memory_budget import MemoryRoom
 from tests.consensus.kit import needs_engine
+from tests.jetstream.backups.copies import back_up
 from tests.jetstream.catalog.kit import health
 from tests.jetstream.replicas.recovering import converge, replica_of, use_short_logs
+from tests.jetstream.world import World
 from tests.simulation.cluster import Cluster
 
 pytestmark = needs_engine
@@ -116,6 +118,51 @@ def test_a_new_replica_has_to_fit_its_server(verb, is_control):
         assert bool(replica_of(small)) == is_control
 
 
+@pytest.mark.parametrize("verb", ["scale", "move"])
+def test_a_new_replica_goes_to_the_server_that_has_room(verb):
+    with Cluster(3) as cluster:
+        client = cluster.client()
+        config = client.stream(num_replicas=1)["config"]
+        assert _fill(client) == ""
+        small, large = cluster.others(cluster.leader_of())
+        # placement prefers the server with fewer streams
+        for number in range(6):
+            client.stream(f"T{number}", num_replicas=1)
+        for number in range(6):
+            if cluster.leader_of(f"T{number}") is small:
+                client.request(f"STREAM.DELETE.T{number}")
+        _limit(cluster, small)
+        if verb == "scale":
+            answer = client.request("STREAM.UPDATE.S", config | {"num_replicas": 2})
+        else:
+            answer = cluster.client("n1", "SYS").request("ACCOUNT.STREAM.MOVE.A.S", {})
+        assert "error" not in answer
+        cluster.advance(10)
+        assert replica_of(large) if verb == "scale" else cluster.leader_of() is large
+        assert not _budget(small).shares
+
+
+@pytest.mark.parametrize(("replicas", "is_refused"), [(2, False), (3, True)])
+def test_a_restore_has_to_fit_each_of_its_servers(replicas, is_refused):
+    world = World()
+    config = world.stream()["config"] | {"num_replicas": replicas}
+    assert _fill(world) == ""
+    archive = back_up(world)[0]
+    with Cluster(3) as cluster:
+        client = cluster.client("n1")
+        # placement prefers the servers without a stream
+        other = client.stream("T", num_replicas=1)["cluster"]["leader"]
+        subject = client.request("STREAM.RESTORE.S", {"config": config})["deliver_subject"]
+        assert client.send(subject, archive)
+        small = next(m for m in cluster if m.name != other and not _budget(m).shares)
+        _limit(cluster, small)
+        (answer,) = client.send(subject)
+        assert (f"memory budget of server {small.name}".encode() in answer.payload) == is_refused
+        cluster.advance(5)
+        assert not _budget(small).shares
+        assert ("error" in client.request("STREAM.INFO.S")) == is_refused
+
+
 @pytest.mark.parametrize(
     ("storage", "is_beside"), [("memory", False), ("file", False), ("file", True)]
 )
@@ -138,8 +185,16 @@ def test_a_copy_that_does_not_fit_waits_for_a_purge(monkeypatch, storage, is_bes
             cluster.until(lambda: small.is_ready)
         _budget(small).configure(1 << 28, most)
         cluster.until(lambda: "waiting, as the memory budget is used up" in health(small), 60)
-        cluster.advance(20)
-        assert _budget(small).used < 1.2 * most
+        cluster.advance(5)
+        # The copy has given its memory back, and does not begin again without more room.
+        recovery = replica_of(small).recovery
+        with monkeypatch.context() as patch:
+            patch.setattr(recovery, "_create", None)
+            cluster.advance(20)
+        assert "waiting, as the memory budget is used up" in health(small)
+        if is_beside:
+            assert recovery._beside is None
+        assert _budget(small).used <= (0 if storage == "memory" else 1.2 * most)
         assert client.request("STREAM.PURGE.S", {"keep": 10})["purged"] == 90
         assert len(converge(cluster).messages) == 10
         assert "memory budget is used up" not in health(small)

@@ -81,8 +81,8 @@ class Site:
     def server_name(self, key: int) -> str:
         return f"n{key}"
 
-    def has_memory_for(self, copy: Any) -> bool:
-        return True
+    def free_memory(self, copy: Any) -> int:
+        return 1
 
     def recovery_changed(self) -> None:
         self.world.problems.append(self.recovery.problem)

@@ -4,7 +4,9 @@ import pytest
 from twisted.logger import capturedLogs, formatEvent
 
 from pubsub.jetstream.store.blocks import BLOCK
+from pubsub.jetstream.store.files import rollover
 from pubsub.jetstream.store.indexed import IndexedStream
+from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.intake import Intake
 from pubsub.jetstream.streams.memory_budget import RESERVE, budget_for
 from tests.jetstream.backups.copies import back_up, restore
@@ -89,7 +91,7 @@ def test_growth_stops_at_the_budget_and_only_if_there_is_one(world, kind, has_bu
         assert (budget.used, budget.shares) == (0, {})
 
 
-def test_all_streams_share_it_but_messages_in_files_go_on(world):
+def test_all_streams_share_it_but_messages_in_files_may_use_the_reserve(world):
     world.stream(**_BUCKET)
     world.stream("T", max_msgs=3)
     world.publish("T.a")
@@ -99,13 +101,10 @@ def test_all_streams_share_it_but_messages_in_files_go_on(world):
     assert fill(world, lambda i: ("T.a", bytes(1000))) is None
 
 
-def test_the_rows_of_messages_in_files_end_with_all_that_the_process_leaves(world):
+def test_the_rows_of_messages_in_files_end_with_the_reserve(world):
     world.stream()
-    budget = limit(world, 16_000)
-    assert fill(world, lambda i: ("S.a", b"")) is None
-    assert budget.used > (1 + RESERVE) * budget.most
-    limit(world, 14_000)
-    assert world.publish("S.a")["error"] == _REFUSAL
+    limit(world, 10_000)
+    assert fill(world, lambda i: ("S.a", b"")) is not None
     world.request("STREAM.PURGE.S")
     assert "error" not in world.publish("S.a")
 
@@ -404,3 +403,33 @@ def test_a_memory_stream_closes_its_gaps_after_a_purge_of_a_tenth(world, purged,
     assert world.request("STREAM.PURGE.S", {"filter": purged})["purged"]
     world.advance()
     assert (store._messages[2] is not packed, store.load(3)) == (is_copied, loaded)
+
+
+def test_rows_are_compressed_when_the_budget_is_nearly_used(world, monkeypatch):
+    # no hint compresses them
+    monkeypatch.setattr(rollover, "SMALLEST_SEGMENT", 1 << 30)
+    world.stream()
+    budget, client = limit(world, 100 * _MIB), world.client()
+    for i in range(3 * BLOCK):
+        client.publish(b"S.%d" % (i * i % 97), b"")
+    world.advance()
+    world.jetstream.memory.tick(0, 0)
+    world.advance()
+    limit(world, budget.used * 9 // 10)
+    assert world.publish("S.a")["error"] == _REFUSAL
+    world.jetstream.memory.tick(0, 0)
+    world.advance()
+    assert "error" not in world.publish("S.a")
+
+
+@pytest.mark.parametrize("part", ["streams.stream.Intake", "lifecycle.account.StreamOrigins"])
+def test_a_stream_that_cannot_be_set_up_takes_nothing(world, monkeypatch, part):
+    config = world.stream()["config"]
+    world.publish("S.a")
+    account = world.jetstream.accounts[next(iter(world.jetstream.accounts))]
+    store, budget, usage = account.streams["S"].stream.store, limit(world), world.jetstream.usage
+    before = budget.used, len(budget.shares), {**usage.stored}
+    monkeypatch.setattr(f"pubsub.jetstream.{part}", lambda *_: 1 / 0)
+    with pytest.raises(ZeroDivisionError):
+        account.host(StreamConfig.from_json(config), store)
+    assert (budget.used, len(budget.shares), usage.stored) == before
