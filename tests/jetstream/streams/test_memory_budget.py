@@ -42,10 +42,10 @@ def key(i):
     return f"S.{i % 2}.{i:01000}", _VALUE
 
 
-def fill(world, message=key):
+def fill(world, message=key, count=1000):
     """Publish in turns of many messages; return how many were stored before the first refusal."""
     answers = []
-    for first in range(0, 1000, 100):
+    for first in range(0, count, 100):
         for i in range(first, first + 100):
             subject, payload, *headers = message(i)
             answers.append(world.begin(subject, payload, headers))
@@ -65,11 +65,11 @@ _GROWTH = {
     "keys": (_BUCKET, lambda i: (f"S.{i:030}", _VALUE), 150_000),
     "long keys": ({}, key, _MOST),
     "messages in memory": ({"storage": "memory"}, lambda i: ("S.a", _VALUE), 80_000),
-    "ids": ({}, lambda i: ("S.a", b"", f"Nats-Msg-Id: {i:036}"), 80_000),
-    "long ids": ({}, lambda i: ("S.a", b"", f"Nats-Msg-Id: {i:01000}"), _MOST),
+    "ids": ({}, lambda i: ("S.a", b"", f"Nats-Msg-Id: {i:036}"), 600_000),
+    "long ids": ({}, lambda i: ("S.a", b"", f"Nats-Msg-Id: {i:0120}"), _MOST),
     "ids without interest": (
         {"retention": "interest"},
-        lambda i: ("S.a", b"", f"Nats-Msg-Id: {i:01000}"),
+        lambda i: ("S.a", b"", f"Nats-Msg-Id: {i:0120}"),
         _MOST,
     ),
     "TTLs": ({"allow_msg_ttl": True}, lambda i: ("S.a", b"", "Nats-TTL: 1h"), 80_000),
@@ -83,10 +83,10 @@ def test_growth_stops_at_the_budget_and_only_if_there_is_one(world, kind, has_bu
     most = most if has_budget else -1
     budget = limit(world, most)
     world.stream(**config)
-    assert (fill(world, message) is None) == (most < 0)
+    # the budget for ids has to be large against a page of their table
+    assert (fill(world, message, 9000 if "ids" in kind else 1000) is None) == (most < 0)
     if most > 0:
-        # the last id can double the only page of its table
-        assert 0.9 * most < budget.used < (2 if "ids" in kind else 1.03) * most
+        assert 0.9 * most < budget.used < 1.03 * most
         world.request("STREAM.DELETE.S")
         assert (budget.used, budget.shares) == (0, {})
 
