@@ -79,7 +79,7 @@ _QUEUE_SHARE = 32
 def _queue_size(account: IStreamAccount) -> int:
     """The bytes of waiting messages before which publishers are paused. A small limit of memory
     lowers only that: messages are still refused at ``max_buffered_size``, so bursts fit."""
-    most = account.server_limits.max_buffered_size
+    most: int = account.server_limits.max_buffered_size
     return min(account.memory.limit // _QUEUE_SHARE or most, most)
 
 
