@@ -301,8 +301,14 @@ cdef int deliver_to_group(
             if is_near(subs[i]):
                 start = i
                 break
-    for i in range(count):
-        sub = subs[(start + i) % count]
+    sub = NULL
+    for i in range(start, start + count):
+        if i >= count:
+            i -= count
+        # A server is repeated for each of its members.
+        if subs[i] == sub:
+            continue
+        sub = subs[i]
         if sub.conn == NULL:
             continue
         if not is_server(sub):
