@@ -33,6 +33,11 @@ def test_without_settings_options_have_the_defaults() -> None:
     assert configure().options == Options()
 
 
+def test_file_is_never_ignored() -> None:
+    with pytest.raises(TypeError, match="needs read_file"):
+        configure(path="server.conf")
+
+
 def test_every_simple_option_is_stored_in_its_attribute() -> None:
     text = """
         host: h; port: 1; server_name: n; client_advertise: "a:1"; proxy_protocol: true
