@@ -351,6 +351,13 @@ LOGINS_UNCHECKED = _row(
     "A change could not be applied to some logins, which keep their old permissions meanwhile.",
     "Restore the auth callout service, or the service of the plugin. The log has the error.",
 )
+PLUGIN_FAILED = _row(
+    "plugin_failed",
+    (),
+    "In the last minute, a plugin has failed to check a login or a message, or had too much work"
+    " for its threads. Clients were told to try again.",
+    "Restore the service that the plugin needs, or correct the plugin. The log has the error.",
+)
 ISSUER_UNAVAILABLE = _row(
     "issuer_unavailable",
     (),

@@ -34,12 +34,16 @@ class PluginThreads:
     """Runs functions like ``deferToThread``. Cancelling a Deferred drops a call that has not begun.
 
     The threads are daemons, so one that hangs does not keep the process. They start on demand.
+
+    :param show_failure: is told when the queue is full.
     """
 
     _log = Logger()
 
-    def __init__(self, reactor: Any, name: str) -> None:
-        self._reactor, self._name = reactor, name
+    def __init__(
+        self, reactor: Any, name: str, show_failure: Callable[[str], None] = lambda text: None
+    ) -> None:
+        self._reactor, self._name, self._show_failure = reactor, name, show_failure
         #: guards all fields below
         self._changed = Condition()
         self._waiting: OrderedDict[Deferred[Any], Callable[[], object]] = OrderedDict()
@@ -57,7 +61,8 @@ class PluginThreads:
         with self._changed:
             if self._is_closed or len(self._waiting) >= MAX_WAITING:
                 why = "have ended" if self._is_closed else f"have {MAX_WAITING} waiting calls"
-                return fail(temporary(PubSubError(f"the threads of plugin {self._name} {why}")))
+                self._show_failure(text := f"the threads of plugin {self._name} {why}")
+                return fail(temporary(PubSubError(text)))
             if len(self._waiting) >= self._idle and self._threads < MAX_THREADS:
                 OwnedThread(target=self._work, name=f"pubsub plugin {self._name}").start()
                 self._threads += 1

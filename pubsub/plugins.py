@@ -423,6 +423,12 @@ def access_for(server: IServerAccess, name: str) -> IServerAccess:
     return view
 
 
+def show_failure(server: IServerAccess | None, text: str) -> None:
+    """Warn in ``/healthz`` that a plugin has failed. A test's stand-in has no such page."""
+    if (show := getattr(server, "show_failure", None)) is not None:
+        show(text)
+
+
 class NamedPlugins:
     """The plugins of one kind that a configuration lists with their options: ``hooks``, ``parts``.
 

@@ -52,7 +52,7 @@ from pubsub.interfaces import (
     IThreadedAuthenticator,
     IUsers,
 )
-from pubsub.plugins import access_for
+from pubsub.plugins import access_for, show_failure
 from pubsub.values.connection_type import ConnectionType
 
 if TYPE_CHECKING:
@@ -82,6 +82,7 @@ class AuthenticatorChain:
     :param built_in: the names of this package's authenticators. They report an outage as such, so
         an exception closes even a connected client. That of a plugin is retried.
     :param with_defaults: adds the default permissions to an identity.
+    :param server: shows the failures of plugins in ``/healthz``.
     """
 
     _log = Logger()
@@ -96,6 +97,7 @@ class AuthenticatorChain:
         users: IUsers | None = None,
         built_in: Iterable[str] = (),
         with_defaults: Callable[[Identity], Identity] = lambda identity: identity,
+        server: IServerAccess | None = None,
     ) -> None:
         self._authenticators = tuple(authenticators)
         self._clock = clock
@@ -105,6 +107,7 @@ class AuthenticatorChain:
         self._users = users
         self._built_in = frozenset(built_in)
         self._with_defaults = with_defaults
+        self._server = server
         self._policy_version = -1
         self._policy = ClientPolicy(True, False, None)
         self._last_logged: dict[str, float] = {}
@@ -273,6 +276,7 @@ class AuthenticatorChain:
             if self._clock.seconds() < until:
                 return failure  # the client has disconnected
             reason = f"{name} did not answer within {self._limit:g} seconds"
+            self._show(name, reason)
             fault = None if getattr(authenticator, "silence_refuses", False) else LoginNotChecked()
             return Failure(temporary(AuthenticationFailed(reason, fault)))
 
@@ -288,10 +292,15 @@ class AuthenticatorChain:
             name, Failure(TypeError(f"it returned {type(answer).__name__}, not an Identity"))
         )
 
+    def _show(self, name: str, text: str) -> None:
+        if name not in self._built_in:
+            show_failure(self._server, f"authenticator {text}")
+
     def _failed(self, name: str, failure: Failure, connected: bool = False) -> AuthenticationFailed:
         """Log a failure, and return the error for the client."""
         error = f"{getattr(failure.type, '__name__', failure.type)}: {failure.getErrorMessage()}"
         now, is_final = self._clock.seconds(), connected and name in self._built_in
+        self._show(name, f"{name} has failed")
         if now - self._last_logged.get(name, -_LOG_INTERVAL) >= _LOG_INTERVAL:
             self._last_logged[name] = now
             where = ""
@@ -353,6 +362,7 @@ def create_chain(
         server.users if server is not None and all(built_in for *_, built_in in made) else None,
         [each.name for each in made if each.built_in],
         listed.with_defaults,
+        server,
     )
     try:
         for name, authenticator, built_in in made:

@@ -25,6 +25,7 @@ from pubsub.hooks.refusals import FOR_MQTT, SilentLink, answer_publish, explain
 from pubsub.interfaces import IConnectionHook, IHeaderEditor, IMessageHook, IStreamHook, PeerKind
 from pubsub.plugin_objects import is_accepted, methods_of, parameters
 from pubsub.plugin_values import checked, checked_refusal, worded_for_login
+from pubsub.plugins import show_failure
 from pubsub.router.guards import schedule_targets
 from pubsub.router.header_editors import HeaderEditors
 from pubsub.wire.headers import END, PREAMBLE
@@ -214,6 +215,7 @@ class HookChain:
     def _failed(self, name: str) -> None:
         failures, now = self._failures[name], self._clock.seconds()
         failures.count += 1
+        show_failure(self._server, f"hook {name} has failed")
         if now - failures.last_logged < _QUIET:
             return
         self._log.failure("Hook {name} failed ({count} times)", name=name, count=failures.count)

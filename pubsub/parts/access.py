@@ -11,6 +11,7 @@ from twisted.internet.threads import deferToThreadPool
 from zope.interface import implementer
 
 from pubsub.errors import UnfitPlugin
+from pubsub.health import PLUGIN_FAILED, RecentProblems
 from pubsub.interfaces import IServerAccess
 from pubsub.overloads import Overloads
 from pubsub.plugin_threads import PluginThreads
@@ -58,6 +59,7 @@ class ServerAccess:
         self.clock = reactor
         self.router = router
         self.overloads = Overloads(reactor.seconds)
+        self.plugin_failures = RecentProblems(reactor.seconds)
         self.accounts = accounts
         self.users = users
         self.identity = identity
@@ -90,6 +92,10 @@ class ServerAccess:
         if name not in self._plugins:
             self._plugins[name] = PluginAccess(self, name)
         return self._plugins[name]
+
+    def show_failure(self, text: str) -> None:
+        """Warn in ``/healthz`` that a plugin has failed; the text has no input of a client."""
+        self.plugin_failures.add(PLUGIN_FAILED.problem(text))
 
     def end_threads(self) -> Deferred[Any]:
         """Close the threads of all plugins."""
@@ -152,7 +158,7 @@ class PluginAccess:
 
     def __init__(self, server: ServerAccess, name: str) -> None:
         self._server = server
-        self.threads = PluginThreads(server.clock, name)
+        self.threads = PluginThreads(server.clock, name, server.show_failure)
         self.defer_to_thread = self.threads.run
         # a hook may call this for each message
         self.client_of = server.client_of

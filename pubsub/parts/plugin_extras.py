@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from pubsub.errors import ClientFault
     from pubsub.interfaces import IAccountMember
     from pubsub.part_interfaces import Reload
+    from pubsub.parts.access import ServerAccess
 
 __all__ = ["PluginExtras"]
 
@@ -40,10 +41,12 @@ class PluginExtras(ServerPart):
     def __init__(
         self,
         context: ClientContext,
+        access: ServerAccess,
         find: Callable[[], Iterable[tuple[str, object]]],
         stores: Callable[[], Iterable[tuple[str, object]]],
     ) -> None:
         self._context, self._find, self._stores = context, find, stores
+        self._access = access
         self._objects: _Named = []
         self._observers: _Named = []
         self._failures: Counter[tuple[str, str]] = Counter()
@@ -109,6 +112,12 @@ class PluginExtras(ServerPart):
                 self._failed(name, method, error)
 
     # monitoring
+
+    def tick(self) -> None:
+        """Show the failures of header editors, which know no server."""
+        if (editors := self._context.router.header_editors) is not None and editors.has_failed:
+            editors.has_failed = False
+            self._access.show_failure("a header editor has failed")
 
     def problems(self, *, own: bool) -> list[HealthProblem]:
         """Return the problems with the plugins' own conditions, or else with the server's."""

@@ -36,6 +36,7 @@ class HeaderEditors:
     """Calls the editors in order; each gets the result of the one before it.
 
     :ivar subjects: those of all editors. Like ``markers``, it never changes.
+    :ivar has_failed: set when an editor fails; whoever shows that resets it.
     :raises pubsub.errors.UnfitPlugin: an editor has an invalid subject or marker.
     """
 
@@ -50,7 +51,7 @@ class HeaderEditors:
                 raise UnfitPlugin(f"header editor {name} needs lists of valid subjects and markers")
         self.subjects = tuple({each for editor in editors.values() for each in editor.subjects})
         self.markers = tuple({each.lower() for one in editors.values() for each in one.markers})
-        self._dropped = 0
+        self._dropped, self.has_failed = 0, False
 
     def concern(self, subject: bytes, headers: bytes) -> bool:
         """Whether the editors get a message."""
@@ -98,8 +99,9 @@ class HeaderEditors:
                 error = MessageRefused(subject, f"maximum payload exceeded: {error.detail}")
             sender.fault(error)
             return
-        if (explain := getattr(sender, "explain", None)) is not None:
-            explain(temporary(MessageRefused(subject, "a header editor failed")))
+        self.has_failed |= not isinstance(error, ClientFault)
+        if link.kind == PeerKind.CLIENT:
+            sender.fault(temporary(MessageRefused(subject, "a header editor failed")))
         self._dropped += 1
         # each message can cause this, so only powers of two are logged
         if not self._dropped & (self._dropped - 1):

@@ -11,10 +11,13 @@ import heapq
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, replace
 from itertools import islice
+from math import inf
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
 from pubsub.client.control import kick, lame_duck_one
+from pubsub.expiring import RecentEvents
+from pubsub.health import HealthCheck, HealthCondition, HealthProblem
 from pubsub.monitor.accountz import accountz
 from pubsub.monitor.connz import ConnzOptions, connz_page, connz_rows
 from pubsub.monitor.query import Query
@@ -57,6 +60,8 @@ _ACCOUNT = (
 _DETAIL = ("leafnode_connections", "client_connections", "subscriptions", "sublist_stats")
 #: Seconds after which the counters for the dashboard are forgotten.
 _UNUSED = 30.0
+#: Seconds for which the problems of a worker's plugins last if it is silent: it may have ended.
+_UNCONFIRMED = 10.0
 _SUMS = tuple(name for name in SUBLIST_STATS if name.startswith("num_"))
 _RATES = ("cache_hit_rate", "avg_fanout")
 
@@ -87,7 +92,11 @@ class WorkerPages:
             "user_details": self._user_details,
             "overloads": self._show_overloads,
             "plugin_metrics": self._plugin_metrics,
+            "plugin_problems": self._show_plugin_problems,
         }
+        self._of_plugins: RecentEvents[int, list[HealthProblem]]
+        self._of_plugins = RecentEvents(server.clock.seconds, _UNCONFIRMED, inf)
+        self._has_reported = False
         self._tables: ConnectionTables | None = None
         self._unused: IDelayedCall | None = None
         self._requests = WorkerRequests(
@@ -135,6 +144,33 @@ class WorkerPages:
         for event, client in events if self._first else ():
             self._server.registry.overloads.show(OverloadEvent(*event), client)
         return ()
+
+    def report_plugins(self) -> None:
+        """Likewise send the problems of this worker's plugins, while there are any."""
+        found = () if self._first else self._server.plugin_problems()
+        if found or self._has_reported:
+            rows = [
+                (name, [check.name for check in fails], meaning, remedy, each.text)
+                for each in found
+                for name, fails, meaning, remedy in [each.condition]
+            ]
+            self._requests.send("plugin_problems", {"worker": self._index, "rows": rows})
+        self._has_reported = bool(found)
+
+    def _show_plugin_problems(self, worker: int, rows: list[list[Any]]) -> Steps[Iterable[Any]]:
+        yield
+        found = []
+        for name, fails, meaning, remedy, text in rows:
+            checks = tuple(HealthCheck[each] for each in fails)
+            condition = HealthCondition(name, checks, meaning, remedy)
+            found.append(condition.problem(f"worker {worker}: {text}"))
+        if self._first:
+            self._of_plugins.put(worker, found)
+        return ()
+
+    def plugin_problems(self) -> list[HealthProblem]:
+        """Return what the other workers have sent with :meth:`report_plugins`."""
+        return [each for _, found in self._of_plugins.items() for each in found]
 
     # /metrics
 

@@ -190,6 +190,7 @@ class Worker:
                 self._place.numbers.unchecked[self.index] = overdue
             if self._pages is not None:
                 self._pages.report_overloads()
+                self._pages.report_plugins()
 
         return _Part("end", start, tick)
 
@@ -199,18 +200,19 @@ class Worker:
 
     def problems(self) -> list[HealthProblem]:
         """The other workers that do not accept connections, although the kernel gives them some,
-        or that cannot check their logins."""
+        that cannot check their logins, or whose plugins have problems."""
         now = int(time.monotonic())
         unchecked = [
             LOGINS_UNCHECKED.problem(f"worker {index} could not check {count} logins again")
             for index, count in enumerate(self._place.numbers.unchecked)
             if index != self.index and count
         ]
-        return unchecked + [
+        down = [
             NOT_ACCEPTING.problem(f"worker {index} has been unable to accept for {now - last} s")
             for index, last in enumerate(self._place.numbers.accepting)
             if index != self.index and now - last > _DOWN
         ]
+        return unchecked + down + (self._pages.plugin_problems() if self._pages else [])
 
     def leave(self, shutdown: Callable[[], None]) -> None:
         """Call ``shutdown`` when lame duck mode has closed the last client of all workers."""

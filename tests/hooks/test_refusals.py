@@ -282,5 +282,8 @@ def test_header_editor_that_fails_acknowledges_nothing(site):
 
     use(SimpleNamespace(subjects=[b"edited"], markers=[], edit=lambda *_: 1 / 0))
     assert [mqtt_code(site, version, "edited") for version in (4, 5)] == [None, 0x80]
+    with closing(Nats(site.server.port)) as client:
+        client.publish("edited", b"")
+        assert client.line() == MessageRefused(b"edited", "a header editor failed").to_bytes()
     use(None)
     assert [mqtt_code(site, version, "edited") for version in (4, 5)] == [0, 0]

@@ -15,9 +15,10 @@ import pytest
 import pytest_twisted
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram
 from prometheus_client.parser import text_string_to_metric_families
+from twisted.internet.defer import Deferred
 from zope.interface import alsoProvides, implementer
 
-from pubsub import plugins
+from pubsub import plugin_threads, plugins
 from pubsub.config.build import configure
 from pubsub.embed import serve
 from pubsub.errors import (
@@ -41,7 +42,10 @@ from pubsub.jetstream.streams.config import FILE
 from pubsub.monitor.metrics import plugins as plugin_metrics
 from pubsub.monitor.metrics.page import GROUPS
 from pubsub.monitor.public import health_text
+from pubsub.parts.access import ServerAccess
 from pubsub.parts.part import ServerPart
+from pubsub.parts.plugin_extras import PluginExtras
+from pubsub.parts.plugins import PluginParts
 from pubsub.service import PubSubService
 from pubsub.testing.child import ChildServer
 from tests.embedding.clients import PONG, REFUSED, connected, log_in
@@ -298,7 +302,7 @@ def test_names_of_the_server_are_reserved():
 def test_metrics_come_from_each_worker_with_the_plugin(tmp_path, monkeypatch, hooks, workers):
     folder = tmp_path / "twisted" / "plugins"
     folder.mkdir(parents=True)
-    (folder / "gauged_plugin.py").write_text(_GAUGED)
+    (folder / "gauged_plugin.py").write_text(f"FLAG = ''\n{_GAUGED}")
     monkeypatch.setattr(sys, "path", [*sys.path, str(tmp_path)])
     config = f"workers: 2, http_port: -1, parts: [gauged], hooks: {hooks}"
     with ChildServer(tmp_path, config) as server:
@@ -312,12 +316,17 @@ _GAUGED = """
 import os
 from prometheus_client.core import GaugeMetricFamily
 from zope.interface import implementer
-from pubsub.interfaces import IMetricsSource
+from pubsub.interfaces import HealthCheck, HealthCondition, IMetricsSource, IReportingPart
 from pubsub.parts.part import ServerPart
 from pubsub.plugins import LazyServerPartPlugin
 
-@implementer(IMetricsSource)
+DOWN = HealthCondition("down", (HealthCheck.ALERT,), "", "Wake it.")
+
+@implementer(IMetricsSource, IReportingPart)
 class Gauged(ServerPart):
+    def problems(self):
+        return [DOWN.problem("asleep")] * os.path.exists(FLAG)
+
     def collect(self):
         yield GaugeMetricFamily("gauged_pid", "", os.getpid())
         yield GaugeMetricFamily("gauged_limit", "", float("inf"))
@@ -364,6 +373,72 @@ def test_failing_plugin_leaves_the_pages_working(slip, logged_failures):
         code, text = get(server, "/healthz")
         assert (code, json.loads(text)["condition"]) == (503, "part_failed")
     assert logged_failures.flush()
+
+
+def _fail(*arguments):
+    raise OSError("secret")
+
+
+def _silent(*arguments):
+    return Deferred()
+
+
+@pytest.mark.parametrize(
+    ("method", "body", "text"),
+    [
+        ("publishing", _fail, "hook Odd has failed"),
+        ("connecting", _fail, "hook Odd has failed"),
+        ("authenticate", _fail, "authenticator Odd has failed"),
+        ("authenticate", _silent, "authenticator Odd did not answer within 0.05 seconds"),
+        ("edit", _fail, "a header editor has failed"),
+        ("threads", None, "the threads of plugin Odd have 0 waiting calls"),
+    ],
+)
+def test_failing_check_is_a_warning(method, body, text, monkeypatch, logged_failures):
+    def warnings():
+        code, page = get(server, "/healthz")
+        assert code == 200
+        return [
+            (each["condition"], each["warning"]) for each in json.loads(page).get("warnings", ())
+        ]
+
+    def overload(inner):
+        monkeypatch.setattr(plugin_threads, "MAX_WAITING", 0)
+        inner.access.for_plugin("Odd").defer_to_thread(int).addErrback(lambda _: None)
+
+    odd = type("Odd", (Guard,), {method: body, "subjects": [b"a"], "markers": []})()
+    if method == "edit":
+        alsoProvides(odd, IHeaderEditor)
+    with guarded(odd, http_port=-1) as server:
+        assert warnings() == []
+        if method == "threads":
+            call(server, overload)
+        elif body is _silent:
+            call(server, lambda inner: setattr(inner.context.authenticator, "_limit", 0.05))
+        with socket.create_connection((server.host, server.port), PATIENCE) as client:
+            client.sendall(b'CONNECT {"user":"ann"}\r\nPUB a 0\r\n\r\n')
+            wait_for(warnings, "the warning")
+        assert warnings() == [("plugin_failed", text)]
+    logged_failures.flush(OSError)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="workers need Linux")
+def test_conditions_of_further_workers_come_and_go(tmp_path, monkeypatch):
+    def errors():
+        page = json.loads(get(server, "/healthz?details=true")[1])
+        return {(each["error"], each["remedy"]) for each in page.get("errors", ())}
+
+    folder, flag = tmp_path / "twisted" / "plugins", tmp_path / "down"
+    folder.mkdir(parents=True)
+    (folder / "gauged_plugin.py").write_text(f"FLAG = {str(flag)!r}\n{_GAUGED}")
+    monkeypatch.setattr(sys, "path", [*sys.path, str(tmp_path)])
+    config = "workers: 2, http_port: -1, parts: [gauged], hooks: [gauged]"
+    with ChildServer(tmp_path, config) as server:
+        flag.touch()
+        wait_for(lambda: errors() == {("asleep", "Wake it."), ("worker 1: asleep", "Wake it.")})
+        flag.unlink()
+        wait_for(lambda: not errors())
 
 
 def test_async_observer_is_refused():
@@ -429,3 +504,48 @@ def test_failing_observer_disturbs_no_client_and_no_other_plugin(logged_failures
         assert log_in(server, user="ann") == PONG
     assert both[1].calls.count("+ann") == 1
     assert logged_failures.flush()
+
+
+# negative controls
+
+
+def _sessions_with_strangers(self, user=None):
+    return [each for each in self.connections() if user in (None, each.identity.user)]
+
+
+@pytest.mark.parametrize(
+    ("owner", "name", "fault", "test"),
+    [
+        (PluginExtras, "collect", lambda *_: (), test_metrics_of_two_plugins_share_the_page),
+        (
+            PluginExtras,
+            "problems",
+            lambda *_, own: [],
+            test_own_condition_fails_its_checks_and_shows_its_remedy,
+        ),
+        (
+            PluginExtras,
+            "client_disconnected",
+            lambda *_: None,
+            lambda: test_sessions_of_each_kind_are_listed_closed_and_seen_to_end(True, False),
+        ),
+        (
+            ServerAccess,
+            "sessions",
+            _sessions_with_strangers,
+            lambda: test_sessions_of_each_kind_are_listed_closed_and_seen_to_end(True, False),
+        ),
+    ],
+    ids=["metrics", "conditions", "ends of sessions", "sessions"],
+)
+def test_control_is_noticed(monkeypatch, owner, name, fault, test):
+    monkeypatch.setattr(owner, name, fault)
+    with pytest.raises(AssertionError):
+        test()
+
+
+def test_without_the_check_of_roles_anybody_logs_in(config, monkeypatch):
+    monkeypatch.setattr(PluginParts, "prepare", lambda self, options: None)
+    config.write_text(PART + HOOKS)
+    with serve(config) as server:
+        assert log_in(server, user="eve") == PONG
