@@ -8,7 +8,7 @@ from weakref import WeakSet
 
 from twisted.internet.defer import gatherResults
 from twisted.internet.threads import deferToThreadPool
-from zope.interface import implementer
+from zope.interface import directlyProvides, implementer
 
 from pubsub.errors import UnfitPlugin
 from pubsub.health import PLUGIN_FAILED, RecentProblems
@@ -152,12 +152,13 @@ class ServerAccess:
         self._clients.clear()
 
 
-@implementer(IServerAccess)
 class PluginAccess:
     """The server as one plugin sees it: with threads of its own."""
 
     def __init__(self, server: ServerAccess, name: str) -> None:
         self._server = server
+        # not the class, which lacks the members that it passes on
+        directlyProvides(self, IServerAccess)
         self.threads = PluginThreads(server.clock, name, server.show_failure)
         self.defer_to_thread = self.threads.run
         # a hook may call this for each message

@@ -17,6 +17,7 @@ from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram
 from prometheus_client.parser import text_string_to_metric_families
 from twisted.internet.defer import Deferred
 from zope.interface import alsoProvides, implementer
+from zope.interface.verify import verifyObject
 
 from pubsub import plugin_threads, plugins
 from pubsub.config.build import configure
@@ -37,6 +38,7 @@ from pubsub.interfaces import (
     IMessageHook,
     IMetricsSource,
     IReportingPart,
+    IServerAccess,
 )
 from pubsub.jetstream.streams.config import FILE
 from pubsub.monitor.metrics import plugins as plugin_metrics
@@ -165,6 +167,7 @@ def test_one_object_has_all_roles_through_a_reload(config, logins):
     with serve(config) as server:
         guard = call(server, lambda inner: inner.part("guard"))
         assert guard.options == Settings(timedelta(minutes=10))
+        assert verifyObject(IServerAccess, guard.server)
         for subject in (b"before", b"after"):
             assert log_in(server, user="eve") == REFUSED
             publish(server, subject)
