@@ -73,7 +73,7 @@ class Deployment(ExitStack):
 
     def __init__(self, directory, command, conditions, *, is_ours):
         super().__init__()
-        self._conditions = conditions
+        self.conditions = conditions
         self.directory, self._command, self.is_ours = directory, command, is_ours
         self._proxies = self.enter_context(Proxies())
         self.servers, self.places, self.authority = {}, {}, ""
@@ -99,7 +99,7 @@ class Deployment(ExitStack):
             config["jetstream"] = {"store_dir": str(directory / "store"), "domain": _DOMAIN}
         self._configs[name] = config
         program = [NATS_SERVER] if is_peer else self._command
-        command = *self.machines.add(host or name), *self._conditions.prefix(self), *program
+        command = *self.machines.add(host or name), *self.conditions.prefix(self), *program
         flags = "-a", "0.0.0.0", "-p", "4222"
         server = _FarServer(directory, json.dumps(config, indent=1), flags, command)
         server.address = self.machines.address(host or name)
@@ -125,7 +125,7 @@ class Deployment(ExitStack):
             config["memory_limit"] = SMALL
         if mqtt:
             config["mqtt"] = {"listen": _address(mqtt)}
-        conditions = self._conditions._replace(slow_disk=True) if slow_disk else self._conditions
+        conditions = self.conditions._replace(slow_disk=True) if slow_disk else self.conditions
         command = *conditions.prefix(self), *self._command
         server = ChildServer(directory, json.dumps(config, indent=1), command=command)
         self.callback(server.kill)
@@ -199,9 +199,10 @@ def _tls(deployment):
 def _passwords(deployment):
     """Hashed passwords for the clients behind HAProxy, which all have its address."""
     users = [{"user": "guest", "password": "guest"}]
+    # At a higher cost, the hashes alone take almost all of the clients' 2 s, or more.
+    cost = 4 if 0 < deployment.conditions.cpu < 1 else 5
     for number in range(_USERS):
-        # At a higher cost, two cores need almost all of the clients' 2 s, or more.
-        hashed = bcrypt.hashpw(b"secret%d" % number, bcrypt.gensalt(5, b"2a")).decode()
+        hashed = bcrypt.hashpw(b"secret%d" % number, bcrypt.gensalt(cost, b"2a")).decode()
         users.append({"user": f"app{number}", "password": hashed})
     deployment.start("n1", {"authorization": {"users": users}, "no_auth_user": "guest"})
     deployment.await_health()
