@@ -242,7 +242,7 @@ class PlacedIndex(RevocableIndex):
         while some := [*islice(rest, _PACKED)]:
             for column, part in zip(whole, self.table.pack(some), strict=True):
                 column.extend(part)
-        return PackedSubjects(*map(memoryview, whole))
+        return PackedSubjects(*(memoryview(each) for each in whole))
 
     # loading hints: first the blocks of all segments, then the subjects
 
