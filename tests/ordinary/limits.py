@@ -45,7 +45,7 @@ NEAR = {
     "workers.routes: _PATIENCE": "burst-workers applications-workers",
     # streams and their disks
     "jetstream.store.files.backlog: BUDGET": "bulk-slow-disk",
-    "jetstream.store.proposals: UNDER_WAY": "bulk-slow-disks",
+    "jetstream.store.proposals: UNDER_WAY _FULL": "bulk-slow-disks",
     "jetstream.replicas.leadership: MOST_UNCOMMITTED": "bulk-member bulk-slow-disks",
     "jetstream.disk_watch: _HARMLESS _HANGING": "bulk-slow-disks tenants-slow-disks",
     "consensus.limits: HostLimits": "bulk-member bulk-slow-disks",

@@ -17,6 +17,9 @@ __all__ = ["Proposals"]
 #: The number of entries that are under way at most. The next ones wait, and grow meanwhile: an
 #: entry costs as much as a hundred messages.
 UNDER_WAY = 4
+#: The same if the next one is full. This bounds what a stream commits with each round trip and
+#: sync, and what the entries of other streams wait for.
+_FULL = 16
 #: The same for a leader that leaves a slow disk: enough for all that a stream has uncommitted.
 _WIDE = 64
 #: With fewer uncommitted bytes, near replicas get one entry at a time: more would only queue for
@@ -51,7 +54,7 @@ class Proposals:
         self.taken = self._proposed = self._added = queue.begun
         #: rises by one for each message that is added or removed
         self._turnover = 2 * index.last_seq - index.messages
-        self.size = self._under_way = 0
+        self.size = self._under_way = self._unproposed = 0
         self._window = UNDER_WAY
         self.is_behind = self.is_near = self.is_stopped = False
 
@@ -72,10 +75,11 @@ class Proposals:
         # a quorum accepts an entry only from its leader
         commit.is_confirmed = True
         self._added, self.is_behind = commit.number, True
+        self._unproposed += commit.size
         self.propose()
 
     def widen(self) -> None:
-        """Let a backlog share few syncs. The usual window commits only 1 MiB with each."""
+        """Let a backlog share few syncs. The usual window commits only 4 MiB with each."""
         self._window = _WIDE
         self.propose()
 
@@ -83,7 +87,11 @@ class Proposals:
         """Propose the entries for which there is room."""
         is_narrow = self.is_near and self.size < _LITTLE and self._window != _WIDE
         window = 1 if is_narrow else self._window
-        while self.is_behind and self._under_way < window and not self.is_stopped:
+        while self.is_behind and not self.is_stopped:
+            if self._under_way >= window and (
+                self._unproposed < _SHARED_BYTES or self._under_way >= _FULL
+            ):
+                return
             shared: list[Commit] = []
             size = work = 0
             for commit in self._queue.commits:
@@ -94,6 +102,7 @@ class Proposals:
                     if shared and (is_full or commit.segment != shared[0].segment):
                         break
                     shared.append(commit)
+                    self._unproposed -= commit.size
             last = shared[-1]
             # no view may outlast this, since the held writes still extend these buffers
             last.body = encode_entry(

@@ -87,6 +87,17 @@ def test_commits_share_an_entry_while_too_many_are_under_way(group: Group) -> No
     assert state_of(group.members[1].stream) == state_of(group.stream)
 
 
+@pytest.mark.parametrize(("commits", "in_flight"), [(5, 4), (6, 5), (40, 16)])
+def test_more_entries_are_under_way_if_they_are_full(group, commits, in_flight):
+    """Four would limit a stream to 1 MiB for each sync of a slow disk."""
+    for _ in range(commits):
+        publish(group.stream, size=200_000)
+        group.stream.commit()
+    assert len(group.proposed) == in_flight
+    group.commit()
+    assert state_of(group.members[1].stream) == state_of(group.stream)
+
+
 @pytest.mark.parametrize(("size", "in_flight"), [(100, 1), (100_000, 3)])
 def test_near_replicas_get_small_entries_one_at_a_time(
     group: Group, size: int, in_flight: int
