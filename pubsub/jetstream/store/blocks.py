@@ -141,9 +141,16 @@ class Block(_Fields):
 
     def measure(self) -> None:
         """Report other columns to the meter. The server's cache limits decoded ones itself."""
-        if self.meter is not None:
-            size = _OBJECTS + sum(_nbytes(c, self.frozen) for c in (self.positions, *self.columns))
-            self.meter.nbytes, self.nbytes = self.meter.nbytes + size - self.nbytes, size
+        if self.meter is None:
+            return
+        size = _OBJECTS
+        for column in (self.positions, *self.columns):
+            # A formula has no bytes, and a constant column is shared.
+            if not isinstance(column, array):
+                size += getattr(column, "nbytes", 0)
+            elif not (self.frozen and len(column) == BLOCK):
+                size += len(column) * column.itemsize
+        self.meter.nbytes, self.nbytes = self.meter.nbytes + size - self.nbytes, size
 
     @property
     def state(self) -> tuple[int, int]:
@@ -374,13 +381,6 @@ class Block(_Fields):
         for column, numbers in zip(self.columns, packed, strict=True):
             for at, number in zip(positions, numbers, strict=True):
                 column[at] = number
-
-
-def _nbytes(column: Column | None, is_frozen: bool) -> int:
-    """The bytes of a column. A formula has none, and a :func:`constant` one is shared."""
-    if isinstance(column, array):
-        return 0 if is_frozen and len(column) == BLOCK else len(column) * column.itemsize
-    return getattr(column, "nbytes", 0)
 
 
 def _position(numbers: range, number: int) -> int:
