@@ -255,9 +255,9 @@ def test_the_expired_ids_of_an_idle_stream_make_room(world):
     world.stream()
     world.stream("T")
     limit(world)
-    fill(world, _GROWTH["long ids"][1])
+    assert fill(world, _GROWTH["long ids"][1], 9000)
     # Compressing the index makes a little room, too.
-    limit(world, _MOST // 2)
+    limit(world, _MOST * 9 // 10)
     for seconds, is_refused in (100, True), (30, False):
         world.advance(seconds)
         world.jetstream.memory.tick(0, 0)
