@@ -219,18 +219,18 @@ def _plugins(place: Place) -> Scene:
     return Scene(config, secrets=(_WORD, "t0ken-of-the-realm"))
 
 
+_LATE = Denied(b"-ERR 'Login Not Checked, Try Again'\r\n", ClosedState.AUTHENTICATION_TIMEOUT)
 _PLUGIN = (
     Visit("a user of the directory", sends(**_as("d-ann")), Welcome("d-ann", "APP")),
     Visit("another password", sends(user="d-ann", **{"pass": "n0t-the-password"}), DENIED),
     Visit("no password", sends(user="d-ann"), DENIED),
     Visit("a user who has left", sends(**_as("d-ann-expired")), DENIED),
-    Visit("the plugin breaks", sends(**_as("d-ann-breaks")), DENIED),
-    Visit("the plugin fails later", sends(**_as("d-ann-fails-later")), DENIED),
-    Visit("the plugin answers with something else", sends(**_as("d-ann-lies")), DENIED),
+    Visit("the plugin breaks", sends(**_as("d-ann-breaks")), _LATE),
+    Visit("the plugin fails later", sends(**_as("d-ann-fails-later")), _LATE),
+    Visit("the plugin answers with something else", sends(**_as("d-ann-lies")), _LATE),
     Visit("another user", sends(**_as("eve")), DENIED),
     Visit("nothing", nothing, DENIED),
 )
-_LATE = Denied(b"-ERR 'Login Not Checked, Try Again'\r\n", ClosedState.AUTHENTICATION_TIMEOUT)
 _SLOW = (Visit("the plugin takes too long", sends(**_as("d-ann-is-slow")), _LATE),)
 
 SERVICES = (
