@@ -315,6 +315,8 @@ def test_the_backlog_of_a_slow_disk_is_committed_within_the_handover(is_widened)
     with Cluster(3) as cluster:
         # each message fills an entry, as one of 200 kB does
         cluster.patch.setattr("pubsub.jetstream.store.proposals._SHARED_BYTES", 1)
+        # a backlog of 50 windows
+        cluster.patch.setattr("pubsub.jetstream.store.proposals._FULL", 4)
         if not is_widened:
             cluster.patch.setattr(Proposals, "widen", lambda _: None)
         cluster.client().stream()
