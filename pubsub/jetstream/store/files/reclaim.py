@@ -358,7 +358,7 @@ class Reclaimer:
             return stuck[:1]
         reserve = self._group.reserve
         least, fitting = reserve.least_gain, most
-        most = min(most, self._largest)
+        most = min(most, self._largest if reserve.free else self._group.backlog.limit)
 
         def is_thin(each: Segment) -> bool:
             return _gain(each, live, least) > 0 and (least == 1 or _copied(each, live) <= fitting)
