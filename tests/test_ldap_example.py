@@ -116,10 +116,10 @@ class Site:
         pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "install"]
         subprocess.run([*pip, *options, source], cwd=self.folder, check=True)
 
-    def configure(self, ca_file: str) -> None:
+    def configure(self, ca_file: str, password: str = "$PASSWORD") -> None:
         """Write the example's configuration, with this site's addresses."""
         own = f'"ldaps://localhost:{self.directory.port}", ca_file: "{ca_file}", recheck: "200ms"'
-        text = (EXAMPLE / "server.conf").read_text()
+        text = (EXAMPLE / "server.conf").read_text().replace("$PASSWORD", password)
         text = text.replace('"ldaps://ldap.example.com"', f'{own}, timeout: "3s"')
         text = text.replace("timeout: 5", "timeout: 30, users: [{ user: backup, password: b }]")
         text = text.replace("{}", "{ jetstream: enabled }")
@@ -238,13 +238,13 @@ def test_sessions_of_a_removed_user_end(site, change) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("outage", ["stopped", "frozen", "untrusted"])
+@pytest.mark.parametrize("outage", ["stopped", "frozen", "untrusted", "unbound"])
 def test_outage_keeps_sessions_and_is_no_wrong_password(site, outage) -> None:
     site.directory.add_user(outage, SALES)
     site.expect(ACCEPTED, outage)
 
-    def trust(ca_file: str) -> None:
-        site.configure(ca_file)
+    def trust(ca_file: str, *password: str) -> None:
+        site.configure(ca_file, *password)
         site.server.send_signal(signal.SIGHUP)
 
     with ExitStack() as repair:
@@ -254,6 +254,9 @@ def test_outage_keeps_sessions_and_is_no_wrong_password(site, outage) -> None:
         elif outage == "frozen":
             site.directory.process.send_signal(signal.SIGSTOP)
             repair.callback(site.directory.process.send_signal, signal.SIGCONT)
+        elif outage == "unbound":
+            trust(site.ca.cert_file, "outdated")
+            repair.callback(trust, site.ca.cert_file)
         else:
             trust(Authority(site.folder, "other").cert_file)
             repair.callback(trust, site.ca.cert_file)

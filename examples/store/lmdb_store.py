@@ -8,6 +8,7 @@ Try it from this directory::
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from itertools import takewhile
 
 import lmdb
 
@@ -39,10 +40,8 @@ class LmdbBackend(KeyValueBackend):
     def scan(self, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
         with self.environment.begin() as transaction:
             cursor = transaction.cursor()
-            found = cursor.set_range(start)
-            while found and cursor.key() < end:
-                yield cursor.item()
-                found = cursor.next()
+            if cursor.set_range(start):
+                yield from takewhile(lambda item: item[0] < end, cursor)
 
     def write(self, changes: Iterable[tuple[bytes, bytes | None]]) -> None:
         # The end of the block commits and syncs; an exception aborts.

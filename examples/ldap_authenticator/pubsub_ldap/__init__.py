@@ -2,8 +2,7 @@
 
 import math
 import ssl
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Any
@@ -137,17 +136,13 @@ class LdapAuthenticator:
                 return entries[0]["dn"], replace(known, tags=(group.dn,), login_issuer=base)
         return "", None
 
-    @contextmanager
-    def _connect(self) -> Iterator[Any]:
+    def _connect(self) -> Any:
+        """Return a connection; ``with`` opens it, and raises if the login fails."""
         settings, seconds = self._settings, math.ceil(self._settings.timeout.total_seconds())
         tls = ldap3.Tls(validate=ssl.CERT_REQUIRED, ca_certs_file=settings.ca_file)
         server = ldap3.Server(settings.url, tls=tls, get_info=ldap3.NONE, connect_timeout=seconds)
         login = settings.bind_dn, settings.bind_password.encode()
-        with ldap3.Connection(
-            server, *login, receive_timeout=seconds, auto_referrals=False
-        ) as directory:
-            _check(directory, "success")
-            yield directory
+        return ldap3.Connection(server, *login, receive_timeout=seconds, auto_referrals=False)
 
 
 def _check(directory: Any, expected: str) -> None:
