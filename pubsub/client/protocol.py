@@ -29,6 +29,7 @@ from zope.interface import implementer
 
 from pubsub.client.authentication import authenticate, call_authenticators
 from pubsub.client.context import ClientContext, link_options
+from pubsub.client.departures import watch_login
 from pubsub.client.limits import least
 from pubsub.client.registration import RegisteredClient
 from pubsub.connection import keepalive
@@ -278,6 +279,8 @@ class ClientProtocol(RegisteredClient):
         else:
             self.reset_identity()
         authenticate(self, self._decided)
+        if self.authenticating is not None:
+            watch_login(self, len(b"CONNECT \r\nPING\r\n") + len(argument))
 
     def operation_before_connect(self) -> bool:
         """Handle an operation before CONNECT; return whether the client became the

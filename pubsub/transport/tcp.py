@@ -50,6 +50,7 @@ __all__ = [
     "AcceptedConnection",
     "ListeningPort",
     "input_silence",
+    "input_total",
     "is_reset",
     "is_unreachable",
     "listen_tcp",
@@ -80,6 +81,8 @@ _LAST_DATA_AT, _ESTABLISHED = 52, 1
 _UNANSWERED = slice(2, 4)
 #: ``tcpi_last_data_sent``, ``tcpi_last_ack_recv`` and ``tcpi_bytes_acked``
 _OUTPUT = struct.Struct("=44xI8xI60xQ")
+#: ``tcpi_bytes_received``
+_RECEIVED = slice(128, 136)
 
 
 def watch(transport: Any, timeout: float, *, probes: bool) -> None:
@@ -124,6 +127,14 @@ def peer_state(transport: Any) -> tuple[float, bool]:
 def input_silence(transport: Any) -> float | None:
     """Return the seconds since data has arrived; ``None`` if the kernel does not tell."""
     return peer_state(transport)[0] if _tcp_info(transport) else None
+
+
+def input_total(transport: Any) -> int:
+    """Return how many bytes have arrived, read or not; the peer's close counts as one. The result
+    is 0 if the kernel does not tell, or for a layer, whose input may be compressed."""
+    if not isinstance(transport, AcceptedConnection):
+        return 0
+    return int.from_bytes(_tcp_info(transport, _RECEIVED.stop)[_RECEIVED], sys.byteorder)
 
 
 def output_moves(transport: Any, seconds: float) -> bool:

@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+import socket
+import sys
 import threading
 from contextlib import ExitStack, closing
 
 import pytest
 from twisted.internet.defer import CancelledError, Deferred, fail
 
+from pubsub.client import departures
 from pubsub.embed import serve
 from pubsub.errors import AuthenticationFailed, AuthorizationViolation, ClosedState, temporary
 from pubsub.interfaces import Identity
 from pubsub.plugin_threads import MAX_THREADS
 from tests.embedding.clients import PONG, REFUSED, TRY_AGAIN, connected, log_in
-from tests.mqtt.device import Device
+from tests.mqtt.device import Device, text
 from tests.patience import PATIENCE, wait_for
+from tests.router.recording import native_backend
 
 PATIENT = {"timeout": PATIENCE}
 #: of the password ``root``
@@ -107,4 +111,66 @@ def test_hung_directory_delays_only_its_own_logins(door):
         wait_for(lambda: all(each.called for each in hung.asked), "the end of the clients")
         hung.is_up.set()
         assert log_in(server, user="ann") == PONG
+    assert len(hung.begun) == MAX_THREADS + 1
+
+
+def nats_client(server, port, rest):
+    client = socket.create_connection((server.host, server.port), PATIENCE)
+    with client.makefile("rb") as stream:
+        stream.readline()
+    client.sendall(b'CONNECT {"user":"ann","verbose":false}\r\n' + rest)
+    return client
+
+
+def mqtt_client(server, port, rest):
+    device = Device(port)
+    # its length takes two bytes
+    device.request(user="ann", password="x" * 200)
+    device.socket.sendall(rest)
+    return device
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other kernels do not tell")
+@pytest.mark.parametrize("router", ["python", "native"])
+@pytest.mark.parametrize(
+    ("connect", "idle", "publish"),
+    [
+        (nats_client, b"", b"PUB a 0\r\n\r\n"),
+        (nats_client, b"PING\r\n", b"PING\r\nPUB a 0\r\n\r\n"),
+        (mqtt_client, b"", b"\x30\x03" + text("a")),
+    ],
+)
+def test_call_of_a_client_that_has_left_is_dropped_unless_it_has_published(
+    router, connect, idle, publish, free_port, monkeypatch
+):
+    def begin(rest):
+        count = len(hung.asked)
+        client = clients.enter_context(closing(connect(server, port, rest)))
+        wait_for(lambda: len(hung.asked) > count, "the call")
+        return client
+
+    def note(link, subject, reply, headers, payload):
+        seen.append(subject)
+        return True
+
+    monkeypatch.setattr(departures, "INTERVAL", 0.01)
+    hung, port, seen = Directory("ann", "use_threads"), free_port(), []
+    server = serve(
+        router=router if router == "python" else native_backend().name,
+        authenticators=[hung],
+        hooks=[note],
+        authorization={"timeout": 10 * PATIENCE},
+        jetstream=True,
+        mqtt={"listen": f"127.0.0.1:{port}"},
+    )
+    with server, ExitStack() as clients:
+        clients.callback(hung.is_up.set)
+        for _ in range(MAX_THREADS):
+            begin(idle)
+        begin(publish).close()
+        begin(idle).close()
+        wait_for(lambda: hung.asked[-1].called, "the end of the client")
+        assert not any(each.called for each in hung.asked[:-1])
+        hung.is_up.set()
+        wait_for(lambda: seen == [b"a"], "the message")
     assert len(hung.begun) == MAX_THREADS + 1

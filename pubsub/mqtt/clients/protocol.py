@@ -21,6 +21,7 @@ from zope.interface import implementer
 
 from pubsub.auth.permissions import Predicates, predicates
 from pubsub.client.authentication import authenticate
+from pubsub.client.departures import watch_login
 from pubsub.client.protocol import ClientProtocol
 from pubsub.connection.backpressure import PROGRESS_TIMEOUT
 from pubsub.connection.kinds import MQTT, MQTT_WS
@@ -46,6 +47,7 @@ from pubsub.router.mqtt_interfaces import IMqttHandler
 from pubsub.transport.tcp import is_reset, read_to_end
 from pubsub.values.connection_type import ConnectionType
 from pubsub.wire.mqtt import packets
+from pubsub.wire.mqtt.fields import varint
 from pubsub.wire.mqtt.properties import Property
 from pubsub.wire.mqtt.reasons import (
     MqttFault,
@@ -320,6 +322,9 @@ class MqttProtocol(ClientProtocol):
         else:
             self.connect_completed()
             authenticate(self, self.authenticated)
+            if self.authenticating is not None:
+                # no room for PINGREQ: a DISCONNECT is as long, and may follow a clean start
+                watch_login(self, 1 + len(varint(len(body))) + len(body))
 
     def connect_completed(self) -> None:
         """The authenticators are next."""
