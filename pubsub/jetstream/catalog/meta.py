@@ -393,6 +393,9 @@ class MetaGroup:
 
     def _unplace(self, result: _T, more: Load) -> _T:
         self._placed.subtract(more)
+        if not any(self._placed.values()):
+            # the keys may name servers that are gone
+            self._placed.clear()
         return result
 
     def update(
