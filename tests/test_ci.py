@@ -30,7 +30,9 @@ class Project:
 
     def tool(self, name: str, script: str = "") -> None:
         path = self.root / ".venv/bin" / name
-        path.write_text(f"#!/bin/sh\necho ran {name}\n{script}\n")
+        # The stage calls mypy again for the examples.
+        once = "[ $# = 0 ] || exit 0\n" if name == "mypy" else ""
+        path.write_text(f"#!/bin/sh\n{once}echo ran {name}\n{script}\n")
         path.chmod(0o755)
 
     def run(self, arguments: str, status: int = 0, **variables: str) -> list[str]:

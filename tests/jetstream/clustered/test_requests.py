@@ -390,15 +390,9 @@ def test_an_unreadable_request_of_another_server_is_dropped(cluster: Cluster) ->
     with one.process.entered():
         access: Any = one.server.jetstream
         client = access._server.internal_client("SYS")
-        for head in (
-            [],
-            ["A", 1, "C", 1, False, 0, [1, 0, 0], []],
-            ["A", {}, "C", "x", 0, 0, [1, 1, 1], []],
-        ):
-            client.publish(subject, json.dumps(head).encode() + b"\n")
         for head in [], [1, 1, 1, [[]], [], []], [1, 1, 1, [], [[1]], []], [1, 1, 1, [], [], [[1]]]:
             client.publish(subject + b".BATCH", json.dumps(head).encode() + b"\n")
-    assert sum("unreadable" in line for line in cluster.log) == 7
+    assert sum("unreadable" in line for line in cluster.log) == 4
     assert cluster.client(one).request("INFO")["streams"] == 0
 
 

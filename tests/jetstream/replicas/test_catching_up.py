@@ -144,6 +144,7 @@ def test_copy_resumes_after_both_servers_were_shut_down(
 def test_copy_goes_on_with_the_next_leader(cluster: Cluster, requests: list[PieceRequest]) -> None:
     leader, _, behind = leave_behind(cluster)
     start_copying(cluster, behind)
+    cluster.until(lambda: replica_of(behind).store.last_seq > 20)
     leader.power_cut()
     reached = replica_of(behind).store.last_seq
     requests.clear()
