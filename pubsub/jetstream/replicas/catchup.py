@@ -120,7 +120,7 @@ class Recovery:
         #: when the last copy has replaced the store
         self._rebuilt = -inf
         self._status = ""
-        self._began = self._reported = 0.0
+        self._began, self._reported = 0.0, [0.0, 0.0]
         self._lacking_since: float | None = None
         #: the last answers of the servers, and since when they have been the same
         self._census: survivors.Census | None = None
@@ -374,7 +374,8 @@ class Recovery:
             return
         if not self.busy:
             self.busy, self._status = True, ""
-            self._began = self._reported = self._clock.seconds()
+            self._began = self._clock.seconds()
+            self._reported = [self._began, self._began]
             self._slices.run(self._work()).addErrback(self._failed)
             self._replica.recovery_changed()
         elif self._timer is not None and self._timer.active() and self._lacks_leader:
@@ -625,8 +626,10 @@ class Recovery:
         if status != self._status:
             self._status = status
             self._replica.recovery_changed()
-        if self._clock.seconds() >= self._reported + _REPORTS:
-            self._reported = self._clock.seconds()
+        # Each kind has its own interval, or the progress of an attempt could hide why it ends.
+        kind = status.startswith("waiting")
+        if self._clock.seconds() >= self._reported[kind] + _REPORTS:
+            self._reported[kind] = self._clock.seconds()
             self._log.info(
                 "Stream {account} > {stream}: {problem}",
                 account=self._account,
