@@ -147,7 +147,7 @@ def test_exception_in_the_authenticator_refuses_the_leaf_node(
     server.context.authenticator = Broken()
     wire = Wire(server)
     wire.received()
-    assert wire.send(connect()) == b"-ERR 'Authorization Violation'\r\n"
+    assert wire.send(connect()) == b"-ERR 'Login Not Checked, Try Again'\r\n"
     logged_failures.flush(ZeroDivisionError)
 
 

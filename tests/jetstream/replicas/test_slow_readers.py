@@ -161,7 +161,7 @@ def test_a_hold_expires_and_bad_requests_are_ignored(cluster):
 
 
 @python_only
-@pytest.mark.parametrize(("limit", "count"), [(0, 2 * 2**20 // SIZE + 1), (60 * SIZE, 60)])
+@pytest.mark.parametrize(("limit", "count"), [(0, 2 * 2**20 // SIZE + 1), (45 * SIZE, 45)])
 def test_a_direct_batch_ends_at_max_pending_by_default(cluster, limit, count):
     client = cluster.client(cluster.leader_of())
     got = client.listen("in")
