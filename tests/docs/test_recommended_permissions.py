@@ -109,6 +109,10 @@ ROWS = {
         "PUB $JS.API.CONSUMER.CREATE.ORDERS.eu.orders.>, PUB $JS.API.CONSUMER.INFO.ORDERS.billing",
     ),
     "tickets": Row("docs/howto/security/oidc.rst", 1, "PUB tickets.tickets", "PUB tickets.ann"),
+    "support": Row(
+        "examples/ldap_authenticator/server.conf", 0,
+        "PUB tickets.support.a, SUB tickets.>, SUB _INBOX.a", "PUB tickets.ann.a, SUB >",
+    ),
     "till": Row(ACCOUNTS, 0, "PUB sales.a", "PUB news.a"),
     "visitor": Row(ACCOUNTS, 1, "SUB news.>", "PUB news.a, SUB sales.a, SUB >"),
     "display": Row(AUTHENTICATION, 0, "SUB temps.>", "PUB temps.a, SUB _INBOX.>, SUB >"),
