@@ -377,7 +377,7 @@ def main() -> int:
         store.Disk = ForgetfulDisk  # type: ignore[misc]
     else:
         rollover.SMALLEST_SEGMENT = 16 * 1024
-        rollover._QUEUE = 1
+        rollover._QUEUE, rollover._YOUNG_SEGMENT = 1, 32 * 1024
         stream.RECLAIM_AFTER = 8 * 1024
         if "PUBSUB_CROWDED" in os.environ:
             # joining, packing and archiving never rest

@@ -5,9 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from pubsub.jetstream.store.files.log import StreamLog
 
-__all__ = ["is_churning", "is_rollover_due", "is_wasteful", "largest_segment"]
+__all__ = ["is_rollover_due", "is_wasteful", "largest_segment"]
 
 #: A segment is closed when it is as large as the stream, but within these bounds: so a small stream
 #: wastes little space, and a large one has few files. A segment with a large checkpoint becomes
@@ -28,9 +30,9 @@ _RUN = 32
 #: A segment stays open until its checkpoint is complete, but only up to this size: offsets have 32
 #: bits.
 HUGE_SEGMENT = 1 << 31
-#: A segment with more removed bytes than the first number stays open up to the second, for so many
-#: seconds. Otherwise a small, busy bucket is compacted dozens of times a second.
-_CHURNED, _CHURNING_SEGMENT, _CHURNING_SECONDS = 128 * 1024, 4 * 1024 * 1024, 1.0
+#: For so many seconds after a rollover, the smallest segment has so many bytes. Otherwise a small,
+#: busy stream begins dozens of segments a second, each with its syncs, its hint and its join.
+_YOUNG, _YOUNG_SEGMENT = 1.0, 32 * 1024 * 1024
 #: That needs free space for about all that a server can write in this time.
 _ROOMY = 512 * 1024 * 1024
 
@@ -48,31 +50,30 @@ def largest_segment(size: int, free: int, memory: int = LARGEST_SEGMENT) -> int:
 
 
 def is_rollover_due(
-    log: StreamLog, size: int, last_seq: int, free: int = 0, memory: int = LARGEST_SEGMENT
+    log: StreamLog,
+    size: int,
+    last_seq: int,
+    free: int = 0,
+    memory: int = LARGEST_SEGMENT,
+    age: Callable[[], float] = lambda: _YOUNG,
 ) -> bool:
-    """Whether to begin a new segment now; see :func:`largest_segment` for the arguments."""
+    """Whether to begin a new segment now; see :func:`largest_segment` for the other arguments.
+
+    :param age: returns the seconds since the last rollover.
+    """
     segment = log.active
     if segment.size <= SMALLEST_SEGMENT and last_seq - segment.base <= MOST_SEQUENCES:
         return False
     if segment.size > HUGE_SEGMENT:
         return True
     smallest = SMALLEST_SEGMENT * (_QUEUE if log.is_queue else 1)
+    if free >= _ROOMY and 0 <= age() < _YOUNG:
+        smallest = _YOUNG_SEGMENT
     largest = min(max(size, smallest), largest_segment(size, free, memory))
     largest = max(largest, _STATES * segment.state)
     most = MOST_SEQUENCES + segment.state // _RUN
     is_full = segment.size > largest or last_seq - segment.base > most
     return is_full and log.checkpoint == segment.number
-
-
-def is_churning(log: StreamLog, size: int, age: float, free: int) -> bool:
-    """Whether to postpone a rollover, because messages are removed as fast as they arrive.
-
-    :param size: the bytes of the stream's messages.
-    :param age: the seconds since the last rollover.
-    :param free: the free bytes of the disk.
-    """
-    is_small = size + _CHURNED < log.active.size <= _CHURNING_SEGMENT
-    return is_small and 0 <= age < _CHURNING_SECONDS and free >= _ROOMY
 
 
 def is_wasteful(log: StreamLog, live: int, least: int) -> bool:

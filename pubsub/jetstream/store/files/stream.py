@@ -35,7 +35,7 @@ from pubsub.jetstream.store.files.reading import ReadableStream
 from pubsub.jetstream.store.files.reclaim import Reclaimer
 from pubsub.jetstream.store.files.recovery import read_log
 from pubsub.jetstream.store.files.replay import Contents
-from pubsub.jetstream.store.files.rollover import is_churning, is_rollover_due, is_wasteful
+from pubsub.jetstream.store.files.rollover import is_rollover_due, is_wasteful
 from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
 from pubsub.jetstream.store.interfaces import IMarkableStream, IReplicatedStream
 from pubsub.jetstream.store.proposals import Proposals
@@ -347,7 +347,12 @@ class FileStream(ReadableStream):
                 self._reclaimer.removed()
                 self.renew()
             elif is_rollover_due(
-                log, self._index.size, self._index.last_seq, self._reserve.free, self.backlog.limit
+                log,
+                self._index.size,
+                self._index.last_seq,
+                self._reserve.free,
+                self.backlog.limit,
+                self._age,
             ):
                 self._roll_over()
         if self._upkeep.waits:
@@ -359,14 +364,15 @@ class FileStream(ReadableStream):
         """Compress the index, in steps."""
         return self._index.freeze_whole_blocks()
 
+    def _age(self) -> float:
+        return self._group.clock.seconds() - self._rolled_over
+
     def _roll_over(self) -> None:
-        now, free = self._group.clock.seconds(), self._reserve.available
-        if not is_churning(self.log, self._index.size, now - self._rolled_over, free):
-            self._rolled_over = now
-            self._reserve.look()
-            if self._index.freed:
-                self._reclaimer.removed()
-            self.renew()
+        self._rolled_over = self._group.clock.seconds()
+        self._reserve.look()
+        if self._index.freed:
+            self._reclaimer.removed()
+        self.renew()
 
     def settle(self) -> None:
         """Prepare for a long time without other entries: reclaim the space that was not worth it

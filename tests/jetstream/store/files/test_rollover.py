@@ -49,6 +49,26 @@ def test_only_a_huge_segment_is_closed_during_its_checkpoint(size: int, expected
     assert is_rollover_due(log, 0, 1) is expected
 
 
+@pytest.mark.parametrize(
+    ("age", "free", "memory", "full"),
+    [
+        (0.9, 1 << 40, LARGEST_SEGMENT, 32 << 20),
+        (1.0, 1 << 40, LARGEST_SEGMENT, SMALLEST_SEGMENT),
+        (-1.0, 1 << 40, LARGEST_SEGMENT, SMALLEST_SEGMENT),
+        (0.0, 512 << 20, LARGEST_SEGMENT, 16 << 20),
+        (0.0, 511 << 20, LARGEST_SEGMENT, SMALLEST_SEGMENT),
+        (0.0, 0, LARGEST_SEGMENT, SMALLEST_SEGMENT),
+        (0.0, 1 << 40, 2 << 20, 2 << 20),
+    ],
+)
+def test_a_young_segment_grows_as_far_as_disk_and_memory_allow(
+    age: float, free: int, memory: int, full: int
+) -> None:
+    assert not is_rollover_due(log_with(full), 0, 1, free, memory, lambda: age)
+    assert is_rollover_due(log_with(full + 1), 0, 1, free, memory, lambda: age)
+    assert is_rollover_due(log_with(0), 0, MOST_SEQUENCES + 1, free, memory, lambda: age)
+
+
 def test_a_queue_has_larger_segments() -> None:
     for factor, expected in [(32, False), (33, True)]:
         log = log_with(factor * SMALLEST_SEGMENT)

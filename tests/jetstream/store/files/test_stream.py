@@ -63,7 +63,7 @@ def test_segments_are_closed_by_size_and_by_count(monkeypatch: pytest.MonkeyPatc
 
 @pytest.mark.parametrize(
     ("pause", "free", "largest"),
-    [(0.0, 1 << 40, 4 << 20), (0.4, 1 << 40, 256 << 10), (0.0, 100 << 20, 256 << 10)],
+    [(0.0, 1 << 40, 32 << 20), (0.4, 1 << 40, 256 << 10), (0.0, 100 << 20, 256 << 10)],
     ids=["busy", "slow", "little space"],
 )
 def test_a_busy_key_gets_larger_segments_until_it_rests(
@@ -74,7 +74,7 @@ def test_a_busy_key_gets_larger_segments_until_it_rests(
     monkeypatch.setattr(type(files.disk), "can_reserve", True)
     files.reopen()
     stream, sizes = files.create(), []
-    for seq in range(1, 100):
+    for seq in range(1, 100 + largest // 60_000):
         stream.append(seq, b"key", b"", bytes(60_000))
         stream.remove_before(seq)
         assert files.settle(stream.commit()) is None
@@ -84,6 +84,25 @@ def test_a_busy_key_gets_larger_segments_until_it_rests(
     for _ in range(10):
         files.clock.advance(1)
     assert sum(each.size for each in stream.log.segments.values()) < 200_000
+
+
+@pytest.mark.parametrize(("young", "segments"), [(1.0, range(3, 6)), (0.0, range(15, 100))])
+def test_a_busy_ring_begins_one_segment_a_second(
+    young: float, segments: range, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its messages are as large as a segment would be. The second case is the negative control."""
+    monkeypatch.setattr(rollover, "_YOUNG", young)
+    files = Files()
+    files.disk.free = 1 << 40
+    monkeypatch.setattr(type(files.disk), "can_reserve", True)
+    files.reopen()
+    stream = files.create()
+    for seq in range(1, 300):
+        stream.append(seq, b"key", b"", bytes(30_000))
+        stream.remove_before(seq - 10)
+        assert files.settle(stream.commit()) is None
+        files.clock.advance(0.01)
+    assert stream.log.active.number in segments
 
 
 def test_segment_with_many_consumers_is_not_closed_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
