@@ -12,7 +12,7 @@ from urllib.request import Request, urlopen
 from moto.server import DomainDispatcherApplication, create_backend_app
 from werkzeug.serving import make_server
 
-from pubsub.jetstream.store.s3_archive import connect
+from pubsub.jetstream.store.s3_client import connect
 
 #: the options that all archives of the tests have
 KEYS = {"access_key": "the-name", "secret_key": "the-secret", "region": "us-east-1"}

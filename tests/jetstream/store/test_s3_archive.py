@@ -9,7 +9,7 @@ import pytest
 from zope.interface.verify import verifyObject
 
 from pubsub.errors import ConfigError
-from pubsub.jetstream.store import s3_archive
+from pubsub.jetstream.store import s3_client
 from pubsub.jetstream.store.s3_archive import S3Archive, S3ArchivePlugin
 from pubsub.store_interfaces import IDistantArchive, ISegmentArchivePlugin
 from tests.jetstream.store.archives import check_archive
@@ -49,7 +49,7 @@ def test_refusal_stops_the_start_and_does_not_show_the_key(service: str) -> None
 def test_archive_can_be_opened_while_the_service_does_not_answer(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(s3_archive, "_ATTEMPTS", 1)
+    monkeypatch.setattr(s3_client, "_ATTEMPTS", 1)
     archive = open_archive("http://127.0.0.1:1")
     with pytest.raises(OSError, match="streams/name: Could not connect"):
         archive.read("name", 1, 0)

@@ -11,8 +11,9 @@ import pytest
 from twisted.logger import capturedLogs, formatEvent
 
 from pubsub.errors import ConfigError
-from pubsub.jetstream.store import s3_archive
-from pubsub.jetstream.store.s3_archive import S3Archive, S3ArchivePlugin, connect
+from pubsub.jetstream.store import s3_archive, s3_client
+from pubsub.jetstream.store.s3_archive import S3Archive, S3ArchivePlugin
+from pubsub.jetstream.store.s3_client import S3Client
 from tests.jetstream.store.s3 import KEYS
 
 RIGHT = 206, {"Content-Range": "bytes 2-5/10"}, b"2345"
@@ -44,12 +45,12 @@ class Scripted(BaseHTTPRequestHandler):
 
 @pytest.fixture
 def service(monkeypatch):
-    monkeypatch.setattr(s3_archive, "_PAUSE", 0)
+    monkeypatch.setattr(s3_client, "_PAUSE", 0)
     with ThreadingHTTPServer(("127.0.0.1", 0), Scripted) as server:
         server.bodies = []
         endpoint = f"http://127.0.0.1:{server.server_port}"
         server.options = {"bucket": "streams", "endpoint": endpoint, **KEYS}
-        server.archive = S3Archive(connect(server.options), "streams")
+        server.archive = S3Archive(S3Client(server.options), "streams")
         Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         yield server
         server.shutdown()

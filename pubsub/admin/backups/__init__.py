@@ -1,0 +1,1 @@
+"""``pubsub-admin backup``, ``backups`` and ``restore``: continuous backups of streams."""
