@@ -379,7 +379,7 @@ def test_an_update_applies_the_quota_in_steps_and_can_end_it(world: World) -> No
         world.client().publish(b"S.%d.x" % (number % 2), b"")
     world.advance()
     steps: list[int] = []
-    context(world).watchers[lambda seqs: steps.append(len(seqs))] = None
+    context(world).watchers[lambda seqs, _: steps.append(len(seqs))] = None
     assert update(world, metadata=quota(2), discard="new")["state"]["messages"] == 3000
     assert update(world, discard="old")["state"]["messages"] == 4
     assert max(steps) <= 1024

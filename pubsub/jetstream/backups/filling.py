@@ -193,17 +193,26 @@ class StreamFiller:
     def _append(self, message: StoredMessage) -> None:
         seq, time, subject, headers, payload = message
         store = self.store or self._begin(seq)
-        if not self._next <= seq <= self._last:
+        if not self._next <= seq < MAX_SEQ:
             raise InvalidArchive(f"message {seq} is out of order or out of range")
         if not (_is_publishable if len(subject) <= _SHORT else is_publishable)(subject):
             subject = escape_line_breaks(subject)
             if not is_publishable(subject):
                 raise InvalidArchive(f"message {seq} has an invalid subject")
+        if seq > self._last:
+            self._make_room(store, subject)
         self._check_space(store.size + store.size_of(subject, headers, payload))
         if seq > self._next:
             store.skip(seq - self._next)
         store.append(_in_range(time), subject, headers, payload)
         self._next = seq + 1
+
+    def _make_room(self, store: IStreamStore, subject: bytes) -> None:
+        """Remove what a message beyond the announced end has replaced (see ``scan``), so that the
+        restore needs no more space than the stream."""
+        state = store.subject_state(subject)
+        if state is not None and 0 < self._config.max_msgs_per_subject <= state.messages:
+            store.remove(state.first)
 
     def _append_run(self, run: MessageRun) -> None:
         store = self.store

@@ -1,14 +1,14 @@
 """Encodes a stream as an archive, in one of two formats: see ``formats``.
 
-An archive has the messages that exist when its encoding begins, without those that are removed
-meanwhile, and the positions in sources of that moment. It comes in parts, with ``None`` where the
-work can be interrupted, and Deferreds to wait for.
+An archive has the messages that ``scan`` reads, and the positions in sources of its last round. Its
+state and its consumers are those of the beginning. It comes in parts, with ``None`` where the work
+can be interrupted, and Deferreds to wait for.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_right
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterator, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from pubsub.gojson import go_json
@@ -30,19 +30,14 @@ from pubsub.jetstream.backups.progress import (
     progress_to_json,
 )
 from pubsub.jetstream.backups.records import pack_consumer, pack_end, pack_record, pack_start
-from pubsub.jetstream.compiled import is_compiled_store
+from pubsub.jetstream.backups.scan import StreamScan
 from pubsub.jetstream.errors import OutcomeUnknown
-from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.memory import MemoryConsumer
 from pubsub.jetstream.store.server_records import InBackup, OwnRecord, all_records
 from pubsub.jetstream.streams.fetching import retrying, time_now
-from pubsub.jetstream.streams.search import each_message
 from pubsub.steps import awaited
 from pubsub.store_interfaces import StoredMessage, StoreFailed
 from pubsub.wire.json_pieces import go_json_pieces
-
-if COMPILED:
-    from pubsub.jetstream.native.archiving import pack_stored
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -50,9 +45,9 @@ if TYPE_CHECKING:
     from pubsub.jetstream.consumers.consumer import Consumer
     from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.steps import Steps
-    from pubsub.store_interfaces import IConsumerStore, IStreamStore
+    from pubsub.store_interfaces import IConsumerStore
 
-__all__ = ["FILES", "PACKERS", "EncodedChunk", "Parts"]
+__all__ = ["FILES", "PACKERS", "Archive", "EncodedChunk", "Parts"]
 
 #: The formats by the oldest nats-server that restores them: the values of ``backup_format``.
 MESSAGES, FILES = "2.15", "2.9"
@@ -65,9 +60,9 @@ class EncodedChunk(NamedTuple):
 
 
 Parts: TypeAlias = "Iterator[bytes | EncodedChunk | Deferred[Any] | None]"
+#: All parts. It has to be closed if they are not read to the end, since it watches the stream.
+Archive: TypeAlias = "Generator[bytes | EncodedChunk | Deferred[Any] | None, None, None]"
 
-#: The number of messages to read at once: in Python, and in compiled code.
-_ENTRIES, _RUN = 32, 2048
 _SECOND = 1_000_000_000
 
 
@@ -76,15 +71,16 @@ class _Records:
 
     def __init__(self, hosted: HostedStream) -> None:
         self._store, self._commits = hosted.stream.store, hosted.stream.context.commits
-        self._last = self._store.last_seq
         self._packed: set[str] = set()
+        self._noted: list[SavedRecord] = []
 
-    def pack_first(self) -> Parts:
-        """Encode those that say how far the stream has come, and wait until that is durable.
+    def note(self) -> Steps[None]:
+        """Copy those that say how far the stream has come, and wait until that is durable.
 
         :raises pubsub.store_interfaces.StoreFailed: the last messages could not be written.
         """
-        positions = [
+        last = self._store.last_seq
+        self._noted = [
             SavedRecord(name, data, kept.progress().delivered)
             for name, data, kept in self._find(InBackup.AT_LAST_MESSAGE)
         ]
@@ -94,21 +90,31 @@ class _Records:
                 yield from awaited(self._commits.outcome())
             except OutcomeUnknown:
                 raise StoreFailed("the stream has another leader") from None
-        yield EncodedChunk(pack_start(self._store.created))
-        for record in positions:
-            yield from self._pack(record)
         for name, data, kept in others:
             if any(kept.progress().delivered):
-                progress = yield from copy_progress(kept, self._last)
-                yield from self._pack(SavedRecord(name, data, progress.delivered, progress.pending))
+                progress = yield from copy_progress(kept, last)
+                self._noted.append(SavedRecord(name, data, progress.delivered, progress.pending))
+
+    def pack_first(self) -> Parts:
+        """Note and encode those."""
+        yield from self.note()
+        yield EncodedChunk(pack_start(self._store.created))
+        yield from self._pack_noted()
 
     def pack_rest(self) -> Parts:
-        """Encode the others, after the messages: they have the ids of those removed meanwhile."""
+        """Encode the others, after the messages: they have the ids of those removed meanwhile.
+        Records that were noted again take the place of their first versions."""
+        yield from self._pack_noted()
         self._commits.flush()
         for name, data, kept in self._find(InBackup.YES):
             if name not in self._packed and not any(kept.progress().delivered):
                 yield from self._pack(SavedRecord(name, data))
         yield EncodedChunk(pack_end())
+
+    def _pack_noted(self) -> Parts:
+        noted, self._noted = self._noted, []
+        for record in noted:
+            yield from self._pack(record)
 
     def _find(self, wanted: InBackup) -> list[tuple[str, bytes, IConsumerStore]]:
         found = all_records(self._store).items()
@@ -124,15 +130,26 @@ def _saved_consumers(hosted: HostedStream, consumers: bool) -> list[Consumer]:
     return [each for each in hosted.consumers.values() if consumers and not each.config.direct]
 
 
-def _pack_messages(hosted: HostedStream, consumers: bool) -> Parts:
+def _pack(
+    encode: Callable[[HostedStream, bool, _Records, StreamScan], Parts],
+    hosted: HostedStream,
+    consumers: bool,
+) -> Archive:
+    records = _Records(hosted)
+    with StreamScan(hosted.stream.context, records.note) as scan:
+        yield from encode(hosted, consumers, records, scan)
+
+
+def _pack_messages(
+    hosted: HostedStream, consumers: bool, records: _Records, scan: StreamScan
+) -> Parts:
     """Encode an archive of messages."""
     stream = hosted.stream
-    store, last, now = stream.store, stream.store.last_seq, stream.context.now()
+    last, now = scan.last, stream.context.now()
     included = _saved_consumers(hosted, consumers)
     state = {**stream.state(), "consumer_count": len(included)}
     # a list of any length, about messages that the archive does not have
     state.pop("lost", None)
-    records = _Records(hosted)
     yield from records.pack_first()
     yield MAGIC + pack_entry(ArchiveEntry(b"state.json", now, payload=go_json(state)))
     for consumer in included:
@@ -140,44 +157,14 @@ def _pack_messages(hosted: HostedStream, consumers: bool) -> Parts:
         entry = ArchiveEntry(CONSUMERS + consumer.name.encode(), now)
         yield pack_head(entry, sum(map(len, pieces)))
         yield from pieces
-    yield from _pack_stored(store, last)
+    for part in scan.entries():
+        if isinstance(part, StoredMessage):
+            seq, time, subject, headers, payload = part
+            yield pack_entry(ArchiveEntry(subject, time, seq, headers, payload))
+        else:
+            yield part
     yield from records.pack_rest()
     yield pack_entry(END)
-
-
-def _pack_stored(store: IStreamStore, last: int) -> Parts:
-    """Encode the messages up to a sequence."""
-    seq = max(store.first_seq, 1)
-    while 0 < seq <= last:
-        if is_compiled_store(store):
-            found, following = store.search(None, seq, _RUN)
-            seqs = [*found[: bisect_right(found, last)]]
-            entries, count = pack_stored(store, seqs)
-            seq = seqs[count] if count < len(seqs) else following
-            yield entries
-            yield None
-            if count or not seqs:
-                continue
-        seq = yield from _pack_some(store, seq, last)
-
-
-def _pack_some(store: IStreamStore, seq: int, last: int) -> Steps[int]:
-    """Load and encode the next messages, which may be distant or damaged; return the sequence to
-    continue with, 0 after the last one."""
-    count = 0
-    for message in each_message(store, None, seq):
-        if not isinstance(message, StoredMessage):
-            yield message
-            continue
-        seq, time, subject, headers, payload = message
-        if seq > last:
-            break
-        yield pack_entry(ArchiveEntry(subject, time, seq, headers, payload))
-        count += 1
-        if count == _ENTRIES:
-            yield None
-            return seq + 1
-    return 0
 
 
 def _progress_of(consumer: Consumer) -> IConsumerStore:
@@ -201,14 +188,16 @@ def _describe(consumer: Consumer, last: int) -> Steps[list[bytes]]:
     return [b'{"config":', *config, b',"state":', *state, *marks, b"}"]
 
 
-def _pack_files(hosted: HostedStream, consumers: bool) -> Parts:
+def _pack_files(
+    hosted: HostedStream, consumers: bool, records: _Records, scan: StreamScan
+) -> Parts:
     """Encode a tar file with the files of the stream."""
     # Imported here, because a server rarely needs them.
     from pubsub.jetstream.backups.tar import TAR_END, pack_file
     from pubsub.jetstream.natsfiles.writing import StreamFile, WrittenConsumer, stream_files
 
     stream = hosted.stream
-    store, last, now = stream.store, stream.store.last_seq, stream.context.now()
+    store, last, now = stream.store, scan.last, stream.context.now()
     saved = _saved_consumers(hosted, consumers)
     included = (
         WrittenConsumer(
@@ -219,7 +208,6 @@ def _pack_files(hosted: HostedStream, consumers: bool) -> Parts:
         for each in saved
         if not each.config.sourcing
     )
-    records = _Records(hosted)
     yield from records.pack_first()
     # those that a work queue keeps for its copies have an ack policy that old versions refuse,
     # and the files cannot say which messages wait for their keys
@@ -234,7 +222,7 @@ def _pack_files(hosted: HostedStream, consumers: bool) -> Parts:
         store,
         stream.config.to_json(),
         included,
-        each_message(store, None, store.first_seq),
+        scan.messages(),
         last,
         now,
         moment,
@@ -249,7 +237,7 @@ def _pack_files(hosted: HostedStream, consumers: bool) -> Parts:
 
 
 #: the functions that encode a stream, with or without its consumers
-PACKERS: Mapping[str, Callable[[HostedStream, bool], Parts]] = {
-    MESSAGES: _pack_messages,
-    FILES: _pack_files,
+PACKERS: Mapping[str, Callable[[HostedStream, bool], Archive]] = {
+    MESSAGES: partial(_pack, _pack_messages),
+    FILES: partial(_pack, _pack_files),
 }

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
 
     from pubsub.interfaces import IInternalClient, InternalMessage
-    from pubsub.jetstream.backups.packing import Parts
+    from pubsub.jetstream.backups.packing import Archive, Parts
     from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.steps import Steps
 
@@ -58,7 +58,7 @@ class Backup:
         hosted: HostedStream,
         client: IInternalClient,
         target: bytes,
-        archive: Parts,
+        archive: Archive,
         *,
         chunk: int,
         window: int,
@@ -74,6 +74,7 @@ class Backup:
         self._free = max(1, _within(_WINDOW_LIMITS, window, _WINDOW) // self._size)
         self._is_subscribed = is_subscribed
         self._finished = finished
+        self._archive = archive
         self._parts = _compressed(archive)
         self._buffer = b""
         self._sent = 0
@@ -141,6 +142,7 @@ class Backup:
 
     def _end(self, code: int, text: str) -> None:
         """End the backup, and send the final status to the client."""
+        self._archive.close()
         self._stream.backups -= 1
         self._client.unsubscribe(self._sid)
         self._timer = None

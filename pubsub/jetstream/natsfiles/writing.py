@@ -188,7 +188,7 @@ def stream_files(
 
     :param config: the configuration of the stream.
     :param messages: those to write, in their order. Deferreds are passed on.
-    :param last: the last sequence; messages after it are left out.
+    :param last: the last sequence, unless there are later messages. No consumer is beyond it.
     :param now: nanoseconds since 1970.
     :param moment: the time of the message ``last``, if the caller has read it.
     :raises StoreFailed: a message cannot be read, or is too large for nats-server.
@@ -204,12 +204,10 @@ def stream_files(
         yield StreamFile(f"{place}o.dat", (yield from _encode_state(kept, last, now)))
     blocks = _Blocks(stream.name)
     for message in messages:
-        if not isinstance(message, StoredMessage):
-            yield message
-        elif message.seq > last:
-            break
-        else:
+        if isinstance(message, StoredMessage):
             yield from blocks.add(message)
+        else:
+            yield message
     yield from blocks.end_stream(last, moment)
 
 

@@ -256,7 +256,7 @@ class MessageIds:
         if last and count:
             self._write(IdColumns([store.last_seq], [0], [last]))
 
-    def _removing(self, seqs: Sequence[int]) -> None:
+    def _removing(self, seqs: Sequence[int], replaced: bool) -> None:
         """Store the ids of messages that are about to be removed."""
         stream, found = self._stream, IdColumns((), (), ())
         if isinstance(seqs, range) and len(seqs) > _TOGETHER and seqs[0] <= stream.store.first_seq:

@@ -37,16 +37,18 @@ def budget_for(limit: int, processes: int = 1, *, is_member: bool = False) -> in
 
 
 class Holdings(NamedTuple):
-    """What a stream or a replica keeps in memory. Each part knows its bytes on the heap."""
+    """What a stream, a replica or a backup keeps in memory. Each part knows its bytes."""
 
     store: IStreamStore | None = None
     ids: Duplicates | None = None
     ttls: MessageTtls | None = None
+    #: the bytes of the messages that a backup keeps after their removal
+    copies: int = 0
 
     @property
     def nbytes(self) -> int:
         """Their sum. The store of a plugin does not count."""
-        return sum([getattr(each, "nbytes", 0) for each in self])
+        return sum([getattr(each, "nbytes", 0) for each in self], self.copies)
 
 
 class MemoryRoom(NamedTuple):
@@ -109,7 +111,7 @@ class MemoryBudget:
 
 
 class MemoryShare:
-    """The part of the budget that one stream, replica or restore takes, while it has a store."""
+    """The part of the budget that one stream, replica, backup or restore takes."""
 
     def __init__(self, budget: MemoryBudget, account: str) -> None:
         self.budget, self.account, self.size = budget, account, 0

@@ -201,7 +201,7 @@ class PrefixIndex:
         else:
             table.add(subject, self._store.last_seq + 1, kind)
 
-    def _removing(self, seqs: Sequence[int]) -> None:
+    def _removing(self, seqs: Sequence[int], replaced: bool) -> None:
         if self._uncovered:
             self._restore_revisions()
         if isinstance(seqs, range) and self._is_purge(seqs):

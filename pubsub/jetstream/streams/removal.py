@@ -82,10 +82,10 @@ def keep_last(stream: StreamContext, subjects: Iterable[bytes]) -> None:
     store = cast("IndexedStream", stream.store)
     firsts, others = store.find_firsts(subjects, 1)
     stream.commits.changed()
-    stream.remove_all(firsts, BY_INTEREST, store.remove_each)
+    stream.remove_all(firsts, BY_INTEREST, store.remove_each, replaced=True)
     for subject in others:
         while (state := store.subject_state(subject)) is not None and state.messages > 1:
-            stream.remove(state.first, BY_INTEREST)
+            stream.remove(state.first, BY_INTEREST, replaced=True)
 
 
 def remove_selected(stream: StreamContext, selected: SubjectFilter | None, end: int) -> Steps[int]:
@@ -158,7 +158,7 @@ def _remove_sparse(
     ordered = yield from sort_sequences(singles)
     while (part := [*islice(ordered, _SCATTERED)]) and not stream.commits.failure_since(begun):
         found = [seq for seq in part if seq < end and stream.store.subject_of(seq)]
-        stream.remove_all(found)
+        stream.remove_all(found, replaced=True)
         removed += len(found)
         yield from stream.notices.pause()
     for subject in others:
@@ -176,7 +176,7 @@ def _remove_in_order(stream: StreamContext, selected: SubjectFilter | None, end:
     while 0 < seq < end and not stream.commits.failure_since(begun):
         found, seq = stream.store.search(selected, seq, _TOGETHER)
         found = found[: bisect_left(found, end)]
-        stream.remove_all(found)
+        stream.remove_all(found, replaced=True)
         removed += len(found)
         yield from stream.notices.pause()
     return removed
@@ -191,7 +191,7 @@ def _remove_of(stream: StreamContext, subject: bytes, end: int) -> Steps[int]:
         # consumers learn that a removal is lost only if it is awaited when they are notified
         stream.commits.changed()
         # no advisory is published for messages that a purge removes
-        stream.remove(state.first, BY_INTEREST)
+        stream.remove(state.first, BY_INTEREST, replaced=True)
         removed += 1
         if removed % _SINGLE == 0:
             yield from stream.notices.pause()

@@ -74,6 +74,7 @@ class Retention:
 
     def __init__(self, stream: StreamContext) -> None:
         self._stream = stream
+        self._remove_replaced = partial(stream.remove, replaced=True)
         #: subjects that still have too many messages
         self._crowded: dict[bytes, None] = {}
         #: whether messages are removed in steps, or will be
@@ -144,7 +145,7 @@ class Retention:
         most = self._stream.config.max_msgs_per_subject
         others = self._remove_firsts(subjects, most)
         if len(others) >= _SEVERAL:
-            with self._stream.removing_together() as remove:
+            with self._stream.removing_together(replaced=True) as remove:
                 others = [each for each in others if not self._remove_few(each, most, remove)]
         for subject in others:
             if self._keep_last(subject, most):
@@ -186,7 +187,7 @@ class Retention:
         if len(subjects) < _SEVERAL or not _removes_each(store):
             return subjects
         firsts, others = store.find_firsts(subjects, most)
-        self._stream.remove_all(firsts, BY_LIMITS, store.remove_each)
+        self._stream.remove_all(firsts, BY_LIMITS, store.remove_each, replaced=True)
         return others
 
     def _trim_oldest(self, most: int) -> None:
@@ -307,19 +308,19 @@ class Retention:
             # awaited when they are notified.
             stream.commits.changed()
             while (known := stream.store.subject_state(subject)) and known.first < seq:
-                stream.remove(known.first, BY_INTEREST)
+                stream.remove(known.first, BY_INTEREST, replaced=True)
 
     def _keep_last(self, subject: bytes, count: int) -> bool:
         """Remove messages until ``count`` ones of a subject are left; return whether there are more
         to remove."""
         stream = self._stream
-        if self._remove_few(subject, count, stream.remove):
+        if self._remove_few(subject, count, self._remove_replaced):
             return False
         known = stream.store.subject_state(subject)
         assert known is not None
         excess = known.messages - count
         found, _ = stream.store.search(SubjectFilter([subject]), known.first, excess)
-        stream.remove_all(found, BY_LIMITS)
+        stream.remove_all(found, BY_LIMITS, replaced=True)
         return excess > len(found)
 
     def _remove_few(self, subject: bytes, count: int, remove: Callable[[int], object]) -> bool:

@@ -220,7 +220,7 @@ class Scheduler:
         if known.messages > 1:
             stream.work.run(remove_selected, stream, SubjectFilter([subject]), end)
         else:
-            stream.remove_all([known.last])
+            stream.remove_all([known.last], replaced=True)
             stream.count()
 
     # the store

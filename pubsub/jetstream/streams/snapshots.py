@@ -57,7 +57,7 @@ class Snapshot:
             raise StoreFailed(f"message {seq} was removed during the request")
         return message
 
-    def _removing(self, seqs: Sequence[int]) -> None:
+    def _removing(self, seqs: Sequence[int], replaced: bool) -> None:
         own, store = self._seqs, self._stream.store
         for seq in own[bisect_left(own, seqs[0]) : bisect_right(own, seqs[-1])]:
             if seqs[bisect_left(seqs, seq)] == seq and store.subject_of(seq):

@@ -47,8 +47,8 @@ class StreamView:
         self.visible = store.last_seq
         self.closed = False
         #: Called with sequences in the order of the stream, before their messages are removed. Some
-        #: may have no message: the argument can be a huge ``range``.
-        self.watchers: dict[Callable[[Sequence[int]], object], None] = {}
+        #: may have no message: the argument can be a huge ``range``. See :meth:`warn_watchers`.
+        self.watchers: dict[Callable[[Sequence[int], bool], object], None] = {}
         #: the number of tasks in ``work`` that have removed only a part of their messages so far
         self.purges = self.rollups = 0
         #: Not ``None`` while messages may exist whose time ran out long ago. Nothing is handed out
@@ -76,8 +76,12 @@ class StreamView:
         """
         return Timeline(self.store).seq_at(time, self.now())
 
-    def warn_watchers(self, seqs: Sequence[int]) -> None:
-        """Announce that messages are about to be removed."""
+    def warn_watchers(self, seqs: Sequence[int], replaced: bool = False) -> None:
+        """Announce that messages are about to be removed.
+
+        :param replaced: whether later messages may stand for them, so that a backup needs either:
+            for the limit of a subject, a rollup or a purge. A follower does not know.
+        """
         # a copy, since the garbage collector can end a reader at any time
         for watcher in [*self.watchers]:
-            watcher(seqs)
+            watcher(seqs, replaced)

@@ -94,7 +94,7 @@ def test_sequences_without_messages_stay_free() -> None:
         ((ArchiveEntry(b"S.a", 0, 1),), "expected state.json first"),
         ((ArchiveEntry(b"state.json", payload=b'{"first_seq":9,"last_seq":1}'),), "inconsistent"),
         ((_STATE, ArchiveEntry(b"S.a", 0, 2)), "message 2 is out of order or out of range"),
-        ((_STATE, ArchiveEntry(b"S.a", 0, 7)), "message 7 is out of order or out of range"),
+        ((_STATE, ArchiveEntry(b"S.a", 0, 2**63)), "is out of order or out of range"),
         ((ArchiveEntry(b"state.json", payload=b'{"first_seq":-1,"last_seq":1}'),), "inconsistent"),
         (
             (ArchiveEntry(b"state.json", payload=b'{"first_seq":1,"last_seq":%d}' % 2**63),),

@@ -11,9 +11,10 @@ from unittest import mock
 import pytest
 
 from pubsub.jetstream import compiled
-from pubsub.jetstream.backups import archive, packing
+from pubsub.jetstream.backups import archive
 from pubsub.jetstream.backups.archive import END, MAGIC, ArchiveEntry, pack_entry
 from pubsub.jetstream.backups.filling import StreamFiller
+from pubsub.jetstream.backups.scan import StreamScan
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.wire.s2 import frames
 from tests.jetstream.backups.copies import back_up, restore
@@ -76,7 +77,7 @@ def test_archives_and_restored_streams_are_equal(storage: str) -> None:
 
 
 def test_ordinary_messages_need_no_python_call() -> None:
-    with mock.patch.object(packing, "_pack_some", None):
+    with mock.patch.object(StreamScan, "_read_some", None):
         data, _ = back_up(filled("file", [16] * 3000))
     with mock.patch.object(StreamFiller, "_append", None):
         assert len(restored(data)[0]) == 3000

@@ -1,0 +1,381 @@
+"""A backup has every key and object that exists throughout it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from random import Random
+from typing import Any
+
+import pytest
+from twisted.internet.task import Clock
+
+from pubsub.jetstream.backups import scan
+from pubsub.jetstream.backups.formats import BackupReader
+from pubsub.jetstream.backups.packing import MESSAGES, PACKERS
+from pubsub.jetstream.limits import ServerLimits
+from pubsub.jetstream.natsfiles import writing
+from pubsub.jetstream.store.keyvalue import stream as key_value_stream
+from pubsub.jetstream.store.memory import MemoryStore
+from pubsub.jetstream.store.sqlite.store import SqliteStore
+from pubsub.jetstream.streams.context import StreamContext
+from pubsub.store_interfaces import IStore, StoredMessage
+from tests.jetstream.backups.copies import restore
+from tests.jetstream.origins.test_survival import load, save
+from tests.jetstream.origins.worlds import add, wait
+from tests.jetstream.store.disk import TestDisk
+from tests.jetstream.store.stores import DictBackend, Threads
+from tests.jetstream.world import World, example_store, file_store
+
+_KEYS = 120
+_BUCKET = {"max_msgs_per_subject": 1, "allow_rollup_hdrs": True, "discard": "new"}
+_ROLLUP = "Nats-Rollup: sub"
+_DONE = "NATS/1.0 204"
+_TOO_FAST = "NATS/1.0 500 messages are replaced faster than the backup is transferred"
+
+formats = pytest.mark.parametrize("backup_format", PACKERS)
+
+
+@pytest.fixture(autouse=True)
+def small_parts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The server reads only a few messages ahead of the client."""
+    monkeypatch.setattr(scan, "_RUN", 4)
+    monkeypatch.setattr(writing, "_LARGE", 4000)
+
+
+@pytest.fixture(params=["copies", "rounds"])
+def room(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    if request.param == "rounds":
+        monkeypatch.setattr(scan, "_ROOM", 3000)
+
+
+def value(text: str) -> bytes:
+    return text.encode().ljust(1000)
+
+
+def put(world: World, keys: Iterable[object], text: str, *headers: str) -> None:
+    answers = [world.begin(f"S.{key}", value(text), headers) for key in keys]
+    world.advance()
+    assert all("error" not in answer.json for (answer,) in answers)
+
+
+def bucket(world: World, **config: Any) -> World:
+    world.stream(**_BUCKET | config)
+    put(world, range(_KEYS), "old")
+    return world
+
+
+def context(world: World, name: str = "S") -> StreamContext:
+    return world.jetstream.accounts["A"].streams[name].stream.context
+
+
+def transfer(
+    world: World, work: Callable[[int], object], backup_format: str = MESSAGES, name: str = "S"
+) -> tuple[bytes, str]:
+    """Do some work after each chunk of a backup; return the archive and the final status."""
+    limits, watchers = ServerLimits(backup_format=backup_format), len(context(world, name).watchers)
+    world.jetstream.change_server_limits(limits, world.jetstream.usage.most)
+    got = world.listen("backup")
+    request = {"deliver_subject": "backup", "chunk_size": 8192, "window_size": 8192}
+    world.request(f"STREAM.SNAPSHOT.{name}", request)
+    for number in range(2000):
+        while len(got) <= number:
+            world.advance(0.001)
+        if not got[number].payload:
+            assert len(context(world, name).watchers) == watchers
+            return b"".join(each.payload for each in got), got[-1].headers[0]
+        work(number)
+        world.client().publish(got[number].reply.encode(), b"")
+    raise AssertionError("the backup does not end")
+
+
+def once(work: Callable[[], object]) -> Callable[[int], object]:
+    return lambda number: number == 1 and work()
+
+
+def archived(archive: bytes) -> list[StoredMessage]:
+    return [each for each in BackupReader().feed(archive) if isinstance(each, StoredMessage)]
+
+
+def restored(world: World, result: tuple[bytes, str]) -> dict[str, list[str]]:
+    """The values of each key after a restore."""
+    assert result[1] == _DONE
+    other, found = World(), dict[str, list[str]]()
+    other.advance(world.clock.seconds())
+    answer: Any = restore(other, result[0], context(world).config.to_json(), 50_000)[-1]
+    assert "error" not in answer, answer
+    store = context(other).store
+    for seq in store.search(None, 1)[0]:
+        message = store.load(seq)
+        assert message is not None
+        found.setdefault(message.subject.decode()[2:], []).append(message.payload.decode().strip())
+    return found
+
+
+def assert_whole(found: dict[str, list[str]]) -> None:
+    assert sorted(map(int, found)) == [*range(_KEYS)], "keys are missing"
+    assert {*map(len, found.values())} == {1}
+
+
+def rewrite(world: World) -> Callable[[int], object]:
+    """Overwrite each key once, in no order, and faster than the backup reads."""
+    keys = Random(1).sample(range(_KEYS), _KEYS)
+    return lambda number: put(world, keys[20 * number : 20 * number + 20], "new")
+
+
+@formats
+@pytest.mark.usefixtures("room")
+def test_overwritten_keys_stay(world: World, backup_format: str) -> None:
+    assert_whole(restored(world, transfer(bucket(world), rewrite(world), backup_format)))
+
+
+@formats
+def test_control_without_the_watcher_loses_keys(
+    backup_format: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(scan.StreamScan, "_removing", lambda *arguments: None)
+    world = bucket(World())
+    with pytest.raises(AssertionError, match="keys are missing"):
+        assert_whole(restored(world, transfer(world, rewrite(world), backup_format)))
+
+
+@pytest.mark.parametrize("kind", ["memory", "files", "sqlite", "plugin", "cached", "distant"])
+@pytest.mark.usefixtures("room")
+def test_every_store(kind: str, tmp_path: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("os.fsync", lambda descriptor: None)
+    if kind == "distant":
+        # no message can be copied without a wait
+        monkeypatch.setattr(key_value_stream, "GENERATION", 0)
+
+    def open_store(clock: Clock) -> IStore:
+        if kind in ("cached", "distant"):
+            return DictBackend().open(str(tmp_path), clock, Threads(clock))
+        if kind == "sqlite":
+            return SqliteStore(str(tmp_path), clock, Threads(clock))
+        if kind == "plugin":
+            return example_store(clock, tmp_path)
+        return file_store(clock) if kind == "files" else MemoryStore()
+
+    world = bucket(World(files=open_store))
+    assert_whole(restored(world, transfer(world, rewrite(world))))
+    world.close()
+
+
+def test_copies_keep_the_end_and_the_old_values(world: World) -> None:
+    archive, _ = transfer(bucket(world), rewrite(world))
+    assert [(each.seq, each.payload) for each in archived(archive)] == [
+        (seq, value("old")) for seq in range(1, _KEYS + 1)
+    ]
+
+
+#: a configuration, the values that each key has, and what replaces those of the last 40 keys
+_LATE = range(_KEYS - 40, _KEYS)
+_REPLACEMENTS: dict[str, tuple[dict[str, Any], int, Callable[[World], object]]] = {
+    "one by one": (_BUCKET, 1, lambda world: [put(world, [key], "new") for key in _LATE]),
+    "history": ({"max_msgs_per_subject": 2}, 2, lambda w: put(w, [*_LATE] * 2, "new")),
+    "rollup": ({}, 1, lambda world: put(world, _LATE, "new", _ROLLUP)),
+    "rollup of all": ({}, 1, lambda world: put(world, range(_KEYS), "new") or roll_up(world)),
+    "purge": ({}, 1, lambda world: purge(world, {"seq": _KEYS + 1})),
+    "purge of subjects": (
+        {},
+        1,
+        lambda w: purge(w, *({"filter": f"S.{k}", "keep": 1} for k in _LATE)),
+    ),
+    "lower limit": ({}, 1, lambda world: put(world, _LATE, "new") or lower_limit(world)),
+}
+
+
+def roll_up(world: World) -> None:
+    put(world, [0], "all", "Nats-Rollup: all")
+
+
+def purge(world: World, *bodies: dict[str, Any]) -> None:
+    put(world, range(_KEYS), "new")
+    for body in bodies:
+        assert world.request("STREAM.PURGE.S", body)["purged"]
+
+
+def lower_limit(world: World) -> None:
+    config = context(world).config.to_json() | {"max_msgs_per_subject": 1}
+    assert "error" not in world.request("STREAM.UPDATE.S", config)
+
+
+@pytest.mark.parametrize("way", _REPLACEMENTS)
+def test_each_way_to_replace_a_message_keeps_a_copy(world: World, way: str) -> None:
+    config, history, replace = _REPLACEMENTS[way]
+    world.stream(**{"allow_rollup_hdrs": True} | config)
+    put(world, [*range(_KEYS)] * history, "old")
+    archive, _ = transfer(world, once(lambda: replace(world)))
+    assert not context(world).store.subject_of(_KEYS * history)
+    assert [each.seq for each in archived(archive)] == [*range(1, _KEYS * history + 1)]
+
+
+@formats
+@pytest.mark.usefixtures("room")
+def test_replaced_objects_have_all_their_chunks(world: World, backup_format: str) -> None:
+    def upload(name: int, version: int) -> None:
+        """As clients do: the chunks, a rollup of the description, and a purge of the old chunks."""
+        put(world, [f"C.{name}.{version}"] * 5, "chunk")
+        put(world, [f"M.{name}"], str(version), _ROLLUP)
+        world.request("STREAM.PURGE.S", {"filter": f"S.C.{name}.{version - 1}"})
+
+    world.stream(allow_rollup_hdrs=True)
+    for name in range(12):
+        upload(name, 0)
+    result = transfer(world, lambda n: n < 12 and upload(5 * n % 12, 1), backup_format)
+    found = restored(world, result)
+    for name in range(12):
+        assert len(found[f"C.{name}.{found[f'M.{name}'][-1]}"]) == 5
+
+
+def acknowledge(world: World) -> None:
+    world.consumer()
+    for message in world.pull({"batch": _KEYS}):
+        world.send(message.reply, b"+ACK")
+
+
+def erase(world: World) -> None:
+    assert world.request("STREAM.MSG.DELETE.S", {"seq": _KEYS})["success"]
+
+
+#: a configuration, and what discards the last message before its turn
+_DISCARDS: dict[str, tuple[dict[str, Any], Callable[[World], object]]] = {
+    "erasure": ({}, erase),
+    "age": ({"max_age": 2 * 10**9}, lambda world: wait(world, 2)),
+    "ring": ({"max_msgs": _KEYS}, lambda world: put(world, range(_KEYS, 2 * _KEYS), "new")),
+    "acknowledgement": ({"retention": "workqueue"}, acknowledge),
+}
+
+
+@pytest.mark.parametrize("way", _DISCARDS)
+def test_discarded_messages_are_not_copied_and_move_no_end(world: World, way: str) -> None:
+    config, discard = _DISCARDS[way]
+    world.stream(**config)
+    put(world, range(_KEYS), "old")
+    archive, status = transfer(world, once(lambda: discard(world)))
+    assert status == _DONE
+    assert archived(archive)[-1].seq < _KEYS
+
+
+@formats
+@pytest.mark.parametrize("way", ["erasure", "age"])
+def test_a_key_outlives_its_discarded_value(world: World, way: str, backup_format: str) -> None:
+    config, _ = _DISCARDS[way]
+
+    def work() -> None:
+        world.advance(1.5)
+        put(world, [_KEYS - 1], "new")
+        erase(world) if way == "erasure" else world.advance(1)
+
+    bucket(world, max_msgs_per_subject=5, **config)
+    assert restored(world, transfer(world, once(work), backup_format))[str(_KEYS - 1)] == ["new"]
+
+
+@pytest.mark.parametrize("is_erased", [False, True])
+def test_a_replacement_that_a_failed_commit_reverts(is_erased: bool) -> None:
+    """The message exists again beside its copy."""
+
+    def work() -> None:
+        free, disk.free = disk.free, 0
+        assert "error" in world.publish(f"S.{_KEYS - 1}", bytes(500_000))
+        disk.free = free
+        wait(world, 2)
+        assert context(world).store.subject_of(_KEYS)
+        if is_erased:
+            erase(world)
+
+    disk = TestDisk()
+    world = bucket(World(files=lambda clock: file_store(clock, disk)))
+    archive, status = transfer(world, once(work))
+    assert status == _DONE
+    assert [each.seq for each in archived(archive)] == [*range(1, _KEYS + 1 - is_erased)]
+
+
+@formats
+@pytest.mark.parametrize(("each_chunk", "status"), [(3, _DONE), (40, _TOO_FAST)])
+def test_only_writers_that_stay_faster_make_it_fail(
+    each_chunk: int, status: str, backup_format: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(scan, "_ROOM", 5000)
+    world, chance = bucket(World()), Random(2)
+    events = world.listen("$JS.EVENT.ADVISORY.STREAM.SNAPSHOT_COMPLETE.S")
+    result = transfer(
+        world, lambda _: put(world, chance.sample(range(_KEYS), each_chunk), "new"), backup_format
+    )
+    assert result[1] == status
+    assert events[0].json.get("error", "") == status[len(_DONE) + 1 :]
+    if status == _DONE:
+        assert archived(result[0])[-1].seq > _KEYS
+        assert_whole(restored(world, result))
+    else:
+        answer: Any = restore(World(), result[0], context(world).config.to_json(), 50_000)[-1]
+        assert "not complete" in answer["error"]["description"]
+
+
+@pytest.mark.parametrize(("spare", "is_copied"), [(10**7, True), (100_000, False)])
+def test_copies_count_in_the_memory_budget_and_leave_room(
+    spare: int, is_copied: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def work() -> None:
+        put(world, range(_KEYS), "new")
+        counted.append(budget.used - context(world).memory.size)
+
+    monkeypatch.setattr(scan, "_LEAST_ROOM", 0)
+    world, counted = bucket(World(files=file_store)), list[int]()
+    budget = world.jetstream.usage.memory
+    budget.configure(2**28, 2**27)
+    budget.configure(2**28, budget.used + spare)
+    result = transfer(world, once(work))
+    assert 80_000 < counted[0] < 160_000 if is_copied else counted == [0]
+    assert (archived(result[0])[-1].seq == _KEYS) == is_copied
+    assert_whole(restored(world, result))
+    assert (budget.used, len(budget.shares)) == (context(world).memory.size, 1)
+
+
+def test_an_abandoned_backup_frees_its_copies() -> None:
+    world = bucket(World())
+    budget, watchers = world.jetstream.usage.memory, len(context(world).watchers)
+    budget.configure(2**28, 2**27)
+    got = world.listen("backup")
+    world.request(
+        "STREAM.SNAPSHOT.S", {"deliver_subject": "backup", "chunk_size": 1, "window_size": 1}
+    )
+    world.advance(0.1)
+    put(world, range(_KEYS), "new")
+    assert budget.used > context(world).memory.size
+    world.advance(5)
+    assert got[-1].headers == ["NATS/1.0 408 No Flow Response"]
+    assert (budget.used, len(context(world).watchers)) == (context(world).memory.size, watchers)
+
+
+def test_restore_of_several_rounds_needs_only_the_space_of_the_bucket(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(scan, "_ROOM", 0)
+    world, other = bucket(World()), World()
+    archive, _ = transfer(world, lambda n: n == 8 and put(world, range(_KEYS), "new"))
+    assert len(archived(archive)) > 1.4 * _KEYS
+    most = other.jetstream.usage.most | {"file": context(world).store.size * 11 // 10}
+    other.jetstream.change_server_limits(ServerLimits(), most)
+    load(other, (archive, context(world).config.to_json()))
+    assert context(other).store.messages == _KEYS
+
+
+@formats
+@pytest.mark.parametrize("kind", ["mirror", "sources"])
+def test_a_copy_continues_at_the_end_of_the_last_round(
+    kind: str, backup_format: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(scan, "_ROOM", 0)
+    world, other, origin = World(), World(), {"name": "S"}
+    world.stream()
+    put(world, range(_KEYS), "old")
+    add(world, "M", max_msgs_per_subject=1, **{kind: origin if kind == "mirror" else [origin]})
+    wait(world, 2)
+    archive, _ = transfer(world, once(lambda: put(world, _LATE, "new")), backup_format, "M")
+    assert archived(archive)[-1].seq == _KEYS + len(_LATE)
+    put(world, [0], "last")
+    load(other, save(world, "S"))
+    load(other, (archive, context(world, "M").config.to_json()))
+    wait(other, 5)
+    store = context(other, "M").store
+    assert (store.messages, store.last_seq) == (_KEYS, _KEYS + len(_LATE) + 1)
