@@ -44,7 +44,7 @@ class FakeLink:
 class FakeConnection:
     def __init__(self, info: ConnectionInfo, link: FakeLink | None) -> None:
         self.info = info
-        self.link = link
+        self.link, self.start = link, info.start
         self.described = 0
 
     def describe(self) -> ConnectionInfo:

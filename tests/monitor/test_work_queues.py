@@ -54,7 +54,7 @@ def test_consumer_whose_jobs_wait_for_a_retry_is_not_stuck(metadata: Any) -> Non
     world.publish("S.a")
     world.send(world.pull()[0].reply, b"-NAK")
     world.advance(100)
-    assert len(finished(stuck_consumers(world.jetstream, 100))) == (not metadata)
+    assert len(finished(stuck_consumers(world.jetstream))) == (not metadata)
 
 
 @pytest.mark.parametrize("discard", ["old", "new"])

@@ -748,7 +748,7 @@ class Replica:
         self.state, self._leadership, self._early = REOPENING, None, None
         self._releases += 1
         if not self._transfers:
-            self._handover.end("" if self._is_forgotten else "this server has lost the stream")
+            self._handover.end("" if self._is_forgotten else "this server no longer leads")
 
         def released(_: None) -> None:
             self._releases -= 1

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pubsub.monitor.dashboard.rates import RateMeter
-from pubsub.monitor.dashboard.table import Row, Table
+from pubsub.monitor.dashboard.table import Row, Table, account_label, contains
 from pubsub.monitor.subsz import account_tag
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ class _AccountCounts(NamedTuple):
 
 
 class AccountRates(RateMeter[str, _AccountCounts]):
-    """The traffic of each account, and the numbers of its connections and subscriptions."""
+    """The traffic of each account's clients, and the numbers of them and of subscriptions."""
 
     def __init__(self, state: IServerState, clock: IReactorTime) -> None:
         super().__init__(clock, lambda: map(_counts, self._statistics), columns=4)
@@ -44,14 +44,18 @@ class AccountRates(RateMeter[str, _AccountCounts]):
             yield from super().update()
 
 
+def _of_clients(traffic: Mapping[str, Any], unit: str) -> int:
+    linked = (traffic[kind][unit] for kind in ("gateways", "routes", "leafs") if kind in traffic)
+    return int(traffic[unit] - sum(linked))
+
+
 def _counts(row: Mapping[str, Any]) -> tuple[str, _AccountCounts]:
-    received, sent = row["received"], row["sent"]
     return row["acc"], _AccountCounts(
-        received["msgs"],
-        received["bytes"],
-        sent["msgs"],
-        sent["bytes"],
-        row["total_conns"],
+        _of_clients(row["received"], "msgs"),
+        _of_clients(row["received"], "bytes"),
+        _of_clients(row["sent"], "msgs"),
+        _of_clients(row["sent"], "bytes"),
+        row["conns"],
         row["num_subscriptions"],
         row["slow_consumers"],
     )
@@ -76,7 +80,7 @@ class AccountTable(Table[str]):
 
     def matches(self, key: str, search: str) -> bool:
         """Whether one of the names contains the text."""
-        return search in key.lower() or search in account_tag(self._state, key).lower()
+        return contains(search, key, account_label(account_tag(self._state, key)))
 
     def row(self, key: str, rates: Sequence[float], counts: _AccountCounts) -> Row:
         """Describe an account."""

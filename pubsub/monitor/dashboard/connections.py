@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from pubsub.connection.info import NO_COUNTERS
 from pubsub.monitor.dashboard.rates import RateMeter
-from pubsub.monitor.dashboard.table import ROWS, Row, Table
+from pubsub.monitor.dashboard.table import ROWS, Row, Table, account_label, contains, search_of
 from pubsub.steps import for_each
 
 if TYPE_CHECKING:
@@ -46,19 +46,25 @@ class OpenConnections(Table[int]):
         "bytes": lambda key, rates, counters: rates[1] + rates[3],
         "pending": lambda key, rates, counters: counters.pending_bytes,
         "subscriptions": lambda key, rates, counters: counters.subscriptions,
-        # the oldest connection has the lowest id
-        "age": lambda key, rates, counters: -key,
     }
     no_rates = (0.0, 0.0, 0.0, 0.0)
 
     def __init__(self, state: IServerState, rates: ConnectionRates, query: Query) -> None:
         super().__init__(rates, query)
         self._state, self._describe = state, _describer(query)
+        self._server = query.text("server")
+        if query.text("sort") == "age":
+            self._value = lambda key, rates, counters: -self._start(key)
+
+    def _start(self, key: int) -> float:
+        """Unlike ids, times can be compared among servers."""
+        client = self._state.registry.open.get(key)
+        return self._state.now() if client is None else client.start
 
     def matches(self, key: int, search: str) -> bool:
-        """Whether a name, the address, the account, the user or the id contains the text."""
+        """Whether a text of the row contains it."""
         client = self._state.registry.open.get(key)
-        return client is not None and _found(search, self._describe(client))
+        return client is not None and _found(search, self._describe(client), self._server)
 
     def row(self, key: int, rates: Sequence[float], counts: LinkCounters) -> Row:
         """Describe a connection."""
@@ -80,7 +86,7 @@ class ClosedConnections:
 
     def __init__(self, state: IServerState, query: Query) -> None:
         self._state, self._describe = state, _describer(query)
-        self._search = query.text("search").lower()
+        self._search, self._server = search_of(query), query.text("server")
         self._offset = max(query.integer("offset"), 0)
         self._rows = max(query.integer("rows"), 0) or ROWS
 
@@ -89,7 +95,7 @@ class ClosedConnections:
         closed: list[ClosedConnection] = []
 
         def add(each: ClosedConnection) -> None:
-            if not self._search or _found(self._search, self._describe(each)):
+            if not self._search or _found(self._search, self._describe(each), self._server):
                 closed.append(each)
 
         yield from for_each(list(reversed(self._state.registry.closed)), add)
@@ -139,18 +145,20 @@ def _describer(query: Query) -> Callable[[Any], ConnectionInfo]:
     return lambda connection: connection.describe()
 
 
-def _found(search: str, info: ConnectionInfo) -> bool:
-    """Whether a connection matches the text in lower case."""
-    texts = (
-        info.name,
-        info.mqtt_client,
-        info.ip,
-        info.account,
-        info.user,
-        info.lang,
-        str(info.cid),
+def _found(search: str, info: ConnectionInfo, server: str) -> bool:
+    """Whether a connection matches the text in lower case.
+
+    :param server: the name of this server, if the table shows it.
+    """
+    row = _described(info)
+    return contains(
+        search,
+        *(server, info.name, info.mqtt_client, f"#{info.cid}", row["library"], row["address"]),
+        *(info.account, f"{account_label(info.account)} / {info.user}"),
+        info.type if info.type != "nats" else "",
+        info.tls.version and f"TLS {info.tls.version}",
+        info.reason.value if info.reason is not None else "",
     )
-    return any(search in text.lower() for text in texts)
 
 
 def _described(info: ConnectionInfo) -> dict[str, Any]:

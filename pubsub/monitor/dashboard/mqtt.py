@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from pubsub.monitor.dashboard.rates import RateMeter
-from pubsub.monitor.dashboard.table import Row, Table
+from pubsub.monitor.dashboard.table import Row, Table, account_label, contains
 from pubsub.monitor.mqtt import account_figures, session_service
 from pubsub.monitor.subsz import account_tag
 
@@ -61,8 +61,8 @@ class SessionTable(Table[_Key]):
 
     def matches(self, key: _Key, search: str) -> bool:
         """Whether the client id or the account contains the text."""
-        texts = key[1].decode(errors="replace"), account_tag(self._state, key[0])
-        return any(search in text.lower() for text in texts)
+        account = account_tag(self._state, key[0])
+        return contains(search, key[1].decode(errors="replace"), account, account_label(account))
 
     def row(self, key: _Key, rates: Sequence[float], counts: _Counts) -> Row:
         """Describe a session."""

@@ -6,7 +6,13 @@ from heapq import nsmallest
 from typing import TYPE_CHECKING, Any
 
 from pubsub._release import VERSION
-from pubsub.health import CATCHING_UP, STREAM_UNAVAILABLE, STREAM_UNOPENED
+from pubsub.health import (
+    CATCHING_UP,
+    NOT_LISTENING,
+    NOT_RUNNING,
+    STREAM_UNAVAILABLE,
+    STREAM_UNOPENED,
+)
 from pubsub.monitor.combined import combined
 from pubsub.monitor.dashboard.samples import figures, figures_of
 from pubsub.monitor.dashboard.streams import storage
@@ -32,6 +38,7 @@ def own_server(state: IServerState, *, is_public: bool = False) -> Steps[dict[st
     :param is_public: it is for a stranger, see :mod:`pubsub.monitor.public`.
     """
     found = yield from findings(state, HealthzOptions())
+    found = [_in_plain_words(state, each) for each in found]
     if is_public:
         found = yield from collect(map(_for_strangers, found))
     errors = [each for each in found if each.condition.fails]
@@ -49,7 +56,7 @@ def own_server(state: IServerState, *, is_public: bool = False) -> Steps[dict[st
         # loaded only with JetStream
         from pubsub.monitor.dashboard import incidents
 
-        stuck = yield from incidents.stuck_consumers(service, state.now() - state.start)
+        stuck = yield from incidents.stuck_consumers(service)
         failing = yield from incidents.failing_consumers(service)
         if cluster is not None:
             offline |= yield from incidents.offline_streams(cluster, is_public=is_public)
@@ -85,6 +92,15 @@ def own_server(state: IServerState, *, is_public: bool = False) -> Steps[dict[st
         "has_links": state.options.has_links,
         "others": _others(state),
     }
+
+
+def _in_plain_words(state: IServerState, finding: HealthFinding) -> HealthFinding:
+    """``/healthz`` has nats-server's text for a closed port, which names no cause."""
+    if finding.condition not in (NOT_RUNNING, NOT_LISTENING):
+        return finding
+    if state.control.lame_duck:
+        return finding._replace(text="it is in lame duck mode, and takes no new clients")
+    return finding._replace(text="it is starting or stopping, and takes no clients")
 
 
 def _for_strangers(finding: HealthFinding) -> HealthFinding:

@@ -7,6 +7,7 @@ as they arrive. So no server waits for another, and the permissions of that user
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
+from urllib.parse import urlencode
 
 from pubsub.errors import BadMonitorQuery
 from pubsub.monitor.dashboard.servers import own_server
@@ -45,7 +46,9 @@ class TableShares:
 
         :raises BadMonitorQuery: a parameter is invalid.
         """
-        query = Query(text[:_LONGEST].encode(errors="replace"))
+        # the merged table shows the name of the server, so a search has to find it
+        named = f"{urlencode({'server': self._state.info.server_name})}&{text[:_LONGEST]}"
+        query = Query(named.encode(errors="replace"))
         if query.text("table") == "server":
             return (yield from own_server(self._state))
         if query.text("table") not in _SHARED:

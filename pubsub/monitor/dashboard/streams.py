@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
+from pubsub.monitor.ages import AgeReader
 from pubsub.monitor.copies import StreamCopy, find_copy, stream_copies
 from pubsub.monitor.dashboard.rates import RateMeter
 from pubsub.monitor.dashboard.sources import source_counts
-from pubsub.monitor.dashboard.table import Row, Table
+from pubsub.monitor.dashboard.table import Row, Table, account_label, contains
 from pubsub.monitor.fullness import reached_limit
 
 if TYPE_CHECKING:
@@ -164,7 +165,7 @@ class StreamTable(Table[StreamKey]):
         """Whether the name, the account or a subject contains the text."""
         copy = None if self._is_public else _copy(self._state, key)
         subjects = copy.config.subjects if copy is not None and copy.config is not None else ()
-        return any(search in text.lower() for text in (*key, *subjects))
+        return contains(search, *key, account_label(key[0]), *subjects)
 
     def row(self, key: StreamKey, rates: Sequence[float], counts: _StreamCounts) -> Steps[Row]:
         """Describe a stream."""
@@ -270,6 +271,7 @@ class ConsumerTable(Table[str]):
 
     def update(self) -> Steps[dict[str, Any]]:
         """The current page; on a follower, which runs no consumers, with the name of the leader."""
+        self._ages = AgeReader()
         page = yield from super().update()
         copy = _copy(self._state, self._key)
         if copy is None:
@@ -282,8 +284,11 @@ class ConsumerTable(Table[str]):
         """Whether the name contains the text."""
         return search in key.lower()
 
-    def row(self, key: str, rates: Sequence[float], counts: _ConsumerCounts) -> Row:
+    def row(self, key: str, rates: Sequence[float], counts: _ConsumerCounts) -> Steps[Row]:
         """Describe a consumer."""
+        # loaded only with JetStream
+        from pubsub.monitor.dashboard.incidents import stall
+
         hosted = _find(self._state, self._key)
         consumer = hosted.consumers.get(key) if hosted is not None else None
         if consumer is None:
@@ -298,4 +303,6 @@ class ConsumerTable(Table[str]):
             **counts._asdict(),
             **({} if keys is None else {"waiting_keys": keys.info()}),
             **consumer.dead_letters.state(),
+            "given_up": consumer.given_up,
+            "is_stuck": bool((yield from stall(consumer, self._ages))),
         }

@@ -6,13 +6,14 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar
 
 from pubsub.steps import for_each, result_of
+from pubsub.values.identity import GLOBAL_ACCOUNT
 
 if TYPE_CHECKING:
     from pubsub.monitor.dashboard.rates import RateMeter
     from pubsub.monitor.query import Query
     from pubsub.steps import Steps
 
-__all__ = ["ROWS", "Row", "Table"]
+__all__ = ["ROWS", "Row", "Table", "account_label", "contains", "search_of"]
 
 #: The number of rows of a page.
 ROWS = 50
@@ -22,6 +23,21 @@ _SORTED = 1024
 Key = TypeVar("Key")
 #: The fields of a row; ``None`` if its object has disappeared.
 Row: TypeAlias = "dict[str, Any] | None"
+
+
+def search_of(query: Query) -> str:
+    """The text to search for, in lower case. A copied name often ends with a space."""
+    return query.text("search").strip().lower()
+
+
+def contains(search: str, *texts: str) -> bool:
+    """Whether one of the texts of a row has the result of :func:`search_of`."""
+    return any(search in text.lower() for text in texts)
+
+
+def account_label(account: str) -> str:
+    """The name of an account as the page shows it, and a user therefore searches for it."""
+    return "default account" if account == GLOBAL_ACCOUNT else account
 
 
 class Table(Generic[Key]):
@@ -44,7 +60,7 @@ class Table(Generic[Key]):
         standard = next(iter(self.sorted_by.values()))
         self._value = self.sorted_by.get(query.text("sort"), standard)
         self._sign = 1 if query.boolean("ascending") else -1
-        self._search = query.text("search").lower()
+        self._search = search_of(query)
         self._offset = max(query.integer("offset"), 0)
         self._rows = max(query.integer("rows"), 0) or ROWS
 

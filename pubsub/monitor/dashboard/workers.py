@@ -25,7 +25,7 @@ class WorkerConnections:
         self._name = name
         self._offset = max(query.integer("offset"), 0)
         self._rows = max(query.integer("rows"), 0) or ROWS
-        names = ("sort", "ascending", "search", "public")
+        names = ("sort", "ascending", "search", "public", "server")
         self._options = {each: query.text(each) for each in names}
         query.boolean("ascending")
 

@@ -11,6 +11,7 @@ from functools import partial
 from operator import itemgetter
 from typing import TYPE_CHECKING
 
+from pubsub.monitor.ages import AgeReader
 from pubsub.monitor.api_load import admission_figures
 from pubsub.monitor.copies import StreamCopy
 from pubsub.monitor.fullness import reached_limit
@@ -24,11 +25,9 @@ from pubsub.monitor.metrics.table import (
     MetricGroup,
     field_of,
 )
-from pubsub.steps import wait_until
-from pubsub.store_interfaces import IMeasuredStore, StoreFailed
+from pubsub.store_interfaces import IMeasuredStore
 
 if TYPE_CHECKING:
-    from pubsub.jetstream.consumers.consumer import Consumer
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.jetstream.streams.config import StreamSource
@@ -55,8 +54,6 @@ _STREAM = (*ACCOUNT_LABELS, "stream_name", "is_stream_leader")
 _LEADER = "true"
 #: The number of streams that are added up at once.
 _ADDED = 64
-#: Seconds for which one page waits for the times of messages, so that it survives a hanging disk.
-_MAX_DISK_WAIT = 1.0
 
 
 def _accounts(state: IServerState) -> list[JetStreamAccount]:
@@ -348,40 +345,8 @@ def _origins(kind: str) -> MetricGroup:
 SOURCES, MIRRORS = _origins("source"), _origins("mirror")
 
 
-class _AgeReader:
-    """Reads the ages of unfinished messages for one page."""
-
-    def __init__(self) -> None:
-        self._wait_left = _MAX_DISK_WAIT
-
-    def read(self, consumer: Consumer) -> Steps[float | None]:
-        """The seconds since the oldest one was stored; ``None`` if that is unknown at present."""
-        # This is loaded only with JetStream.
-        from pubsub.jetstream.streams.fetching import NotCached, time_now
-
-        stream = consumer.unfinished.stream
-        seq = None if stream.closed else consumer.unfinished.oldest()
-        if not seq:
-            return seq
-        for is_last in (False, False, True):
-            try:
-                time = 0 if stream.closed else time_now(stream.store, seq)
-            except NotCached as miss:
-                has_arrived = partial(getattr, miss.ready, "called")
-            except StoreFailed:
-                break
-            else:
-                return max(stream.now() - time, 0) / 1e9 if time else None
-            if is_last or self._wait_left <= 0:
-                break
-            began = stream.clock.seconds()
-            yield wait_until(stream.clock, has_arrived, self._wait_left)
-            self._wait_left -= stream.clock.seconds() - began
-        return None
-
-
 def _consumer_rows(scrape: Scrape, *, only_failures: bool = False) -> Rows:
-    ages = _AgeReader()
+    ages = AgeReader()
     for labels, hosted in _streams(scrape.state):
         for consumer in list(hosted.consumers.values()):
             # those of mirrors and sources get another name each time, and so would a series

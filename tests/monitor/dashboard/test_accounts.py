@@ -19,10 +19,11 @@ def shop(server: FakeServer, monkeypatch: pytest.MonkeyPatch) -> FakeServer:
     server.clock.advance(1)
 
     def statistics(account: str, messages: int) -> dict[str, Any]:
-        received = {"msgs": messages, "bytes": messages * 10, "routes": {}}
+        linked = {"msgs": messages * 3, "bytes": messages * 30}
+        received = {"msgs": messages * 7, "bytes": messages * 70, "routes": linked, "leafs": linked}
         return {
             "acc": account, "received": received, "sent": {"msgs": 0, "bytes": 0},
-            "total_conns": 2, "num_subscriptions": 7, "slow_consumers": 3,
+            "conns": 2, "total_conns": 3, "num_subscriptions": 7, "slow_consumers": 3,
         }  # fmt: skip
 
     def statz(names: Any, unused: bool) -> Steps[list[dict[str, Any]]]:
@@ -48,6 +49,7 @@ def test_account_has_rates_and_numbers(shop: FakeServer) -> None:
     assert (second["account"], second["system"], second["in"]) == ("$SYS", True, 0.0)
 
 
-def test_accounts_are_searched(shop: FakeServer) -> None:
-    found = AccountTable(shop, AccountRates(shop, shop.clock), Query(b"search=sys"))
+@pytest.mark.parametrize("search", [b"sys", b"default+account"])
+def test_accounts_are_searched(shop: FakeServer, search: bytes) -> None:
+    found = AccountTable(shop, AccountRates(shop, shop.clock), Query(b"search=" + search))
     assert finished(found.update())["total"] == 1

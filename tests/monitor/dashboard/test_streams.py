@@ -89,8 +89,8 @@ def test_lag_includes_unacknowledged_messages(server: FakeServer, world: World) 
 
 
 def test_a_consumer_is_stuck_if_it_has_work_and_makes_no_progress(world: World) -> None:
-    def stuck(uptime: float = 1000) -> set[str]:
-        return {row["name"] for row in finished(stuck_consumers(world.jetstream, uptime))}
+    def stuck() -> set[str]:
+        return {row["name"] for row in finished(stuck_consumers(world.jetstream))}
 
     world.consumer("failing")
     world.consumer("working")
@@ -105,7 +105,7 @@ def test_a_consumer_is_stuck_if_it_has_work_and_makes_no_progress(world: World) 
     world.advance(40)
     world.pull(name="failing")
     world.send(world.pull(name="working")[0].reply)
-    assert (stuck(), stuck(uptime=5)) == ({"c", "failing"}, set())
+    assert stuck() == {"c", "failing"}
 
 
 def test_streams_are_sorted_by_lag(server: FakeServer, world: World) -> None:

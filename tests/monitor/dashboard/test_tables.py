@@ -57,7 +57,7 @@ def test_connections_of_all_workers(busy: FakeServer) -> None:
     for name in ("overview", "connections", "closed"):
         found = finished(tables.view(Query(b"table=" + name.encode()))())
         assert (found.get("connections") or found["rows"]) == [{"order": 1, "cid": 2}]
-    options = {"sort": "", "ascending": "", "search": "", "public": "", "rows": "50"}
+    options = {"sort": "", "ascending": "", "search": "", "public": "", "server": "", "rows": "50"}
     assert asked == [
         ("connection_table", name, options) for name in ("connections", "connections", "closed")
     ]

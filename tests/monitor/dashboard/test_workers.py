@@ -36,6 +36,7 @@ def test_each_worker_sends_the_rows_up_to_the_end_of_the_page(server: FakeServer
     query = Query(b"sort=in&ascending=1&search=a&offset=50")
     page = finished(WorkerConnections(server, "connections", query).update())
     options = {"sort": "in", "ascending": "1", "search": "a", "public": "", "rows": "100"}
+    options["server"] = ""
     assert asked == [("connection_table", "connections", options)]
     assert [row["cid"] for row in page["rows"]] == [*range(50, 100)]
 

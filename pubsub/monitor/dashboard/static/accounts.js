@@ -1,7 +1,7 @@
 // The table of accounts, and the tree of subjects of one account.
 
 import { h } from "./dom.js";
-import { bytes, count, exact, perSecond } from "./format.js";
+import { bytes, count, exact, perSecond, several } from "./format.js";
 import { DEFAULT_ACCOUNT, accountName } from "./names.js";
 import { PagedTable } from "./paged.js";
 import { twoLines } from "./table.js";
@@ -11,7 +11,7 @@ const subjects = (account, prefix = "") =>
 
 const about = (row) => [row.account === DEFAULT_ACCOUNT ? `${DEFAULT_ACCOUNT}, for clients without another account` : row.name !== row.account && row.account,
   row.system && "system account",
-  row.streams && `${exact(row.streams)} streams, ${bytes(row.stored)}`].filter(Boolean).join(" · ") || "no streams";
+  row.streams && `${several(row.streams, "stream")}, ${bytes(row.stored)}`].filter(Boolean).join(" · ") || "no streams";
 
 const columns = [
   { title: "Account", class: "name", tip: (row) => row.account,
@@ -20,12 +20,14 @@ const columns = [
   { title: "Out/s", text: (row) => perSecond(row.out), sort: "out", numeric: true, tip: () => "Messages per second to clients" },
   { title: "Traffic", text: (row) => `${bytes(row.bytes)}/s`, sort: "bytes", numeric: true, minor: true },
   { title: "Connections", text: (row) => exact(row.connections), sort: "connections", numeric: true, minor: true },
-  { title: "Subscriptions", text: (row) => exact(row.subscriptions), sort: "subscriptions", numeric: true, minor: true },
+  { title: "Subscriptions", text: (row) => exact(row.subscriptions), sort: "subscriptions", numeric: true, minor: true,
+    tip: () => "Also those that other servers have announced" },
   { title: "Slow consumers", text: (row) => exact(row.slow_consumers), numeric: true, minor: true, class: "waiting" },
 ];
 
 export class Accounts {
   static table = "accounts";
+  static isLocal = true;
 
   constructor(change) {
     this.view = new PagedTable(columns, { change, order: "rate", search: "Name", empty: "No account" });
@@ -43,6 +45,7 @@ export class Accounts {
 
 export class Subjects {
   static table = "subjects";
+  static isLocal = true;
 
   constructor(change) {
     this.path = h("span", { class: "path" });

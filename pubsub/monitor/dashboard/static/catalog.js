@@ -64,7 +64,7 @@ export class Catalog extends View {
     this.list = new PagedTable([
       { title: isStreams ? "Stream" : "Name", class: "name", tip: about, show: twoLines((row) => row.name, about, open) },
       ...shared("Replicas"),
-      ...(kind === KINDS.buckets ? [{ title: "Keys", text: (row) => (row.state ? count(row.state.num_subjects ?? 0) : "–"), numeric: true }] : []),
+      ...(kind === KINDS.buckets ? [{ title: "Keys and markers", tip: () => "A deleted key leaves a marker", text: (row) => (row.state ? count(row.state.num_subjects ?? 0) : "–"), numeric: true }] : []),
       ...shared("Messages", "Size", "On"),
       ...(isStreams ? [{ ...shared("Consumers")[0], show: showConsumers }, { ...shared("Lag")[0], tip: (row) => row.lagError ?? LAG }] : []),
     ], {
@@ -94,7 +94,7 @@ export class Catalog extends View {
 
   async load() {
     const offset = Number(this.query.offset ?? 0);
-    const names = await this.names(this.query.search ?? "");
+    const names = await this.names(this.query.search?.trim() ?? "");
     const rows = names.slice(offset, offset + ROWS).map((name) => ({ name, account: session.account, lag: null }));
     this.page = { total: names.length, offset, rows };
     this.list.update(this.page);

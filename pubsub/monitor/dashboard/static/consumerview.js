@@ -132,8 +132,8 @@ export class ConsumerView extends View {
 
   async list(stream, filters, low, high) {
     const { config, state } = await api("STREAM.INFO", [stream]);
-    const [first, last] = bounds(state);
+    const [first, last, removed] = bounds(state);
     this.reader = this.reader?.config.name === stream ? this.reader.of(filters) : new Reader(config, filters);
-    await this.pages.load(this.reader, low ?? first, high ?? last);
+    await this.pages.load(this.reader, low ?? first, high ?? last, removed);
   }
 }

@@ -46,12 +46,19 @@ export class Keys extends View {
   async load() {
     const { bucket, key, search } = this.parameters;
     const { config, state } = await api("STREAM.INFO", [this.stream]);
-    setText(this.note, key ? "History" : `${several(state.num_subjects ?? 0, "key")} · ${bytes(state.bytes)}`);
     // a mirror has the subjects of its origin
     this.reader ??= new Reader(config, [key || search ? `$KV.${config.mirror ? "*" : bucket}.${key || search}` : ">"]);
     this.latest = new Map();
     this.end = state.last_seq;
     await this.pages.load(this.reader, ...bounds(state));
+    setText(this.note, key ? "History" : `${this.countKeys(state.num_subjects ?? 0)} · ${bytes(state.bytes)}`);
+  }
+
+  // A deleted key leaves a marker, which the server counts. Only a page with all keys can tell them apart.
+  countKeys(subjects) {
+    if (this.pages.rows.length !== subjects) return `${several(subjects, "key")}, including deleted ones`;
+    const deleted = this.pages.list.querySelectorAll(".remark").length;
+    return `${several(subjects - deleted, "key")}${deleted ? `, ${deleted} deleted` : ""}`;
   }
 
   async isLatest({ subject, seq }) {

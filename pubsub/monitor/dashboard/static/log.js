@@ -7,8 +7,12 @@ import { WITHHELD } from "./paged.js";
 const KEPT = 500;
 const SILENT = "The server has written nothing since the dashboard was opened.";
 
+// The numbers begin again after a restart.
+const keyOf = ({ time, number }) => `${time} ${number}`;
+
 export class Log {
   static table = "log";
+  static isLocal = true;
 
   constructor() {
     this.lines = h("ol", { class: "log" });
@@ -20,8 +24,10 @@ export class Log {
   table({ lines, is_withheld: isWithheld }) {
     setText(this.empty, isWithheld ? WITHHELD : SILENT);
     const end = this.lines.scrollHeight - this.lines.scrollTop - this.lines.clientHeight < 40;
-    this.lines.append(...lines.map((line) =>
-      h("li", { class: line.level.toLowerCase() },
+    // after a lost connection, the server sends all that it has
+    const shown = new Set([...this.lines.children].map((item) => item.dataset.key));
+    this.lines.append(...lines.filter((line) => !shown.has(keyOf(line))).map((line) =>
+      h("li", { class: line.level.toLowerCase(), "data-key": keyOf(line) },
         h("time", {}, clock(line.time)), h("b", {}, line.level), h("span", {}, line.text))));
     while (this.lines.children.length > KEPT) this.lines.firstChild.remove();
     this.empty.hidden = this.lines.children.length > 0;

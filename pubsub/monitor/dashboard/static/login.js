@@ -5,7 +5,7 @@ import { Client } from "./client.js";
 import { readCredentials } from "./credentials.js";
 import { action, choice, dialog, field, input } from "./dialog.js";
 import { h, setText } from "./dom.js";
-import { describeAccount } from "./names.js";
+import { DEFAULT_ACCOUNT, describeAccount } from "./names.js";
 import { address, request } from "./operator.js";
 
 // ended: why the last login is over; changed: called after each login and its end;
@@ -87,6 +87,9 @@ export async function logIn() {
     h("details", {}, h("summary", {}, "Inbox prefix"), field("For a user who may not subscribe to _INBOX.>", input("inbox", { placeholder: "_INBOX" }))),
   ], { verb: "Log in", run: connect });
 }
+
+// Whether the page can read the contents of an account without another login.
+export const mayRead = (account) => (session.client ? session.account === account : session.isOpen && account === DEFAULT_ACCOUNT);
 
 export const logOut = () => session.client?.close("You have logged out");
 

@@ -84,8 +84,9 @@ function showScope() {
   }
   const all = servers();
   const silent = shares && all.filter((row) => row.isMissing || !shares.answers.has(row.name)).map((row) => row.name).join(", ");
-  const text = !shares ? "Only this server. A user of the system account sees all." : shares.error || (silent ? `All servers but ${silent}` : "All servers");
-  setText(scope, SECTIONS[name].isShared && (all.length > 1 || shares?.error) ? text : "");
+  const { isShared, isLocal } = SECTIONS[name];
+  const text = isLocal ? "Only this server" : !shares ? "Only this server. A user of the system account sees all." : shares.error || (silent ? `All servers but ${silent}` : "All servers");
+  setText(scope, (isShared || isLocal) && (all.length > 1 || shares?.error) ? text : "");
   scope.classList.toggle("alarm", Boolean(shares?.error || silent));
 }
 

@@ -3,6 +3,7 @@
 import { duration, exact } from "./format.js";
 import { accountName } from "./names.js";
 import { PagedTable } from "./paged.js";
+import { health, isSystemUser, servers } from "./servers.js";
 import { twoLines } from "./table.js";
 
 const about = (row) => `${accountName(row.account)} · ${exact(row.filters)} ${row.filters === 1 ? "filter" : "filters"}`;
@@ -17,13 +18,20 @@ const columns = [
     tip: () => "Messages lost because of max_queued" },
 ];
 
+function whyAbsent() {
+  const [, , reason] = health.own?.offline.find(([, stream]) => stream === "$MQTT_state") ?? [];
+  if (reason) return `The sessions are unavailable: their stream ${reason.startsWith("waits") ? reason : "is offline"}`;
+  if (health.own?.no_quorum) return "The sessions are unavailable: the cluster has no quorum";
+  return servers().length > 1 && !isSystemUser() ? "None on this server. The sessions of an account are on the leader of their stream." : "";
+}
+
 export class MqttSessions {
   static table = "mqtt";
   static isShared = true;
 
   constructor(change) {
     this.view = new PagedTable(columns,
-      { change, order: "queued", search: "Client id or account", empty: "No such session" });
+      { change, order: "queued", search: "Client id or account", empty: "There are no persistent sessions" });
     this.element = this.view.element;
   }
 
@@ -32,6 +40,6 @@ export class MqttSessions {
   }
 
   table(data) {
-    this.view.update({ ...data, rows: data.rows.map((row) => ({ ...row, warning: row.dropped > 0 })) });
+    this.view.update({ ...data, rows: data.rows.map((row) => ({ ...row, warning: row.dropped > 0 })) }, whyAbsent());
   }
 }

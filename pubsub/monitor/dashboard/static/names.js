@@ -5,6 +5,8 @@ export const DEFAULT_ACCOUNT = "$G";
 export const accountName = (account) => (account === DEFAULT_ACCOUNT ? "default account" : account);
 export const describeAccount = (account) => (account === DEFAULT_ACCOUNT ? accountName(account) : `account ${account}`);
 
+export const consumerPage = ({ account, stream, name }, tab) => `#consumer?${new URLSearchParams({ account, stream, consumer: name, tab })}`;
+
 // The streams that hold something else: the prefix of the name, what it is, and the section that shows it.
 const HOLDERS = [["KV_", "Key-value bucket", "keys"], ["OBJ_", "Object store", "objects"]];
 

@@ -63,7 +63,7 @@ const figures = () => [
     const lately = all.at(-1).slow_consumers - all[0].slow_consumers;
     const note = `${exact(lately)} ${sums.servers ? "lately on this server" : "in the last minutes"}`;
     return [exact(sums.value("slow_consumers")), lately ? note : "since the start", lately > 0];
-  }, { tip: "Connections that were closed because they read too slowly", href: "#connections?sort=pending" }),
+  }, { tip: "Connections that were closed because they read too slowly", href: "#closed?search=slow+consumer" }),
   new Figure("API wait", (sums, all) => {
     const begun = recent(all, "api_begun");
     const refused = all.at(-1).api_refused - (all.at(-61) ?? all[0]).api_refused;

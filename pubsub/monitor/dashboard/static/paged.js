@@ -14,6 +14,7 @@ export class PagedTable {
   // order: what the server sorts by if they have no `sort`
   constructor(columns, { change, order, search, empty, before = [], after = [] }) {
     this.parameters = {};
+    this.lastPage = 0;
     this.change = (changes) => change({ ...this.parameters, offset: "", ...changes });
     this.standard = order;
     this.emptyText = empty;
@@ -49,18 +50,27 @@ export class PagedTable {
 
   step(text, label, direction) {
     const click = () => {
-      const offset = Math.max(0, Number(this.parameters.offset ?? 0) + direction * ROWS);
+      const offset = Math.max(0, Math.min(Number(this.parameters.offset ?? 0) + direction * ROWS, this.lastPage));
       this.change({ offset: offset || "" });
     };
     return h("button", { type: "button", class: "step", "aria-label": label, onclick: click }, text);
   }
 
-  update({ total, offset, rows, is_withheld: isWithheld }) {
-    if (isWithheld || this.wasWithheld) setText(this.table.empty, isWithheld ? WITHHELD : this.emptyText);
-    this.wasWithheld = isWithheld;
+  // Why the page has no rows. absent: the reason, if they cannot be read at all
+  whyEmpty({ total, is_withheld: isWithheld }, absent) {
+    const search = this.field && this.parameters.search?.trim();
+    if (isWithheld) return WITHHELD;
+    if (total) return `This page is past the end: there ${total === 1 ? "is" : "are"} only ${exact(total)} now`;
+    return absent || (search ? `Nothing matches “${search}”` : this.emptyText);
+  }
+
+  update(page, absent = "") {
+    const { total, offset, rows } = page;
+    setText(this.table.empty, this.whyEmpty(page, absent));
     this.table.update(rows);
     const last = offset + rows.length;
-    setText(this.total, total ? `${exact(offset + 1)}–${exact(last)} of ${exact(total)}` : "none");
+    this.lastPage = Math.floor(Math.max(total - 1, 0) / ROWS) * ROWS;
+    setText(this.total, rows.length ? `${exact(offset + 1)}–${exact(last)} of ${exact(total)}` : total ? `none of ${exact(total)}` : "none");
     this.back.disabled = offset === 0;
     this.forth.disabled = last >= total;
   }

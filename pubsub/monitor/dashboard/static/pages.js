@@ -14,7 +14,8 @@ function sequence(text) {
   return BigInt(text);
 }
 
-export const bounds = ({ first_seq: first, last_seq: last }) => [BigInt(first || 1), BigInt(last)];
+// The first and the last sequence, and the number of messages that were removed so far.
+export const bounds = ({ first_seq: first, last_seq: last, messages }) => [BigInt(first || 1), BigInt(last), BigInt(last) - BigInt(messages)];
 
 export class MessagePages {
   // item: makes the element for a message; keep: whether a message is shown; search: the label of
@@ -77,9 +78,11 @@ export class MessagePages {
   }
 
   // Shows the page among the sequences from `first` to `last`. It covers those from `low` to `high`.
-  async load(reader, first, last) {
+  async load(reader, first, last, removed) {
     const { to, follow } = this.view.parameters;
-    const adding = follow && !this.isStale && last >= this.high;
+    const seen = follow && !this.isStale ? this.high : last;
+    // After a removal, only reading again shows which messages are left.
+    const adding = follow && !this.isStale && last >= this.high && removed === this.removed;
     const start = await this.start(reader, first, last);
     let found, rest;
     if (start !== null) {
@@ -95,20 +98,24 @@ export class MessagePages {
     }
     const isCurrent = (row) => row.seq >= first && !(this.replacing && this.searched.includes(row.subject));
     this.display(found, adding && start === null && !rest ? this.rows.filter(isCurrent) : []);
-    this.isStale = false;
+    Object.assign(this, { isStale: false, removed });
     this.newer.disabled = this.high >= last;
     this.older.disabled = this.low <= first;
-    setText(this.note, adding && rest ? "Too many to show each: Older has the others" : "");
+    setText(this.note, rest && rest.seq > seen ? "Too many to show each: Older has the others" : "");
     setText(this.empty, rest ? `Nothing among these ${SEARCHED} messages; the next page searches on` : this.emptyText);
   }
 
-  // The elements of `kept` stay in place, with their formats and selections.
+  // The elements of messages that were shown before stay in place, with their formats and selections.
   display(found, kept) {
-    const added = found.map((message) => ({ seq: message.seq, subject: message.subject, element: this.item(message) }));
+    const rowOf = (message) => this.rows?.find((row) => row.seq === message.seq && row.time === message.time)
+      ?? { seq: message.seq, time: message.time, subject: message.subject, element: this.item(message) };
+    const added = found.map(rowOf);
     const rows = [...added, ...kept].slice(0, ROWS);
     if (added.length + kept.length > ROWS) this.low = rows.at(-1).seq;
     for (const row of this.rows ?? []) if (!rows.includes(row)) row.element.remove();
-    this.list.prepend(...added.map((row) => row.element));
+    rows.forEach(({ element }, index) => {
+      if (this.list.children[index] !== element) this.list.insertBefore(element, this.list.children[index] ?? null);
+    });
     this.rows = rows;
     this.empty.hidden = rows.length > 0;
   }

@@ -2,8 +2,8 @@
 
 import { h, setText } from "./dom.js";
 import { bytes, duration, exact, milliseconds, several } from "./format.js";
-import { session } from "./login.js";
-import { accountName } from "./names.js";
+import { mayRead, session } from "./login.js";
+import { accountName, consumerPage } from "./names.js";
 import { Shares } from "./shares.js";
 import { Table, twoLines } from "./table.js";
 
@@ -46,20 +46,23 @@ function offlineStreams(rows) {
   return group("Offline streams", [...found].map(([name, reason]) => [`${name}: ${reason}`]), Math.max(found.size, ...rows.map((row) => row.total_offline ?? 0)));
 }
 
+// Without the right login, a link leads to the consumer's row of figures, which links further.
+const consumerLink = ({ account, stream, name }, tab) => [`${accountName(account)} › ${stream} › ${name}`,
+  mayRead(account) ? consumerPage({ account, stream, name }, tab) : `#consumers?${new URLSearchParams({ account, stream, search: name })}`];
+
 function stuckConsumers(rows) {
   const items = rows.flatMap((row) => row.stuck ?? []).sort((a, b) => b.lag - a.lag).map(({ account, stream, name, lag, unacknowledged, idle }) => [
     `: lag ${exact(lag)}, nothing ${unacknowledged ? "acknowledged" : "delivered"} for ${duration(idle - idle % (idle < 60 ? 30 : 60))} or more`,
-    `${accountName(account)} › ${stream} › ${name}`, `#consumers?${new URLSearchParams({ account, stream })}`]);
+    ...consumerLink({ account, stream, name }, unacknowledged ? "delivered" : "pending")]);
   const isLocal = rows.length > 1 && rows.filter((row) => row.stuck).length === 1;
   return group(`Stuck consumers${isLocal ? " on this server" : ""}`, items, sum(rows, "total_stuck"));
 }
 
 function failingJobs(rows) {
-  const items = rows.flatMap((row) => row.failing ?? []).map(({ account, stream, name, retrying, has_dead_letters: hasLetters }) => [
-    `: ${[hasLetters && "new dead letters in the last 10 minutes", retrying && `${several(retrying, "job")} waiting for a retry`].filter(Boolean).join(", ")}`,
-    `${accountName(account)} › ${stream} › ${name}`,
-    document.documentElement.dataset.login ? `#consumer?${new URLSearchParams({ account, stream, consumer: name, tab: hasLetters ? "dead" : "delivered" })}`
-      : `#consumers?${new URLSearchParams({ account, stream })}`]);
+  const items = rows.flatMap((row) => row.failing ?? []).map(({ account, stream, name, retrying, has_dead_letters: hasLetters, given_up: givenUp }) => [
+    `: ${[hasLetters && "new dead letters in the last 10 minutes", givenUp && `${several(givenUp, "job")} given up at max_deliver`,
+      retrying && `${several(retrying, "job")} waiting for a retry`].filter(Boolean).join(", ")}`,
+    ...consumerLink({ account, stream, name }, hasLetters ? "dead" : "delivered")]);
   const isLocal = rows.length > 1 && rows.filter((row) => row.failing).length === 1;
   return group(`Failing jobs${isLocal ? " on this server" : ""}`, items, sum(rows, "total_failing"));
 }
@@ -68,20 +71,22 @@ function failingJobs(rows) {
 // fails /healthz or has no quorum, or "degraded" for all other trouble.
 export function verdict() {
   const { own } = health;
-  if (!own) return { level: "unwell", title: "This server does not answer", groups: [] };
+  if (!own) return { level: "unwell", title: health.reason || "This server does not answer", groups: [] };
   const rows = servers().sort((a, b) => Boolean(b.isOwn) - Boolean(a.isOwn));
   const missing = rows.filter((row) => row.isMissing).map((row) => row.name);
   const [offline, stuck, warnings] = [offlineStreams(rows), stuckConsumers(rows), texts("Warnings", rows, "warnings")];
   const groups = [group("Missing servers", missing.length ? [[missing.join(", ")]] : []), offline, stuck, failingJobs(rows), texts("Errors", rows, "problems"), warnings];
-  const failing = rows.find((row) => row.total_problems);
+  const [leaving, failing, warning] = ["is_leaving", "total_problems", "total_warnings"].map((name) => rows.find((row) => row[name]));
+  const who = (row) => (row.isOwn ? "This server" : row.name);
   const cause = [
     missing.length && `${own.no_quorum ? "No quorum: " : ""}${missing.length} of ${Object.keys(own.others).length + 1} servers ${are(missing.length)} missing`,
-    failing && `${failing.isOwn ? "This server" : failing.name} is not healthy: ${failing.cause ?? failing.problems[0]}`,
+    leaving && `${who(leaving)} is in lame duck mode`,
+    failing && `${who(failing)} is not healthy: ${failing.cause ?? failing.problems[0]}`,
     offline.total && `${several(offline.total, "stream")} ${are(offline.total)} offline`,
     stuck.total && `${several(stuck.total, "consumer")} ${are(stuck.total)} stuck`,
     // A healthy queue has some retries at any time.
-    rows.some((row) => row.failing?.some((each) => each.has_dead_letters)) && "Jobs are failing",
-    warnings.total && "This server is healthy, but there are warnings",
+    rows.some((row) => row.failing?.some((each) => each.has_dead_letters || each.given_up)) && "Jobs are failing",
+    warning && `${who(warning)} is healthy, but there are warnings`,
   ].find(Boolean);
   const isComplete = rows.length > 1 && rows.every((row) => row.version);
   return {

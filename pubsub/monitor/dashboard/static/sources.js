@@ -36,20 +36,19 @@ export function summary(rows) {
 export class SourceTable extends PagedTable {
   constructor(change, before = []) {
     const note = h("span", { class: "note" });
-    super(COLUMNS, { change, order: "alarm", search: "Site, stream, error", before, after: [note] });
+    super(COLUMNS, { change, order: "alarm", search: "Site, stream, error", empty: "This stream has no sources", before, after: [note] });
     this.note = note;
   }
 
-  // info: that of the stream
-  fill(info, empty = "This stream has no sources") {
+  // info: that of the stream; absent: why there is none
+  fill(info, absent = "") {
     const { sort, ascending, search = "" } = this.parameters;
     const all = sourcesOf(info);
-    const rows = all.filter((row) => `${row.name}\n${row.filter}\n${row.error}`.toLowerCase().includes(search.toLowerCase()))
+    const rows = all.filter((row) => `${row.name}\n${row.filter}\n${row.error}`.toLowerCase().includes(search.trim().toLowerCase()))
       .sort((a, b) => b[sort] - a[sort] || worstFirst(a, b));
     if (ascending) rows.reverse();
     const offset = Number(this.parameters.offset) || 0;
-    this.update({ total: rows.length, offset, rows: rows.slice(offset, offset + ROWS) });
+    this.update({ total: rows.length, offset, rows: rows.slice(offset, offset + ROWS) }, absent);
     setText(this.note, all.length ? summary(all) : "");
-    setText(this.table.empty, all.length ? "No source matches" : empty);
   }
 }

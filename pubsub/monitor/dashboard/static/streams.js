@@ -3,9 +3,9 @@
 import { action } from "./dialog.js";
 import { h, setText } from "./dom.js";
 import { createStream } from "./editor.js";
-import { bytes, count, exact, perSecond } from "./format.js";
-import { connectOpenly, session } from "./login.js";
-import { DEFAULT_ACCOUNT, accountName, contentsOf } from "./names.js";
+import { bytes, count, exact, perSecond, several } from "./format.js";
+import { connectOpenly, mayRead, session } from "./login.js";
+import { accountName, consumerPage, contentsOf } from "./names.js";
 import { PagedTable } from "./paged.js";
 import { isSystemUser, servers } from "./servers.js";
 import { SourceTable } from "./sources.js";
@@ -19,7 +19,7 @@ export const LAG = "Messages that the slowest consumer has yet to receive or ack
 
 const place = (row) => new URLSearchParams({ account: row.account, stream: row.name });
 
-export const mark = (rows) => rows.map((row) => ({ ...row, alarm: row.lag > BEHIND || Boolean(row.replicas?.problem || row.sources?.failing || row.full || row.dead_letters?.error) }));
+export const mark = (rows) => rows.map((row) => ({ ...row, alarm: row.lag > BEHIND || Boolean(row.is_stuck || row.replicas?.problem || row.sources?.failing || row.full || row.dead_letters?.error) }));
 
 const STATES = {
   current: "follows, and could take over",
@@ -61,7 +61,7 @@ const about = (row) => [row.full && `Full (${row.full}), rejects publishes`, con
 
 // A user of the stream's account gets its contents, and anybody else the figures of its consumers.
 function address({ account, name }) {
-  if (session.client ? session.account !== account : !(session.isOpen && account === DEFAULT_ACCOUNT)) return `#consumers?${place({ account, name })}`;
+  if (!mayRead(account)) return `#consumers?${place({ account, name })}`;
   const { section, parameters } = contentsOf(name);
   return `#${section}?${new URLSearchParams({ account, ...parameters })}`;
 }
@@ -91,9 +91,12 @@ const longestWaiting = ({ num_pending, longest = [] }) => [
 export const deadLetterCounts = ({ sent, blocked, lost }) =>
   [count(sent), blocked && `${count(blocked)} blocked`, lost && `${count(lost)} lost`].filter(Boolean).join(" · ");
 
+const aboutConsumer = (row) => [row.is_stuck && "stuck", row.given_up && `${several(row.given_up, "job")} given up`, row.push ? "push" : "pull", row.durable ? "durable" : "ephemeral"]
+  .filter(Boolean).join(" · ");
+
 const consumerColumns = [
   { title: "Consumer", class: "name", tip: (row) => row.name,
-    show: twoLines((row) => row.name, (row) => `${row.push ? "push" : "pull"} · ${row.durable ? "durable" : "ephemeral"}`) },
+    show: twoLines((row) => row.name, aboutConsumer, document.documentElement.dataset.login && ((row) => consumerPage(row, row.is_stuck ? "delivered" : "details"))) },
   { title: "Lag", text: (row) => count(row.lag), sort: "lag", numeric: true, class: "waiting",
     tip: () => "Messages that it has yet to receive or acknowledge" },
   { title: "Delivered/s", text: (row) => perSecond(row.rate), sort: "rate", numeric: true },
@@ -181,7 +184,7 @@ export class Sources {
 
   table(data) {
     const elsewhere = data.leader ? `The sources are read by the leader, ${data.leader}` : "The stream is offline, or on another server";
-    this.view.fill(data, data.sources ? undefined : elsewhere);
+    this.view.fill(data, data.sources ? "" : elsewhere);
   }
 }
 
@@ -193,7 +196,7 @@ export class Consumers {
     this.title = h("span", { class: "title" });
     this.contents = h("a", { hidden: !document.documentElement.dataset.login }, "Messages and details");
     this.view = new PagedTable(consumerColumns, {
-      change, order: "lag", search: "Name", after: [this.contents],
+      change, order: "lag", search: "Name", empty: "This stream has no consumers", after: [this.contents],
       before: [this.title],
     });
     this.element = this.view.element;
@@ -206,9 +209,10 @@ export class Consumers {
   }
 
   table(data) {
-    this.view.update({ ...data, rows: mark(data.rows) });
-    setText(this.view.table.empty, data.is_absent && !isSystemUser() ? "The stream is offline, or on another server"
-      : data.leader === undefined || (data.leader && isSystemUser()) ? "This stream has no consumers"
+    const { account, stream } = this.view.parameters;
+    this.view.update({ ...data, rows: mark(data.rows.map((row) => ({ ...row, account, stream }))) },
+      data.is_absent && !isSystemUser() ? "The stream is offline, or on another server"
+      : data.leader === undefined || (data.leader && isSystemUser()) ? ""
       : data.leader ? `The consumers run on the leader, ${data.leader}` : "The stream has no leader");
   }
 }

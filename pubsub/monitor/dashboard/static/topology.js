@@ -10,6 +10,10 @@ const WIDTH = 1160;
 const BOX = { width: 200, height: 54 };
 const STEP = 70;
 const TOP = 44;
+const GAP = 34;
+const INDENT = 56;
+// as in style.css
+const PHONE = matchMedia("(max-width: 720px)");
 const COLUMNS = { members: 24, own: 440, others: WIDTH - BOX.width - 24 };
 
 export class Topology {
@@ -30,28 +34,13 @@ export class Topology {
 
   table(data) {
     this.data = data;
-    const headings = [];
-    const others = [];
-    let top = TOP;
-    const add = (title, rows, kind) => {
-      if (!rows.length) return;
-      headings.push(svg("text", { class: "heading", x: COLUMNS.others, y: top - 12 }, title));
-      others.push(...column(COLUMNS.others, top, rows, kind));
-      top += rows.length * STEP + 34;
-    };
-    add("Other clusters", data.clusters.rows, "cluster");
-    add("Hubs", [...data.hubs.rows, ...data.missing.map((name) => ({ name, missing: true }))], "hub");
-    add("Leaf nodes", data.leafs.rows, "leaf");
     const missing = servers().filter((row) => row.isMissing).map(({ name }) => ({ name, missing: true }));
-    const rows = [...data.members.rows.filter((row) => !missing.some(({ name }) => name === row.name)), ...missing];
-    const height = Math.max(rows.length * STEP, others.length ? top - 34 - TOP : 0, 2 * STEP);
-    const centered = (number) => TOP + (height - number * STEP) / 2;
-    const members = column(COLUMNS.members, centered(rows.length), rows, "member");
-    const own = { name: data.server, kind: "own", x: COLUMNS.own, y: centered(1) };
-    const neighbours = [...members, ...others];
-    this.drawing.setAttribute("viewBox", `0 0 ${WIDTH} ${TOP + height + 8}`);
-    this.drawing.replaceChildren(frame(data.cluster, height), ...headings,
-      ...neighbours.map((each) => line(own, each)), ...[own, ...neighbours].map(box));
+    const members = [...data.members.rows.filter((row) => !missing.some(({ name }) => name === row.name)), ...missing];
+    const groups = [["Other clusters", data.clusters.rows, "cluster"],
+      ["Hubs", [...data.hubs.rows, ...data.missing.map((name) => ({ name, missing: true }))], "hub"], ["Leaf nodes", data.leafs.rows, "leaf"]];
+    const { size, parts } = (PHONE.matches ? narrow : wide)({ name: data.server, kind: "own" }, data.cluster, members, groups);
+    this.drawing.setAttribute("viewBox", `0 0 ${size.join(" ")}`);
+    this.drawing.replaceChildren(...parts);
     this.describe(data);
   }
 
@@ -67,6 +56,38 @@ export class Topology {
 
 const column = (x, top, rows, kind) => rows.map((row, index) => ({ ...row, kind, x, y: top + index * STEP }));
 
+// Groups of boxes below each other, with their headings.
+function stack(x, start, groups) {
+  const [headings, nodes] = [[], []];
+  let top = start;
+  for (const [title, rows, kind] of groups.filter(([, each]) => each.length)) {
+    headings.push(svg("text", { class: "heading", x, y: top - 12 }, title));
+    nodes.push(...column(x, top, rows, kind));
+    top += rows.length * STEP + GAP;
+  }
+  return { headings, nodes, end: top - GAP };
+}
+
+function wide(server, cluster, members, groups) {
+  const { headings, nodes, end } = stack(COLUMNS.others, TOP, groups);
+  const height = Math.max(members.length * STEP, end - TOP, 2 * STEP);
+  const centered = (number) => TOP + (height - number * STEP) / 2;
+  const own = { ...server, x: COLUMNS.own, y: centered(1) };
+  const neighbours = [...column(COLUMNS.members, centered(members.length), members, "member"), ...nodes];
+  return {
+    size: [WIDTH, TOP + height + 8],
+    parts: [frame(cluster, height), ...headings, ...neighbours.map((each) => line(curve(own, each), each)), ...[own, ...neighbours].map(box)],
+  };
+}
+
+// One column: the links branch off a trunk below this server.
+function narrow(server, cluster, members, groups) {
+  const own = { ...server, x: 4, y: 4 };
+  const { headings, nodes, end } = stack(INDENT, STEP + GAP, [[`Cluster ${cluster}`, members, "member"], ...groups]);
+  const branch = ({ x, y }) => `M${INDENT / 2} ${own.y + BOX.height}V${y + BOX.height / 2}H${x}`;
+  return { size: [BOX.width + 2 * INDENT, end], parts: [...headings, ...nodes.map((each) => line(branch(each), each)), ...[own, ...nodes].map(box)] };
+}
+
 function frame(name, height) {
   if (!name) return svg("g");
   const width = COLUMNS.own + BOX.width + 24 - 4;
@@ -75,15 +96,19 @@ function frame(name, height) {
     svg("text", { class: "heading", x: COLUMNS.members, y: TOP - 12 }, `Cluster ${name}`));
 }
 
-function line(own, other) {
+function curve(own, other) {
   const left = other.x < own.x;
   const [x1, y1] = [left ? own.x : own.x + BOX.width, own.y + BOX.height / 2];
   const [x2, y2] = [left ? other.x + BOX.width : other.x, other.y + BOX.height / 2];
   const half = (x1 + x2) / 2;
+  return `M${x1} ${y1}C${half} ${y1} ${half} ${y2} ${x2} ${y2}`;
+}
+
+function line(path, other) {
   const rate = (other.in ?? 0) + (other.out ?? 0);
   const kind = other.missing ? "broken" : rate >= 1 ? "busy" : "";
   return svg("path", {
-    class: `link ${kind}`, d: `M${x1} ${y1}C${half} ${y1} ${half} ${y2} ${x2} ${y2}`,
+    class: `link ${kind}`, d: path,
     "stroke-width": (1.5 + Math.min(3, Math.log10(1 + rate) / 1.5)).toFixed(1),
   });
 }
