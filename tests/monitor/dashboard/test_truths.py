@@ -132,7 +132,7 @@ def test_each_section_fits_on_a_phone(page, app):
 def test_log_has_each_line_once_after_a_freeze(servers, page):
     page.go("log")
     os.kill(servers["a"].pid, signal.SIGHUP)
-    page.shows(".log li", "Reloaded")
+    page.shows(".log li", "Reloaded server configuration")
     os.kill(servers["a"].pid, signal.SIGSTOP)
     try:
         page.shows("#scope", "Disconnected")
@@ -142,7 +142,7 @@ def test_log_has_each_line_once_after_a_freeze(servers, page):
     with socket.create_connection((servers["a"].host, servers["a"].port)) as client:
         client.sendall(b"CONNECT {}\r\nMARKER\r\n")
         page.shows(".log li.err", "cid:")
-    assert page.text(".log").count("Reloaded") == 1
+    assert page.text(".log").count("Reloaded server configuration") == 1
 
 
 def test_lame_duck_mode_and_a_lost_quorum_are_named(servers, page):
