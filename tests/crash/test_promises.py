@@ -18,8 +18,8 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 
 
 @pytest.fixture
-def lab(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Lab]:
-    made = Lab(tmp_path, getattr(request, "param", "-"))
+def lab(tmp_path: Path) -> Iterator[Lab]:
+    made = Lab(tmp_path)
     yield made
     made.server.kill()
 
@@ -37,8 +37,20 @@ def test_promise_is_kept(lab: Lab, number: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("lab", "number"), [(each.fault, number) for number, each in PROMISES.items()], indirect=["lab"]
+    ("fault", "number"), [(each.fault, number) for number, each in PROMISES.items()]
 )
-def test_broken_promise_is_detected(lab: Lab, number: int) -> None:
-    with pytest.raises(Broken):
-        PROMISES[number].check(lab)
+def test_broken_promise_is_detected(tmp_path: Path, fault: str, number: int) -> None:
+    """A kill right after a sync loses nothing even with a fault, so there are several."""
+
+    def is_detected(seed: int) -> bool:
+        (tmp_path / str(seed)).mkdir()
+        lab = Lab(tmp_path / str(seed), fault, seed=seed)
+        try:
+            PROMISES[number].check(lab)
+        except Broken:
+            return True
+        finally:
+            lab.server.kill()
+        return False
+
+    assert any(map(is_detected, range(4)))
