@@ -11,8 +11,8 @@ nats-server writes them to disk.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping, Sequence
+from json.encoder import encode_basestring
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.grants.batches import plain_batch_id
@@ -25,8 +25,7 @@ from pubsub.jetstream.streams.open_batches import LONGEST_ID, BatchTable, OpenBa
 from pubsub.jetstream.streams.space import NewMessage, Space
 
 if TYPE_CHECKING:
-    from twisted.internet.interfaces import IDelayedCall
-
+    from pubsub.jetstream.streams.context import StreamContext
 
 __all__ = ["AtomicBatches", "WaitingMessage", "render_ack"]
 
@@ -60,7 +59,7 @@ def render_ack(head: bytes, batch_id: bytes, count: int) -> bytes:
 
     :param head: the start of the acknowledgement, with the sequence of the last message.
     """
-    name = json.dumps(plain_batch_id(batch_id).decode(errors="replace"), ensure_ascii=False)
+    name = encode_basestring(plain_batch_id(batch_id).decode(errors="replace"))
     return b'%b,"batch":%b,"count":%d}' % (head, name.encode(), count)
 
 
@@ -72,8 +71,8 @@ class _Batch(OpenBatch):
 
     __slots__ = ("messages", "most", "size")
 
-    def __init__(self, timer: IDelayedCall, time: int, most: int) -> None:
-        super().__init__(timer, time)
+    def __init__(self, time: int, most: int) -> None:
+        super().__init__(time)
         self.most = most
         self.messages: list[WaitingMessage] = []
         self.size = 0
@@ -83,6 +82,10 @@ class AtomicBatches(BatchTable[_Batch]):
     """The open batches of one stream."""
 
     kind = "atomic"
+
+    def __init__(self, stream: StreamContext) -> None:
+        super().__init__(stream)
+        self._space = Space(stream)
 
     def add(
         self,
@@ -119,10 +122,14 @@ class AtomicBatches(BatchTable[_Batch]):
             problem = errors.ATOMIC_PUBLISH_TOO_LARGE_BATCH
             raise self._abandon(batch_id, "large", problem, batch.most)
         if commit != _END:
-            others = {name: value for name, value in given.items() if name not in _OWN}
+            others: dict[bytes, bytes] = {}
+            if not _OWN.issuperset(given):
+                others = {name: value for name, value in given.items() if name not in _OWN}
             if h.REQUEST_INFO in others:
                 headers = h.without_headers(headers, [h.REQUEST_INFO])
-            self._keep(batch_id, batch, WaitingMessage(subject, headers, payload, others), reply)
+            # the constructor of a named tuple is Python code
+            message = tuple.__new__(WaitingMessage, (subject, headers, payload, others))
+            self._keep(batch_id, batch, message, reply)
         if commit is None:
             return None
         self._remove(batch_id)
@@ -139,16 +146,18 @@ class AtomicBatches(BatchTable[_Batch]):
 
         :raises ApiError: the message is refused, but its batch continues.
         """
-        config, space = self._stream.config, Space(self._stream)
+        config, space, store = self._stream.config, self._space, self._stream.store
         check_sealed(config)
         if not space.can_be_freed:
             # otherwise only the whole batch shows whether it fits
-            size = self._stream.store.size_of(subject, headers, payload)
-            space.check([NewMessage(subject, size, {})])
+            size = store.size_of(subject, headers, payload)
+            if store.size + size > space.ceiling():
+                space.check([NewMessage(subject, size, {})])
         check_max_msg_size(headers, payload, self._stream)
         if not config.allow_atomic:
             raise ApiError(errors.ATOMIC_PUBLISH_DISABLED)
-        if len(plain_batch_id(given[h.BATCH_ID])) > LONGEST_ID:
+        batch_id = given[h.BATCH_ID]
+        if len(batch_id) > LONGEST_ID and len(plain_batch_id(batch_id)) > LONGEST_ID:
             raise ApiError(errors.ATOMIC_PUBLISH_INVALID_BATCH_ID)
         number = h.read_number(given.get(h.BATCH_SEQUENCE, b""))
         if number >= h.NOT_A_NUMBER:
@@ -179,7 +188,7 @@ class AtomicBatches(BatchTable[_Batch]):
             )
             raise ApiError(errors.ATOMIC_PUBLISH_TOO_MANY_INFLIGHT)
         totals.atomic += 1
-        return self._put(batch_id, _Batch(self._start_timer(batch_id), now, most))
+        return self._put(batch_id, _Batch(now, most))
 
     def _keep(self, batch_id: bytes, batch: _Batch, message: WaitingMessage, reply: bytes) -> None:
         """Keep a message until the end of its batch.

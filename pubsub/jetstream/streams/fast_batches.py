@@ -28,8 +28,6 @@ from pubsub.router.requester_info import read_requester
 from pubsub.router.restrictions import namespace_of
 
 if TYPE_CHECKING:
-    from twisted.internet.interfaces import IDelayedCall
-
     from pubsub.jetstream.streams.context import StreamContext
 
 __all__ = ["SUFFIX", "FastBatches", "FastReply", "fast_reply", "read_reply"]
@@ -99,8 +97,8 @@ class _Batch(OpenBatch):
 
     __slots__ = ("acknowledged", "every", "gaps", "last", "most", "seq")
 
-    def __init__(self, timer: IDelayedCall, time: int, first: FastReply, *, alone: bool) -> None:
-        super().__init__(timer, time)
+    def __init__(self, time: int, first: FastReply, *, alone: bool) -> None:
+        super().__init__(time)
         self.gaps = first.gaps
         self.most = first.flow
         self.every = min(_FLOW, first.flow) if alone else 1
@@ -209,8 +207,7 @@ class FastBatches(BatchTable[_Batch]):
             )
             raise ApiError(errors.BATCH_PUBLISH_TOO_MANY_INFLIGHT)
         totals.fast += 1
-        timer = self._start_timer(first.batch_id)
-        return self._put(first.batch_id, _Batch(timer, now, first, alone=not self.open))
+        return self._put(first.batch_id, _Batch(now, first, alone=not self.open))
 
     # handovers
 

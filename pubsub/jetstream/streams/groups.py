@@ -99,7 +99,7 @@ class Groups:
         :raises ApiError: one is refused. Then none is stored.
         """
         stream, intake, append = self._stream, self._intake, self._stream.store.append
-        if intake.compiled is not None and intake.compiled.store_together(messages, now):
+        if (compiled := intake.compiled) is not None and compiled.store_together(messages, now):
             return
         config, staging, checked = stream.config, Staging(stream, intake, self._retention), []
         for subject, headers, payload, given in messages:

@@ -80,6 +80,8 @@ NOT_A_NUMBER = 2**64 - 1
 NO_EXPIRY = -1
 
 
+# Several checks read the headers of one message in a row.
+@lru_cache(1)
 def read_headers(block: bytes) -> Mapping[bytes, bytes]:
     """The headers that begin with ``Nats-``, the first of each name; most messages have none.
     ``MSG_ID`` has the key for duplicates: see :mod:`pubsub.wire.message_ids`."""

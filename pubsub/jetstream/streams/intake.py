@@ -344,24 +344,25 @@ class Intake:
             batch := self.atomic_batches.get(given.get(h.BATCH_ID, b""))
         ):
             messages += [(m.subject, m.given) for m in batch.messages if m.given or has_counters]
-        if any(h.EXPECTED_LAST_SUBJECT_SEQ in each or h.SCHEDULER in each for _, each in messages):
+        patterns, ended, needs_trimming, rolls_up_all = set(), [], False, False
+        for published, each in messages:
+            needs_trimming |= h.EXPECTED_LAST_SUBJECT_SEQ in each
+            rolls_up_all |= h.ROLLUP in each and each[h.ROLLUP].lower() == b"all"
+            if h.SCHEDULER in each:
+                ended.append(each[h.SCHEDULER])
+            if each.get(h.EXPECTED_LAST_SUBJECT_SEQ):
+                other = each.get(h.EXPECTED_LAST_SUBJECT_SEQ_SUBJECT)
+                patterns.add(other or self.transformed(published))
+        if needs_trimming or ended:
             yield from self._retention.finish_trimming()
         if has_counters:
             yield from self._prepare_counters([each for each, _ in messages])
         elif self._stream.config.allow_msg_schedules:
-            ended = [each[h.SCHEDULER] for _, each in messages if h.SCHEDULER in each]
             yield from self.predecessors.prepare(ended)
-        if self._stream.config.allow_rollup_hdrs and any(
-            each.get(h.ROLLUP, b"").lower() == b"all" for _, each in messages
-        ):
+        if rolls_up_all and self._stream.config.allow_rollup_hdrs:
             yield from self._ids.save_before(self._stream.store.last_seq + 1)
-        yield from self.last_sequences.prepare(
-            {
-                each.get(h.EXPECTED_LAST_SUBJECT_SEQ_SUBJECT) or self.transformed(subject)
-                for subject, each in messages
-                if each.get(h.EXPECTED_LAST_SUBJECT_SEQ)
-            }
-        )
+        if patterns:
+            yield from self.last_sequences.prepare(patterns)
 
     def _prepare_counters(self, subjects: Sequence[bytes]) -> Steps[None]:
         """Transform subjects only once, as the result may be random, and load their totals."""

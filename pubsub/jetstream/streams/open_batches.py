@@ -42,13 +42,14 @@ class OpenBatch:
     """A batch that a client has begun.
 
     :ivar time: when its last message arrived, in nanoseconds since 1970.
+    :ivar user: the prefix of its id, if its user is restricted.
     """
 
-    __slots__ = ("time", "timer")
+    __slots__ = ("time", "user")
 
-    def __init__(self, timer: IDelayedCall, time: int) -> None:
-        self.timer = timer
+    def __init__(self, time: int) -> None:
         self.time = time
+        self.user = b""
 
 
 _Batch = TypeVar("_Batch", bound=OpenBatch)
@@ -67,20 +68,21 @@ class BatchTable(ABC, Generic[_Batch]):
     def __init__(self, stream: StreamContext) -> None:
         self._stream = stream
         self.open: dict[bytes, _Batch] = {}
-
-    @property
-    def _timeout(self) -> float:
-        """The seconds after which a batch without new messages ends."""
-        return (self._stream.account.server_limits.max_batch_timeout or _TIMEOUT) / _SECOND
+        #: Due no later than any batch. A timer for each would take longer than a short batch.
+        self._timer: IDelayedCall | None = None
+        #: the timeout with which it was set, in nanoseconds
+        self._timeout = 0
 
     def _check_user(self, batch_id: bytes, problem: Problem) -> None:
         """Check that the user of a new batch may have another one.
 
         :raises ApiError: it has reached its limit.
         """
-        account, user = self._stream.account, batch_user(batch_id)
-        most = account.server_limits.max_batch_inflight_per_user
-        if 0 < most <= account.open_batches.of_users[self.kind, user]:
+        account = self._stream.account
+        if (most := account.server_limits.max_batch_inflight_per_user) <= 0:
+            return
+        user = batch_user(batch_id)
+        if most <= account.open_batches.of_users[self.kind, user]:
             text = f"max_inflight_per_user ({most}) is reached"
             account.rejections.report(
                 "max_inflight_per_user",
@@ -92,41 +94,54 @@ class BatchTable(ABC, Generic[_Batch]):
 
     def _put(self, batch_id: bytes, batch: _Batch) -> _Batch:
         """Add a batch, and return it. It counts even without a limit, which a reload may set."""
+        account = self._stream.account
         self.open[batch_id] = batch
         if user := batch_user(batch_id):
-            self._stream.account.open_batches.of_users[self.kind, user] += 1
+            batch.user = user
+            account.open_batches.of_users[self.kind, user] += 1
+        timeout = account.server_limits.max_batch_timeout or _TIMEOUT
+        # a reload may have shortened it
+        if self._timer is None or timeout < self._timeout:
+            self._set_timer(timeout, timeout)
         return batch
 
-    def _start_timer(self, batch_id: bytes) -> IDelayedCall:
-        return self._stream.clock.callLater(self._timeout, self._check_time, batch_id)
+    def _set_timer(self, left: int, timeout: int) -> None:
+        if self._timer is not None:
+            left = min(left, int((self._timer.getTime() - self._stream.clock.seconds()) * _SECOND))
+            self._timer.cancel()
+        self._timeout = timeout
+        self._timer = self._stream.clock.callLater(max(left, 0) / _SECOND, self._check_times)
 
-    def _check_time(self, batch_id: bytes) -> None:
-        """End a batch if it has got no message for some time."""
-        batch, now = self.open[batch_id], self._stream.now()
-        # the clock may have been set back
-        batch.time = min(batch.time, now)
-        left = self._timeout - (now - batch.time) / _SECOND
-        if left > 0:
-            batch.timer = self._stream.clock.callLater(left, self._check_time, batch_id)
-        else:
-            self._expire(batch_id)
+    def _check_times(self) -> None:
+        """End the batches that have got no message for some time."""
+        self._timer, now = None, self._stream.now()
+        timeout = self._stream.account.server_limits.max_batch_timeout or _TIMEOUT
+        for batch_id, batch in [*self.open.items()]:
+            # the clock may have been set back
+            batch.time = min(batch.time, now)
+            if now - batch.time >= timeout and batch_id in self.open:
+                self._expire(batch_id)
+        if self.open:
+            oldest = min(batch.time for batch in self.open.values())
+            self._set_timer(oldest + timeout - now, timeout)
 
     def _take(self, batch_id: bytes) -> _Batch:
         """Remove a batch, and return it."""
         batch = self.open.pop(batch_id)
-        if user := batch_user(batch_id):
-            counts, key = self._stream.account.open_batches.of_users, (self.kind, user)
+        if batch.user:
+            counts, key = self._stream.account.open_batches.of_users, (self.kind, batch.user)
             counts[key] -= 1
             if not counts[key]:
                 del counts[key]
-        if batch.timer.active():
-            batch.timer.cancel()
         return batch
 
     def clear(self) -> None:
         """End all batches: the stream was stopped, or does not allow them any more."""
         for batch_id in [*self.open]:
             self._remove(batch_id)
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
 
     @abstractmethod
     def _remove(self, batch_id: bytes) -> None:

@@ -7,12 +7,12 @@ import pytest
 from tests.jetstream.world import World
 
 
-def send(world: World, kind: str, number: int) -> None:
+def send(world: World, kind: str, number: int, name: str = "b") -> None:
     """Publish one message of an atomic or a fast batch."""
-    lines = f"Nats-Batch-Id: b\r\nNats-Batch-Sequence: {number}\r\n"
+    lines = f"Nats-Batch-Id: {name}\r\nNats-Batch-Sequence: {number}\r\n"
     headers, reply = f"NATS/1.0\r\n{lines}\r\n".encode(), b""
     if kind == "fast":
-        headers, reply = b"", f"reply.b.100.ok.{number}.{int(number > 1)}.$FI".encode()
+        headers, reply = b"", f"reply.{name}.100.ok.{number}.{int(number > 1)}.$FI".encode()
     world.client().publish(b"S.a", b"x", reply, headers)
     world.advance()
 
@@ -40,3 +40,15 @@ def test_a_clock_that_is_set_back_keeps_no_batch(
     world.advance(10)
     world.advance(10)
     assert getattr(world.jetstream.usage.open_batches, kind) == 0
+
+
+def test_each_batch_has_its_own_timeout(world: World) -> None:
+    world.stream(allow_atomic=True)
+    totals, counts = world.jetstream.usage.open_batches, []
+    for name in "abc":
+        send(world, "atomic", 1, name)
+        world.advance(3)
+    for _ in range(4):
+        counts.append(totals.atomic)
+        world.advance(3)
+    assert counts == [3, 2, 1, 0]
