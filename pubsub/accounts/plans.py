@@ -47,6 +47,8 @@ class Plan:
     unknown: frozenset[str] = frozenset()
     #: epoch seconds of the first expiry of an activation, 0.0 for never
     until: float = 0.0
+    #: the local subjects of ``services``, except for those of the system account
+    imported_services: tuple[bytes, ...] = ()
 
 
 def _never(account: AccountOptions) -> bool:
@@ -94,7 +96,7 @@ class Planner:
                     raise refusal from None
                 making.refused.append(text)
         self._add_automatic(account, making)
-        return making.plan()
+        return making.plan(self._system_account)
 
     def exports(self, name: str) -> Sequence[Export]:
         """Return all exports of the account, configured ones first."""
@@ -207,13 +209,14 @@ class _Making:
         self.unknown: set[str] = set()
         self.until = 0.0
 
-    def plan(self) -> Plan:
+    def plan(self, system_account: str) -> Plan:
         return Plan(
             tuple(self.streams),
             tuple(self.services),
             tuple(self.refused),
             frozenset(self.unknown),
             self.until,
+            tuple(spec.local for spec in self.services if spec.account != system_account),
         )
 
 

@@ -196,9 +196,7 @@ class Accounts:
     def imported_services(self, name: str) -> Sequence[bytes]:
         """Return the subjects in the account on which it imports services of other accounts."""
         plan = self._plans.get(name)
-        if plan is None or not plan.services:
-            return ()
-        return [spec.local for spec in plan.services if spec.account != self.system_account]
+        return () if plan is None else plan.imported_services
 
     def serving(self, name: str, subject: bytes) -> str:
         """Return the account from which one imports a subject as a service, or else its own name.

@@ -235,14 +235,15 @@ class RequestAdmission(Generic[_T]):
         account = self._accounts.get(ticket.account)
         if account is None:
             account = self._accounts[ticket.account] = _AccountQueue()
-        client = account.clients.get(ticket.client)
-        hurries = self._may_hurry(account, ticket) and not (client and client.precedes(ticket))
         # Near the limit, the places that have just become free are for those who wait.
         is_full = (
             bool(account.ready) or len(account.freed) + len(account.in_flight) >= _MAX_IN_FLIGHT
         )
         must_wait = is_full or self._is_blocked(account, ticket.stream)
-        if must_wait and not hurries:
+        if must_wait and self._may_hurry(account, ticket):
+            client = account.clients.get(ticket.client)
+            must_wait = client is not None and client.precedes(ticket)
+        if must_wait:
             self._enqueue(account, ticket, now)
         else:
             self._begin(account, ticket, now)
@@ -255,7 +256,8 @@ class RequestAdmission(Generic[_T]):
             del account.in_flight[ticket]
             if others := account.streams.pop(ticket.stream) - 1:
                 account.streams[ticket.stream] = others
-            self._free_stream(account, ticket)
+            if account.blocked or account.windows:
+                self._free_stream(account, ticket)
         elif ticket in account.on_wire:
             del account.on_wire[ticket]
             account.windows[ticket.stream].on_wire -= 1
@@ -294,7 +296,7 @@ class RequestAdmission(Generic[_T]):
         used, window = account.streams.get(stream, 0), account.windows.get(stream)
         if window is not None and used + window.on_wire >= window.size:
             return False
-        if not used or account.has_wire(stream):
+        if not used or (window is not None and account.has_wire(stream)):
             return True
         taken = len(account.in_flight) - len(account.streams)
         return used + 1 < _PLACES // (len(self._queued) or 1) - taken
@@ -308,7 +310,7 @@ class RequestAdmission(Generic[_T]):
     def _begin(self, account: _AccountQueue[_T], ticket: _T, now: float) -> None:
         if ticket.is_urgent and self._may_hurry(account, ticket):
             account.urgent[ticket] = None
-        elif account.has_wire(ticket.stream):
+        elif account.windows and account.has_wire(ticket.stream):
             account.on_wire[ticket] = None
             account.windows[ticket.stream].on_wire += 1
         else:

@@ -167,8 +167,8 @@ class InternalClient:
     ) -> int:
         """Publish at once, and flush at the end of this turn; return the number of deliveries."""
         delivered = self.link.publish(subject, reply, headers, payload)
-        if delivered:
-            self.flush_later()
+        if delivered and not self._flushing.is_planned:
+            self._flushing.plan()
         return delivered
 
     def flush_later(self) -> None:
@@ -256,7 +256,8 @@ class InternalClient:
         callback = self._callbacks.get(sid)
         if callback is not None:
             # handlers often publish
-            self.flush_later()
+            if not self._flushing.is_planned:
+                self._flushing.plan()
             # the constructor of a named tuple is Python code
             callback(tuple.__new__(InternalMessage, (subject, reply, headers, payload)))
         elif sid in self._passive:

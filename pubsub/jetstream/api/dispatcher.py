@@ -282,7 +282,7 @@ class Dispatcher:
         if (original := request.original) and original.answer and original.hosted is known:
             # That state was read after this request had arrived.
             request.hosted, request.commits_before = known, original.commits_before
-            return original.answer
+            return EncodedAnswer(original.answer)
         if request.message.subject.startswith(LABELLED):
             restrict(request)
         request.check()
@@ -389,12 +389,13 @@ class Dispatcher:
             answer = fields.text
         else:
             answer = go_json({"type": request.row.full_type, **fields})
-        if "error" not in fields and not request.answer_headers:
-            request.answer = EncodedAnswer(answer)
-        headers = request.error_headers if "error" in fields else request.answer_headers
-        audited = request.row.type not in (_NEVER_AUDITED if "error" in fields else _NOT_AUDITED)
+        is_error = "error" in fields
+        if not is_error and not request.answer_headers:
+            request.answer = answer
+        headers = request.error_headers if is_error else request.answer_headers
+        audited = request.row.type not in (_NEVER_AUDITED if is_error else _NOT_AUDITED)
         send = partial(self._send_answer, request, answer, headers, audited=audited)
-        if request.row.type in _CHANGE_SUBJECTS and "error" not in fields:
+        if request.row.type in _CHANGE_SUBJECTS and not is_error:
             send = partial(self._inform_services, request.names[-1], send)
         request.when_stored(send, partial(self._not_stored, request))
 

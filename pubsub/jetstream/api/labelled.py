@@ -157,4 +157,4 @@ def _to_consumer(
 
 
 _ROW = Row("", RELAY, _relay)
-_ACK_ROW = _ROW._replace(is_urgent=True)
+_ACK_ROW = Row("", RELAY, _relay, is_urgent=True)

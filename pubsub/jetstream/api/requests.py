@@ -9,6 +9,8 @@ the type of the answer, and the function that handles the request. The function 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
 from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
 
@@ -88,7 +90,8 @@ class Body:
     REQUIRED = "required"
 
 
-class Row(NamedTuple):
+@dataclass(frozen=True)
+class Row:
     """One kind of API request."""
 
     #: the subject after ``$JS.API.``; each ``*`` matches a name
@@ -98,7 +101,7 @@ class Row(NamedTuple):
     answer: Callable[[ApiRequest], Answer]
     body: str = Body.OBJECT
     #: fields that the answer has even when the request is refused
-    always: Mapping[str, Any] = {}
+    always: Mapping[str, Any] = field(default_factory=dict)
     #: In a cluster, it needs only the catalog: any server answers it if its stream runs nowhere.
     is_of_catalog: bool = False
     #: The subject names the account before the stream, and the system account may send it, too.
@@ -107,7 +110,7 @@ class Row(NamedTuple):
     #: It frees resources, so it goes first under overload.
     is_urgent: bool = False
 
-    @property
+    @cached_property
     def is_reading(self) -> bool:
         """Whether the request changes nothing, so that it may be repeated."""
         return self.type.endswith(("_info", "_names", "_list", "_get"))
@@ -118,7 +121,7 @@ class Row(NamedTuple):
         is_new = self.type in ("stream_create", "stream_restore")
         return is_new or self.is_of_catalog or self.names_account
 
-    @property
+    @cached_property
     def full_type(self) -> str:
         """The field ``type`` of the answer."""
         return f"io.nats.jetstream.api.v1.{self.type}_response"
@@ -141,7 +144,7 @@ class ApiRequest:
     horizon = inf
     #: An equal read that is queued before this one, and this request's own successful answer.
     original: ApiRequest | None = None
-    answer: EncodedAnswer | None = None
+    answer = b""
     restriction: RequestRestriction | None = None
     #: Frees its place in flight, when it has its answer or will get none.
     ended: Callable[[], object]

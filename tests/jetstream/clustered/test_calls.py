@@ -35,7 +35,7 @@ class Application:
 
     def __init__(self, cluster: Cluster, replicas: int) -> None:
         self._cluster = cluster
-        cluster.client().stream(num_replicas=replicas, allow_direct=True)
+        cluster.client().stream(num_replicas=replicas, allow_direct=True, allow_atomic=True)
         self._client = cluster.client(cluster.leader_of("S"))
         self._client.consumer()
         self._answers = self._client.listen("inbox")
@@ -83,6 +83,22 @@ class Application:
     def get(self) -> None:
         assert self._ask("$JS.API.DIRECT.GET.S.S.a").payload == b"data"
 
+    def get_by_api(self) -> None:
+        assert "message" in self._ask("$JS.API.STREAM.MSG.GET.S", b'{"last_by_subj":"S.a"}').json
+
+    def look_up_stream(self) -> None:
+        assert self._ask("$JS.API.STREAM.NAMES", b'{"subject":"S.a"}').json["streams"] == ["S"]
+
+    def fail_to_lock(self) -> None:
+        answer = self._ask("S.a", b"data", ["Nats-Expected-Last-Subject-Sequence: 0"])
+        assert answer.json["error"]["err_code"] == 10071
+
+    def publish_short_batch(self) -> None:
+        batch = "Nats-Batch-Id: b"
+        self._client.connection.publish("S.a", b"data", [batch, "Nats-Batch-Sequence: 1"])
+        last = [batch, "Nats-Batch-Sequence: 2", "Nats-Batch-Commit: 1"]
+        assert self._ask("S.a", b"data", last).json["count"] == 2
+
 
 def count_calls(cluster: Cluster, operation: Callable[[], None]) -> Counter[str]:
     """The calls in ``_ROUNDS`` operations, by file and function.
@@ -114,8 +130,12 @@ _MOST = {
     "pull_and_ack": {1: 125, 3: 131},
     "pull_and_confirmed_ack": {1: 230, 3: 605},
     "fetch_with_new_inbox": {1: 141, 3: 200},
-    "read_with_ordered_consumer": {1: 885, 3: 2120},
+    "read_with_ordered_consumer": {1: 870, 3: 2100},
     "get": {1: 38, 3: 208},
+    "get_by_api": {1: 134, 3: 383},
+    "look_up_stream": {1: 103, 3: 390},
+    "fail_to_lock": {1: 91, 3: 246},
+    "publish_short_batch": {1: 234, 3: 558},
 }
 
 
