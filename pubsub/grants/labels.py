@@ -33,7 +33,10 @@ REPLY = b"Pubsub-Grants-Reply"
 #: A hub with ``stamp_sender`` removes or replaces this, as it does not trust a leaf node's names.
 USER = b"Pubsub-User"
 #: The only headers of the client that a labelled request keeps.
-_KEPT = (b"Nats-Required-Api-Level", b"Pubsub-Stream-Extent", b"traceparent", b"tracestate")
+_KEPT = (
+    *(b"Nats-Required-Api-Level", b"Pubsub-Stream-Extent", b"traceparent", b"tracestate"),
+    *(b"Pubsub-Deliveries", b"Pubsub-Receivers", b"Pubsub-Search"),
+)
 #: The bytes of all cached labels. Their grants need about eight times as much memory.
 _MAX_CACHED_BYTES = 8 << 20
 #: A label counts with so many more bytes, for the objects that even a short one needs.

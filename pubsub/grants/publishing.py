@@ -89,7 +89,7 @@ _NAMES = {
         Nats-Trace-Hop Nats-Trace-Origin-Account Nats-Server-Xkey Nats-Login Nats-No-Masking
         Nats-Status Pubsub-Agreed-Sequence Pubsub-Copied Pubsub-Delete-Offline Pubsub-Epochs
         Pubsub-Restored-Sequence Pubsub-Grants Pubsub-Grants-Reply Pubsub-Deliveries
-        Pubsub-Declared Pubsub-Withheld""",
+        Pubsub-Declared Pubsub-Withheld Pubsub-Receivers Pubsub-Search""",
 }
 #: The headers that begin with ``Nats-`` or ``Pubsub-``, in lower case. Others need nothing.
 HEADERS: Mapping[bytes, Need] = {

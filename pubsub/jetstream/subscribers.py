@@ -41,6 +41,8 @@ _INBOXES = (b"_INBOX", b"_R_")
 #: Seconds within which another server announces a change of a subscription in all its accounts,
 #: which may have connections of their own.
 _ANNOUNCED = 0.5
+#: The subscriptions that are described at once: about a millisecond.
+_MAX_MATCHED = 1024
 
 
 def is_catch_all(pattern: bytes) -> bool:
@@ -102,6 +104,12 @@ class Subscribers:
             elif not is_catch_all(original):
                 return True
         return bool(doubtful) and self._has_subscriber(account, subject, doubtful)
+
+    def patterns(self, account: str, subject: bytes, queue: bytes = b"") -> set[bytes]:
+        """The subjects of the subscriptions in a queue group, or in none, that match a subject and
+        are no catch-alls; none if there are very many."""
+        found = self._router.few_matching(account, subject, _MAX_MATCHED) or ()
+        return {it.subject for it in found if it.queue == queue and not is_catch_all(it.subject)}
 
     def _has_subscriber(self, account: str, subject: bytes, patterns: set[bytes]) -> bool:
         """Whether a pattern of other servers is not only a catch-all, or the shadow of some."""

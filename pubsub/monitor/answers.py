@@ -66,6 +66,7 @@ def _connz_options(request: Mapping[str, Any]) -> ConnzOptions:
         account=request.get("acc", ""),
         filter_subject=request.get("filter_subject", ""),
         mqtt_client=request.get("mqtt_client", ""),
+        digests=tuple(request.get("subscription_digests", ())),
     )
     options.check()
     return options

@@ -1,14 +1,14 @@
 """``/connz``: open and closed connections of clients and leaf nodes.
 
 Names, order, defaults and omitted empty fields are as in nats-server 2.15's ``Connz`` and
-``ConnInfo`` (``server/monitor.go``). One difference: the name of the global account also finds its
-closed connections.
+``ConnInfo`` (``server/monitor.go``). Two differences: the name of the global account also finds
+its closed connections, and a request can select connections by the digests of subscriptions.
 """
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain, islice
@@ -26,6 +26,7 @@ from pubsub.monitor.subsz import account_tag, subscription_detail
 from pubsub.router import subjects
 from pubsub.server_interfaces import IServerState
 from pubsub.steps import Collected, Steps, collect, discard, for_each, sort
+from pubsub.values.subscription_digests import subscription_digest
 from pubsub.wire.gotime import rfc3339
 
 __all__ = [
@@ -51,6 +52,8 @@ DEFAULT_LIMIT = 1024
 
 #: Subscriptions that are compared with a subject in one step.
 _COMPARED = 200
+#: The digests in a request: those of all receivers in the info of a consumer.
+_MAX_DIGESTS = 1024
 #: ``ConnectionInfo.kind`` of leaf node links
 _LEAF = "Leafnode"
 
@@ -113,6 +116,8 @@ class ConnzOptions:
     filter_subject: str = ""
     #: only the MQTT client with this id
     mqtt_client: str = ""
+    #: only connections with one of these subscriptions; see :func:`subscription_digest`
+    digests: Sequence[str] = ()
 
     @classmethod
     def from_query(cls, query: Query) -> ConnzOptions:
@@ -156,6 +161,8 @@ class ConnzOptions:
             raise BadMonitorQuery(f"sort by {self.sort} only valid on closed connections")
         if self.filter_subject not in ("", ">") and not self.account:
             raise BadMonitorQuery("filter by subject only valid with account filtering")
+        if len(self.digests) > _MAX_DIGESTS:
+            raise BadMonitorQuery(f"more than {_MAX_DIGESTS} subscription digests")
 
 
 def connz(state: IServerState, options: ConnzOptions) -> Steps[dict[str, Any]]:
@@ -172,9 +179,9 @@ def connz_rows(state: IServerState, options: ConnzOptions) -> Steps[Found | None
         return None
     filtered = options != ConnzOptions(
         sort=options.sort, auth=options.auth, subscriptions=options.subscriptions,
-        detail=options.detail, offset=options.offset, limit=options.limit,
+        detail=options.detail, offset=options.offset, limit=options.limit, digests=options.digests,
     )  # fmt: skip
-    if filtered or options.sort not in _EARLY:
+    if filtered or options.digests or options.sort not in _EARLY:
         total, ordered = yield from _selected(state, options, now)
     else:
         # Describe only the connections on the requested page, not all of them.
@@ -260,6 +267,8 @@ def _selected(
     yield from for_each(chain.from_iterable(found), add)
     if options.filter_subject not in ("", ">"):
         rows = yield from _interested(rows, options.filter_subject)
+    if options.digests:
+        rows = yield from _with_digests(rows, {*options.digests})
     key, total = SORT_KEYS[options.sort], len(rows)
     keys = ((key(row[0], now), row[0].cid, row) for row in rows)
     ordered = yield from sort(keys, limit=options.end)
@@ -300,6 +309,22 @@ def _interested(rows: list[_Row], subject: str) -> Steps[Collected[_Row]]:
     return found
 
 
+def _with_digests(rows: list[_Row], digests: Container[str]) -> Steps[Collected[_Row]]:
+    """The rows with some of these subscriptions, each with only those."""
+    found: Collected[_Row] = Collected()
+    for info, subscriptions in rows:
+        own = {}
+        for number, sub in enumerate(subscriptions(), 1):
+            if (digest := subscription_digest(sub.subject, sub.queue)) in digests:
+                own[digest] = sub
+            if number % _COMPARED == 0:
+                yield
+        if own:
+            found.append((info, own.values))
+        yield
+    return found
+
+
 def _subscriptions(state: IServerState, row: _Row, options: ConnzOptions) -> dict[str, Any]:
     """The field with the subscriptions of a connection, if it has any."""
     info, subscriptions = row
@@ -328,6 +353,8 @@ def _describe(state: IServerState, row: _Row, now: float, options: ConnzOptions)
     shown = _begin(info, now, options)
     if options.subscriptions or options.detail:
         shown.update(_subscriptions(state, row, options))
+    if options.digests:
+        shown["subscription_digests"] = [subscription_digest(s.subject, s.queue) for s in row[1]()]
     if options.auth:
         if info.jwt:
             shown["jwt"] = info.jwt

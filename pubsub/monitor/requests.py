@@ -64,7 +64,8 @@ def _server_pages(state: IServerState, page: Callable[..., PageRequest]) -> dict
             "ConnzEventOptions",
             {"offset": "int", "limit": "int", "cid": "uint64", "state": "int"}
             | strings(("auth", "subscriptions", "subscriptions_detail"), "bool")
-            | strings(("sort", "mqtt_client", "user", "acc", "filter_subject"), "string"),
+            | strings(("sort", "mqtt_client", "user", "acc", "filter_subject"), "string")
+            | {"subscription_digests": "[]string"},
         ),
         "ROUTEZ": page(
             "ROUTEZ",

@@ -49,6 +49,7 @@ from pubsub.jetstream.streams.search import (
     last_message,
     next_message,
 )
+from pubsub.jetstream.streams.text_search import SEARCH, TextSearch
 from pubsub.router.subjects import is_subset
 from pubsub.steps import Hurried, awaited
 from pubsub.wire.headers import get_header
@@ -379,6 +380,11 @@ def _purge(request: ApiRequest) -> Steps[dict[str, Any]]:
 
 def _get_message(request: ApiRequest) -> Steps[Any]:
     body = request.read(GetRequest)
+    if request.headers and (text := get_header(request.headers, SEARCH)) is not None:
+        if request.restriction is not None:
+            body = request.restriction.get(body, request.restriction.check_message)
+        search = TextSearch(request.stream().stream.context, body, text)
+        return request.account.slices.run(search.run())
     by_subject = bool(body.last_by_subj) + bool(body.next_by_subj)
     if (
         not (body.seq or by_subject or body.start_time)

@@ -31,6 +31,7 @@ from pubsub.jetstream.consumers.priority import PinnedClient
 from pubsub.jetstream.consumers.pull import PullRequests
 from pubsub.jetstream.consumers.push import PushSubject
 from pubsub.jetstream.consumers.read_ahead import ReadAhead
+from pubsub.jetstream.consumers.receivers import DeliveryLog, describe_receivers
 from pubsub.jetstream.consumers.weak import weakly
 from pubsub.jetstream.limits import MAX_DELIVERIES
 from pubsub.jetstream.status import status
@@ -122,6 +123,7 @@ class Sender:
             config, self._seconds, stream.now, weakly(self._pinned), weakly(self._unpinned)
         )
         self.pulls = PullRequests(config, outlet, stream, progress.last, self.pinned)
+        self._deliveries = DeliveryLog(progress)
         self.push: PushSubject | None = None
         if config.is_push:
             self.push = PushSubject(
@@ -372,6 +374,7 @@ class Sender:
                 self._retention.acknowledged_all(seqs)
             if self._config.is_stored or self._stream.replication is not None:
                 self._stream.commits.touched(1 if seqs[-1] - seqs[0] < len(seqs) else len(seqs))
+            self._deliveries.add(seqs, run.targets, now)
             target.ran(len(seqs), size)
         return len(seqs)
 
@@ -398,6 +401,7 @@ class Sender:
             self.last_delivered = now = self._stream.now()
             progress.redelivered(done, now, self._deadline)
             self._stream.commits.touched(len(done))
+            self._deliveries.add(done, run.targets, now)
             target.ran(len(done), size)
         return len(done)
 
@@ -417,6 +421,7 @@ class Sender:
             self.last_delivered = now = self._stream.now()
             keys.delivered_all(chosen[: len(seqs)], now, self._deadline(1))
             self._stream.commits.touched(1 if isinstance(seqs, range) else len(seqs))
+            self._deliveries.add(chosen[: len(seqs)], targets, now)
             (self.push or self.pulls).ran(len(seqs), size)
         return len(seqs)
 
@@ -538,6 +543,7 @@ class Sender:
         self._delivered(message, again, count)
         if is_sent:
             self._sent += size
+            self._deliveries.add((message.seq,), (target,), self.last_delivered)
             (self.push or self.pulls).sent(size)
         else:
             self.withheld(message.seq, count)
@@ -603,6 +609,11 @@ class Sender:
         is_counted = self.cursor.advance(self._stream.visible)
         left = self.left or int(not is_counted)
         return self.pulls.add(reply, text, headers, left + self._progress.waiting_again)
+
+    def receivers(self) -> Steps[dict[str, Any]]:
+        """Describe who gets the messages; see :func:`describe_receivers`."""
+        account, waiting = self._stream.account, self.pulls.replies()
+        return describe_receivers(account, self._config, self._deliveries, self._progress, waiting)
 
     def _pinned(self, pin: str) -> None:
         self._events.pinned(self._config, pin)

@@ -447,6 +447,10 @@ class PullRequests:
             self.sweep()
         return len(self._waiting)
 
+    def replies(self) -> list[bytes]:
+        """The reply subjects of the requests that are served next."""
+        return [each.reply for each in self._waiting.first(_MOST_CHECKED)]
+
     def tick(self) -> None:
         """End some requests that have expired, and send some heartbeats.
 

@@ -10,6 +10,7 @@ import { duration, exact, moment, several } from "./format.js";
 import { headerBlock } from "./headers.js";
 import { MessagePages, bounds } from "./pages.js";
 import { Reader } from "./reader.js";
+import { ReceiverPanel } from "./receivers.js";
 import { deadLetter, storedItem } from "./stored.js";
 import { linkToList } from "./streamlists.js";
 import { deadLetterCounts } from "./streams.js";
@@ -86,13 +87,15 @@ export class ConsumerView extends View {
     if (tab === "details") this.details = new Details(this, "CONSUMER", names, { pending: "lag", unacknowledged: "in", redelivered: "cpu" });
     else this.pages = new MessagePages(this, tab === "dead" ? { item, keep, empty: "No dead letters" } : { item, oldest: true, empty: "No messages" });
     if (tab === "dead") this.reasons = new ReasonPanel(this);
-    this.element.append(this.note, this.reasons?.element ?? "", (this.details ?? this.pages).element);
+    if (tab === "details" || tab === "delivered") this.receivers = new ReceiverPanel(this, names);
+    this.element.append(this.receivers?.element ?? "", this.note, this.reasons?.element ?? "", (this.details ?? this.pages).element);
   }
 
   async load() {
     const { stream, consumer, tab } = this.parameters;
     const info = await api("CONSUMER.INFO", [stream, consumer]);
     this.resume.hidden = !info.paused;
+    this.receivers?.run();
     const [floor, delivered] = [info.ack_floor, info.delivered].map((each) => BigInt(each.stream_seq));
     if (this.details) {
       this.details.update(info, facts(info));

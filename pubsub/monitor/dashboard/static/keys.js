@@ -32,7 +32,7 @@ export class Keys extends View {
         this.action("Purge key", () => this.purge(key), "danger"));
       this.pages = new MessagePages(this, { item: (message) => messageItem(message, { title: key, remark: removal(message) }), empty: "No revisions" });
     } else {
-      this.buttons.append(link("Details", "stream", { stream: this.stream, tab: "details" }), this.action("Put a key", () => this.put()),
+      this.buttons.append(link("Search text", "search-keys", { bucket }), link("Details", "stream", { stream: this.stream, tab: "details" }), this.action("Put a key", () => this.put()),
         this.action("Delete bucket", () => deleteStream(this.stream, "buckets"), "danger"));
       const item = (message) => messageItem(message, {
         title: link(keyOf(message), "keys", { bucket, key: keyOf(message) }), remark: removal(message),

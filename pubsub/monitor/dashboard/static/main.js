@@ -4,6 +4,7 @@
 import { Accounts, Subjects } from "./accounts.js";
 import { Catalog } from "./catalog.js";
 import { ClosedConnections, Connections } from "./connections.js";
+import { ConnectionView } from "./connectionview.js";
 import { ConsumerView } from "./consumerview.js";
 import { action, notify } from "./dialog.js";
 import { h, setText } from "./dom.js";
@@ -17,6 +18,7 @@ import { Objects } from "./objects.js";
 import { operator } from "./operator.js";
 import { MqttSessions } from "./mqtt.js";
 import { Overview } from "./overview.js";
+import { SearchView } from "./search.js";
 import { health, isSystemUser, servers, verdict, watchServers } from "./servers.js";
 import { Shares, merged, shareOf } from "./shares.js";
 import { Stream } from "./stream.js";
@@ -28,6 +30,7 @@ const SECTIONS = {
   overview: Overview, connections: Connections, closed: ClosedConnections, streams: Streams,
   consumers: Consumers, sources: Sources, accounts: Accounts, subjects: Subjects, topology: Topology, log: Log, mqtt: MqttSessions,
   messages: Messages, data: Catalog, stream: StreamView, consumer: ConsumerView, keys: Keys, objects: Objects,
+  connection: ConnectionView, search: SearchView, "search-keys": SearchView,
 };
 const MENU = [["overview", "Overview"], ["connections", "Connections"], ["streams", "Streams"],
   ["accounts", "Accounts"], ...(document.documentElement.dataset.mqtt ? [["mqtt", "MQTT"]] : []),
@@ -35,6 +38,7 @@ const MENU = [["overview", "Overview"], ["connections", "Connections"], ["stream
 // sections that belong to another one of the menu
 const PARTS = {
   closed: "connections", consumers: "streams", sources: "streams", subjects: "accounts", stream: "streams", consumer: "streams", keys: "data", objects: "data",
+  connection: "connections", search: "streams", "search-keys": "data",
 };
 
 const main = document.getElementById("main");

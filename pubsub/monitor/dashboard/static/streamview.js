@@ -16,7 +16,7 @@ import { SourceTable, sourcesOf, summary } from "./sources.js";
 import { deadLetter, storedItem } from "./stored.js";
 import { lastList, linkToList } from "./streamlists.js";
 import { twoLines } from "./table.js";
-import { View, tabs } from "./view.js";
+import { View, link, tabs } from "./view.js";
 
 const TABS = { messages: "Messages", consumers: "Consumers", sources: "Sources", details: "Details" };
 // The messages of a wildcard are counted only among so many subjects, since the answer names each.
@@ -89,7 +89,7 @@ export class StreamView extends View {
     const { stream, tab = "messages", search } = parameters;
     super(parameters, [linkToList(), h("b", {}, stream)]);
     this.heading.after(tabs(Object.entries(TABS).map(([key, title]) => [title, place("stream", { stream, tab: key }), key === tab])));
-    this.buttons.append(
+    this.buttons.append(link("Search text", "search", search ? { stream, filter: search } : { stream }),
       this.action("Publish", async () => publishToStream((await api("STREAM.INFO", [stream])).config)),
       this.action("New consumer", () => createConsumer(stream)), this.action("Edit", () => editStream(stream)),
       this.action(search ? "Purge subject" : "Purge", () => purge(stream, search), "danger"),
