@@ -1,6 +1,6 @@
 """``pubsub-admin``: lists, verifies and repairs the streams in a store directory, imports those of
-nats-server, forces new groups in a cluster, moves streams between running systems, replays dead
-letters, and shows the permissions of a user."""
+nats-server, forces new groups in a cluster, backs up and restores streams, moves them between
+running systems, replays dead letters, and shows the permissions of a user."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from pubsub.admin.imports import import_streams
 from pubsub.admin.places import StorePlace, find_place
 from pubsub.admin.repair import acknowledge, repair
 from pubsub.admin.survey import StreamReport, Survey, is_database, survey
-from pubsub.admin.terminal import print_line, printable
+from pubsub.admin.terminal import complain, print_line, printable
 from pubsub.admin.transferred import Transferred
 from pubsub.errors import PubSubError, UsageError
 from pubsub.jetstream.store.files.ranges import SequenceRanges
@@ -59,6 +59,8 @@ _CAUTIONS = {
     f"diverged. {_AT_RISK}{_QUORUM_ADVICE}",
     "force": "Use this command if the meta group has permanently lost its quorum. "
     f"{_AT_RISK}{_QUORUM_ADVICE}",
+    "restore": "A stream that exists is replaced only if it has never had a message. PLACE is only "
+    "read.",
     "move": "The source is not modified. An earlier copy on the target may be updated or replaced; "
     "review the plan with --dry-run.",
 }
@@ -79,14 +81,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         code: int = options.run(options)
     except UsageError as error:
-        _complain(str(error))
+        complain(str(error))
         return _WRONG
     except (PubSubError, StoreFailed, OSError) as error:
         hint = "; add -c with the server's configuration file"
-        _complain(f"{error}{hint if 'encryption_key' in str(error) and not options.config else ''}")
+        complain(f"{error}{hint if 'encryption_key' in str(error) and not options.config else ''}")
         return _FAILED
     except KeyboardInterrupt:
-        _complain("interrupted")
+        complain("interrupted")
         return _FAILED
     return code
 
@@ -96,7 +98,8 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog=_PROGRAM,
         description="Inspect, repair or convert the streams of a stopped server, "
-        "move streams between running systems, replay dead letters, or show a user's permissions.",
+        "back up and restore streams, move them between running systems, replay dead letters, "
+        "or show a user's permissions.",
         epilog="Exit codes: 0 success, 1 the command failed, 2 invalid arguments, "
         "3 messages are corrupt or lost.",
     )
@@ -125,6 +128,9 @@ def _parser() -> argparse.ArgumentParser:
     text = "Copy the streams and consumers of an account between running systems"
     _add_move(new("move", text))
     _add_replay(new("replay", "Send dead letters back to their subjects"))
+    _add_backup(new("backup", "Back up the streams of an account to a folder or to S3"))
+    _add_backups(new("backups", "List or verify the runs of backup"))
+    _add_restore(new("restore", "Restore streams from a run of backup"))
     _add_permissions(new("permissions", "Print what a configuration allows a user to do"))
     return parser
 
@@ -183,15 +189,11 @@ def _add_offline(command: argparse.ArgumentParser, name: str) -> None:
 
 def _add_move(command: argparse.ArgumentParser) -> None:
     command.set_defaults(run=_move, config="")
-    text = "names or patterns of streams; KV_NAME for a bucket, OBJ_NAME for objects (default: all)"
-    command.add_argument("streams", metavar="STREAM", nargs="*", help=text)
+    _add_streams(command)
     modes = command.add_mutually_exclusive_group()
     for mode, text in (("dry-run", "only print the plan"), ("yes", "do not ask for confirmation")):
         modes.add_argument(f"--{mode}", dest="mode", action="store_const", const=mode, help=text)
-    text = "replica count on the target (default: same as the source)"
-    command.add_argument("--replicas", type=int, metavar="N", choices=range(1, 6), help=text)
-    text = "drop each stream's placement (cluster and tags)"
-    command.add_argument("--no-placement", action="store_true", help=text)
+    _add_changes(command, "source")
     text = "succeed even if a consumer will repeat messages that it has acknowledged"
     command.add_argument("--allow-redelivery", action="store_true", help=text)
     for side, title in (("from", "the source"), ("to", "the target")):
@@ -200,6 +202,33 @@ def _add_move(command: argparse.ArgumentParser) -> None:
         text = "comma-separated server URLs (one side can default to the nats CLI's settings)"
         add(f"--{side}", dest=f"{side}_url", metavar="URL", help=text)
         _add_login(add, f"--{side}-")
+
+
+def _add_streams(command: argparse.ArgumentParser) -> None:
+    text = "names or patterns of streams; KV_NAME for a bucket, OBJ_NAME for objects (default: all)"
+    command.add_argument("streams", metavar="STREAM", nargs="*", help=text)
+
+
+def _add_changes(command: argparse.ArgumentParser, origin: str) -> None:
+    text = f"replica count on the target (default: same as the {origin})"
+    command.add_argument("--replicas", type=int, metavar="N", choices=range(1, 6), help=text)
+    text = "drop each stream's placement (cluster and tags)"
+    command.add_argument("--no-placement", action="store_true", help=text)
+
+
+def _changes(options: argparse.Namespace) -> dict[str, object]:
+    changes: dict[str, object] = {"placement": None} if options.no_placement else {}
+    if options.replicas:
+        changes["num_replicas"] = options.replicas
+    return changes
+
+
+def _add_server(command: argparse.ArgumentParser) -> None:
+    text = "Credentials can also be in PUBSUB_USER and PUBSUB_PASSWORD, or PUBSUB_TOKEN."
+    add = command.add_argument_group("login", text).add_argument
+    text = "comma-separated server URLs (default: the nats CLI's settings)"
+    add("-s", "--server", dest="url", metavar="URL", help=text)
+    _add_login(add, "--")
 
 
 def _add_login(add: Callable[..., object], prefix: str) -> None:
@@ -229,11 +258,60 @@ def _add_replay(command: argparse.ArgumentParser) -> None:
     add("--since", metavar="TIME", help="it was stored at or after an ISO 8601 time, or 2h ago")
     add("--until", metavar="TIME", help="it was stored at or before such a time")
     add("--seq", metavar="RANGE", help="its sequence is 7, 100-200 or 100-")
-    text = "Credentials can also be in PUBSUB_USER and PUBSUB_PASSWORD, or PUBSUB_TOKEN."
-    add = command.add_argument_group("login", text).add_argument
-    text = "comma-separated server URLs (default: the nats CLI's settings)"
-    add("-s", "--server", dest="url", metavar="URL", help=text)
-    _add_login(add, "--")
+    _add_server(command)
+
+
+def _add_place(command: argparse.ArgumentParser, flag: str) -> None:
+    text = "a folder, or s3://BUCKET/PREFIX with boto3's usual credentials and endpoint"
+    command.add_argument(flag, dest="place", metavar="PLACE", required=True, help=text)
+
+
+def _add_backup(command: argparse.ArgumentParser) -> None:
+    command.set_defaults(run=_backup, config="")
+    _add_streams(command)
+    _add_place(command, "--to")
+    add = command.add_argument
+    add("--every", metavar="TIME", help="run again at this interval, such as 1m (default: once)")
+    add("--keep", metavar="TIME", help="delete older runs, such as after 7d (default: none)")
+    text = "write the time of the last success for the node exporter's textfile collector"
+    add("--metrics-file", metavar="FILE", default="", help=text)
+    text = "with --every, serve that time to Prometheus"
+    add("--metrics-listen", metavar="HOST:PORT", default="", help=text)
+    _add_server(command)
+
+
+def _add_backups(command: argparse.ArgumentParser) -> None:
+    command.set_defaults(run=_backups, config="")
+    _add_place(command, "--from")
+    command.add_argument("--verify", action="store_true", help="read and check every piece")
+
+
+def _add_restore(command: argparse.ArgumentParser) -> None:
+    command.set_defaults(run=_restore, config="")
+    _add_streams(command)
+    _add_place(command, "--from")
+    text = "take the last run at or before an ISO 8601 time, or 2h ago (default: the last run)"
+    command.add_argument("--at", metavar="TIME", help=text)
+    _add_changes(command, "backup")
+    _add_server(command)
+
+
+def _backup(options: argparse.Namespace) -> int:
+    from pubsub.admin.backups.command import back_up
+
+    return back_up(options)
+
+
+def _backups(options: argparse.Namespace) -> int:
+    from pubsub.admin.backups.command import list_runs
+
+    return list_runs(options)
+
+
+def _restore(options: argparse.Namespace) -> int:
+    from pubsub.admin.backups.command import restore
+
+    return restore(options, _changes(options))
 
 
 def _replay(options: argparse.Namespace) -> int:
@@ -243,21 +321,14 @@ def _replay(options: argparse.Namespace) -> int:
 
 
 def _move(options: argparse.Namespace) -> int:
-    # only this command and replay need a client
+    # the commands for a stopped server need no client
     from pubsub.admin.move.command import move
     from pubsub.admin.move.login import find_endpoints
 
     source, target = find_endpoints(vars(options))
-    changes: dict[str, object] = {"placement": None} if options.no_placement else {}
-    if options.replicas:
-        changes["num_replicas"] = options.replicas
+    changes = _changes(options)
     mode, may_redeliver = options.mode or "", options.allow_redelivery
     return 0 if move(source, target, options.streams, changes, mode, may_redeliver) else _FAILED
-
-
-def _complain(text: str) -> None:
-    # The errors of a configuration have a line each.
-    sys.stderr.writelines(f"{printable(line)}\n" for line in f"{_PROGRAM}: {text}".split("\n"))
 
 
 def _list(options: argparse.Namespace) -> int:
@@ -436,7 +507,7 @@ def _report(result: Transferred) -> int:
     for fault in (*result.faults, *result.notes):
         print_line(f"{name}: {fault}")
     if result.error:
-        _complain(f"{name} is left out: {result.error}")
+        complain(f"{name} is left out: {result.error}")
         return _FAILED
     messages = _counted(result.messages, "message")
     print_line(f"{name}: {messages}, {_counted(result.consumers, 'consumer')}")

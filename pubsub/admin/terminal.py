@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from pubsub.errors import UsageError
 
-__all__ = ["QUESTION", "is_confirmed", "print_line", "printable"]
+__all__ = ["QUESTION", "complain", "is_confirmed", "print_line", "printable"]
 
 QUESTION = "Continue? [y/N] "
 
@@ -21,6 +21,11 @@ def print_line(text: str) -> None:
     """Print a line without control characters."""
     sys.stdout.write(printable(text) + "\n")
     sys.stdout.flush()
+
+
+def complain(text: str) -> None:
+    """Print an error. Those of a configuration have a line each."""
+    sys.stderr.writelines(f"{printable(line)}\n" for line in f"pubsub-admin: {text}".split("\n"))
 
 
 def is_confirmed(prompt: str = QUESTION) -> bool:

@@ -8,16 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 
 from pubsub.admin.bar import progress_bar
 from pubsub.admin.move.comparison import StreamPair
-from pubsub.admin.move.consumers import DescribedConsumer, filters_of, unsaved_consumers
+from pubsub.admin.move.consumers import DescribedConsumer, unsaved_consumers
 from pubsub.admin.move.contents import first_mismatch
 from pubsub.admin.move.marks import CopyMark, save_mark
 from pubsub.admin.move.plan import (
@@ -30,14 +28,21 @@ from pubsub.admin.move.plan import (
     local_origins,
     make_plan,
 )
+from pubsub.admin.move.replacing import (
+    HINTS,
+    adapt_consumers,
+    delete_unused,
+    may_pass,
+    settled_copy,
+    time_for,
+)
 from pubsub.admin.move.side import MoveFailed, connected
-from pubsub.admin.move.streams import as_declared, describe, own_config
+from pubsub.admin.move.streams import as_declared, describe, describe_existing, own_config
 from pubsub.admin.move.update import NeedsWholeCopy, StreamUpdate, archive_prefix
 from pubsub.admin.move.way_back import StagedRestore
 from pubsub.admin.terminal import is_confirmed, print_line
 from pubsub.jetstream import errors
-from pubsub.jetstream.streams.protection import PROTECTED
-from pubsub.values.marks import MOVE_MARK, marks_of
+from pubsub.values.marks import MOVE_MARK
 from pubsub.values.mqtt_streams import STATE_STREAM
 
 if TYPE_CHECKING:
@@ -51,20 +56,10 @@ _MIB = 2**20
 #: A backup or a restore ends when its other side pauses for five seconds, and takes as long to let
 #: go of the stream's name.
 _ATTEMPTS, _PAUSE = 3, 3.0
-#: What replicas, or a comparison, get at least: seconds, and bytes per second.
-_LEAST_SECONDS, _LEAST_RATE = 60.0, 2 * _MIB
 #: How often, and after how many seconds, to compare again what may be about to settle.
 _LOOKS, _SETTLING = 4, 0.25
 #: The streams that may wait for their replicas at a time. nats-server takes seconds for each.
 _SCALING = 16
-_HINTS = {
-    errors.STREAM_REPLICAS_NOT_SUPPORTED.number: "; use --replicas 1",
-    errors.CLUSTER_NO_PEERS.number: "; see --replicas and --no-placement",
-}
-
-
-def _time_for(stream: DescribedStream) -> float:
-    return float(_LEAST_SECONDS + stream.state["bytes"] / _LEAST_RATE)
 
 
 def _print_plan(plan: Sequence[MoveStep]) -> None:
@@ -98,7 +93,7 @@ class _Move:
                 await work()
             except MoveFailed as error:
                 if not left or not self._may_pass(error):
-                    self.faults[name] = f"{error}{_HINTS.get(error.code, '')}"
+                    self.faults[name] = f"{error}{HINTS.get(error.code, '')}"
                     return
                 print_line(f"{name}: {error}; trying again")
                 await asyncio.sleep(_PAUSE)
@@ -151,55 +146,25 @@ class _Move:
             await asyncio.gather(*tasks.values(), return_exceptions=True)
 
     def _may_pass(self, error: MoveFailed) -> bool:
-        passing = (
-            0,
-            errors.STREAM_NAME_EXIST_RESTORE_FAILED.number,
-            errors.CLUSTER_NOT_AVAIL.number,
-        )
-        is_connected = self._source.client.is_connected and self._target.client.is_connected
-        return is_connected and error.code in passing
-
-    @staticmethod
-    async def _existing(side: Side, name: str) -> DescribedStream:
-        if (stream := await describe(side, name)) is None:
-            raise MoveFailed(f"it was deleted at {side.title}", errors.STREAM_NOT_FOUND.number)
-        return stream
+        return self._source.client.is_connected and may_pass(self._target, error)
 
     async def _pair(self, name: str) -> StreamPair:
         copy, stream = (
-            await self._existing(self._target, name),
-            await self._existing(self._source, name),
+            await describe_existing(self._target, name),
+            await describe_existing(self._source, name),
         )
         return StreamPair(self._source, self._target, stream, copy)
 
     async def _remove_copy(self, name: str) -> DescribedStream:
         """Make room for a stream, and describe it. Clients may have come since the plan."""
-        stream, copy = await self._existing(self._source, name), await describe(self._target, name)
+        stream, copy = (
+            await describe_existing(self._source, name),
+            await describe(self._target, name),
+        )
         if copy is not None:
             await self._check_unused(stream, copy)
-            async with self._without_publishers(copy):
-                if (latest := await describe(self._target, name)) is None:
-                    return stream
-                config = latest.config
-                if latest.state["last_seq"] != copy.state["last_seq"]:
-                    latest.config = copy.config
-                    await self._check_unused(stream, latest)
-                await self._delete(name, config)
+            await delete_unused(self._target, copy, partial(self._check_unused, stream))
         return stream
-
-    async def _delete(self, name: str, config: Fields) -> None:
-        """Delete an unused copy, even a protected one. That stays protected if this fails."""
-        update, metadata = f"STREAM.UPDATE.{name}", config.get("metadata") or {}
-        is_protected = metadata.get(PROTECTED) == "true" and not self._target.is_nats_server
-        try:
-            if is_protected:
-                ended = {"metadata": metadata | {PROTECTED: "false"}}
-                await self._target.api(update, **config | ended)
-            await self._target.api(f"STREAM.DELETE.{name}")
-        except BaseException:
-            if is_protected:
-                await self._target.api(update, **config)
-            raise
 
     async def _check_unused(self, stream: DescribedStream, copy: DescribedStream) -> None:
         use = await StreamPair(self._source, self._target, stream, copy).use()
@@ -207,27 +172,6 @@ class _Move:
             use = "the source and the target may be the same system"
         if use:
             raise MoveFailed(use, errors.STREAM_NAME_EXIST.number)
-
-    @asynccontextmanager
-    async def _without_publishers(self, copy: DescribedStream) -> AsyncIterator[None]:
-        """Take its subjects from a copy, and give them back unless it gets deleted. No deletion is
-        conditional, so a message could otherwise be acknowledged after the last check."""
-        update, is_changed = f"STREAM.UPDATE.{copy.name}", bool(copy.config.get("subjects"))
-        deaf = {"subjects": [f"_MOVE.{os.urandom(8).hex()}"], "subject_transform": None}
-        try:
-            try:
-                if is_changed:
-                    await self._target.api(update, **copy.config | deaf)
-            except MoveFailed as error:
-                if self._may_pass(error):
-                    raise
-                # the subjects of some streams are fixed, such as those of MQTT
-                is_changed = False
-            yield
-        except BaseException:
-            if is_changed:
-                await self._target.api(update, **copy.config)
-            raise
 
     async def _copy(self, step: MoveStep, label: str) -> None:
         async with self._transfer:
@@ -261,14 +205,14 @@ class _Move:
                 config = as_declared(saved["config"], step.copy.config if step.copy else {})
                 config = mark.added_to(config | self._changes)
                 if target.is_nats_server and target.has_archives:
-                    staged = StagedRestore(target, stream, config, _time_for(stream))
+                    staged = StagedRestore(target, stream, config, time_for(stream))
                     await staged.send(saved["state"], counted(data))
                 else:
                     await target.restore(config, saved["state"], counted(data))
         return stream, mark, staged
 
     async def _prepare(self, name: str) -> None:
-        stream = await self._existing(self._source, name)
+        stream = await describe_existing(self._source, name)
         self._updates[name] = await StreamUpdate.prepare(self._source, self._target, stream)
 
     async def _update(self, step: MoveStep, label: str) -> None:
@@ -284,7 +228,7 @@ class _Move:
             await self._write_mark(step.name, copy.mark._replace(settings="", fault=str(error)))
             raise
         except MoveFailed:
-            latest = await self._existing(self._target, step.name)
+            latest = await describe_existing(self._target, step.name)
             has_markers = copy.config.get("subject_delete_marker_ttl")
             if not has_markers or latest.state["last_seq"] == latest.copied:
                 raise
@@ -298,37 +242,15 @@ class _Move:
 
     async def _finish(self, step: MoveStep, stream: DescribedStream, mark: CopyMark) -> None:
         """Record the state of a new copy, by which the next run notices clients."""
-        copy = await self._settled_copy(stream)
+        copy = await settled_copy(self._target, stream)
         if step.name == STATE_STREAM:
             return
-        await self._adapt_consumers(copy, step.copy.declared_consumers if step.copy else {})
+        await adapt_consumers(self._target, copy, step.copy.declared_consumers if step.copy else {})
         pair = await self._pair(step.name)
         pair.copy.mark = mark
         if not pair.stream.progress_beyond(pair.copy):
             mark = mark._replace(settings=pair.copy.settings, deliveries=pair.copy.deliveries)
         await self._write_mark(step.name, mark)
-
-    async def _adapt_consumers(self, copy: DescribedStream, declared: dict[str, Fields]) -> None:
-        """Apply what the target declares, and take our marks from those on nats-server."""
-        present = {name: each["config"] for name, each in copy.consumers.items()}
-        for name, config in (declared | present).items():
-            has_marks = self._target.is_nats_server and marks_of(config.get("metadata") or {})
-            if name not in declared and not has_marks:
-                continue
-            wanted, verb = (
-                as_declared(config, declared.get(name, {})),
-                f"CONSUMER.CREATE.{copy.name}.{name}",
-            )
-            reason = "its declared filter differs"
-            if filters_of(wanted) == filters_of(config):
-                try:
-                    await self._target.api(verb, stream_name=copy.name, config=wanted)
-                    continue
-                except MoveFailed as error:
-                    if has_marks or self._may_pass(error):
-                        raise
-                    reason = str(error)
-            print_line(f"{copy.name}: its consumer {name} is not as the target declares: {reason}")
 
     async def _write_mark(self, name: str, mark: CopyMark) -> None:
         info = await self._target.api(f"STREAM.INFO.{name}")
@@ -342,28 +264,9 @@ class _Move:
             config = own_config(config)
         await self._target.api(f"STREAM.UPDATE.{name}", **config)
 
-    async def _settled_copy(self, stream: DescribedStream) -> DescribedStream:
-        """A cluster adds the replicas of a restored stream afterwards, and may add its consumers
-        then, too. The source is still needed until that has ended."""
-        began, pause = time.monotonic(), 0.02
-        while True:
-            waited = time.monotonic() - began
-            try:
-                copy = await self._existing(self._target, stream.name)
-            except MoveFailed as error:
-                if waited > _LEAST_SECONDS or not self._may_pass(error):
-                    raise
-            else:
-                has_all = stream.lasting.keys() <= copy.consumers.keys()
-                if copy.is_replicated and (has_all or waited > _PAUSE):
-                    return copy
-                if waited > _time_for(stream):
-                    raise MoveFailed("the replicas of its copy are not current")
-            await asyncio.sleep(pause := min(2 * pause, 1.0))
-
     async def _verify(self, name: str) -> None:
         """Compare the contents unless an earlier run has. That need not wait for the downtime."""
-        copy = await self._settled_copy(await self._existing(self._target, name))
+        copy = await settled_copy(self._target, await describe_existing(self._target, name))
         if (mark := copy.mark) is None or name == STATE_STREAM:
             return
         if not mark.is_compared:

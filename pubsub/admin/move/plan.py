@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from graphlib import CycleError, TopologicalSorter
@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from pubsub.admin.move.comparison import StreamPair
 from pubsub.admin.move.consumers import DescribedConsumer, unsaved_consumers
 from pubsub.admin.move.side import MoveFailed
-from pubsub.admin.move.streams import DescribedStream, describe
+from pubsub.admin.move.streams import DescribedStream, describe, origins_of
 from pubsub.declared.changes import stream_loss
 from pubsub.errors import UsageError
 from pubsub.jetstream.fields import render_moment
@@ -32,6 +32,7 @@ __all__ = [
     "chosen_names",
     "local_origins",
     "make_plan",
+    "origins_first",
 ]
 
 COPY, UPDATE, REPLACE, KEEP, REFUSE = "copy", "update", "copy again", "keep", "leave out"
@@ -137,12 +138,16 @@ def local_origins(step: MoveStep) -> list[str]:
     return [each["name"] for each in origins if not each.get("external")]
 
 
-def _in_order(steps: dict[str, MoveStep]) -> list[MoveStep]:
-    """Origins first. Streams that are sources of each other stay in the order of their names."""
-    graph = {name: {*local_origins(step)} & steps.keys() for name, step in steps.items()}
+def origins_first(configs: Mapping[str, Fields]) -> list[str]:
+    """The names of some streams. Those that are sources of each other stay in their order."""
+    graph = {
+        name: {each["name"] for each in origins_of(config) if not each.get("external")}
+        & configs.keys()
+        for name, config in configs.items()
+    }
     while True:
         try:
-            return [steps[name] for name in TopologicalSorter(graph).static_order()]
+            return [*TopologicalSorter(graph).static_order()]
         except CycleError as cycle:
             first, second = cycle.args[1][:2]
             graph[second].discard(first)
@@ -207,7 +212,8 @@ async def make_plan(
         if not any(fnmatchcase(name, pattern) for name in names):
             raise UsageError(f"the source has no stream {pattern}")
     steps = {name: await _step(source, target, name, changes) for name in names}
-    for step in (plan := _in_order(steps)):
+    configs = {name: step.stream.config if step.stream else {} for name, step in steps.items()}
+    for step in (plan := [steps[name] for name in origins_first(configs)]):
         _follow_origins(source, step, steps)
         if (stream := step.stream) is None or step.action in (KEEP, REFUSE):
             continue

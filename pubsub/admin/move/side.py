@@ -211,7 +211,7 @@ class Side:
 
     @asynccontextmanager
     async def backup(
-        self, stream: str, consumers: bool, max_payload: int = _CHUNK
+        self, stream: str, consumers: bool, max_payload: int = _CHUNK, **fields: object
     ) -> AsyncIterator[tuple[Fields, AsyncIterator[bytes]]]:
         """The configuration and state of a stream, and the chunks of its archive. The server sends
         only a few more than were taken."""
@@ -230,7 +230,7 @@ class Side:
             if status.get("Status", "204") != "204":
                 raise self.failure(f"has ended its backup: {status.get('Description')}")
 
-        request = {"deliver_subject": inbox.subject, "no_consumers": not consumers}
+        request = {"deliver_subject": inbox.subject, "no_consumers": not consumers, **fields}
         try:
             sizes = {"chunk_size": size, "window_size": size * _WINDOW}
             yield await self.api(f"STREAM.SNAPSHOT.{stream}", **request, **sizes), chunks()

@@ -22,7 +22,14 @@ if TYPE_CHECKING:
     from pubsub.admin.move.side import Fields, Side
     from pubsub.jetstream.backups.archive import ArchiveEntry
 
-__all__ = ["DescribedStream", "as_declared", "describe", "own_config"]
+__all__ = [
+    "DescribedStream",
+    "as_declared",
+    "describe",
+    "describe_existing",
+    "origins_of",
+    "own_config",
+]
 
 #: Metadata that a server adds for itself.
 _OF_SERVERS = "_nats."
@@ -38,6 +45,11 @@ def own_config(config: Fields) -> Fields:
     """A configuration as its owner wrote it."""
     metadata = with_marks_of({}, config.get("metadata") or {}).items()
     return config | {"metadata": {k: v for k, v in metadata if not k.startswith(_OF_SERVERS)}}
+
+
+def origins_of(config: Fields) -> list[Fields]:
+    """The mirror or the sources in a configuration."""
+    return [*filter(None, [config.get("mirror")]), *(config.get("sources") or ())]
 
 
 def _declaration(config: Fields) -> dict[str, str]:
@@ -125,7 +137,7 @@ class DescribedStream:
     @property
     def origins(self) -> list[Fields]:
         """Its mirror or its sources."""
-        return [*filter(None, [self.config.get("mirror")]), *(self.config.get("sources") or ())]
+        return origins_of(self.config)
 
     @property
     def source_positions(self) -> list[int]:
@@ -170,10 +182,15 @@ class DescribedStream:
         }
 
     @property
+    def is_unused(self) -> bool:
+        """Whether it has never had a message."""
+        return bool(self.state["last_seq"] < max(self.config.get("first_seq", 0), 1))
+
+    @property
     def is_placeholder(self) -> bool:
-        """Whether it has nothing but what is declared, and has never had a message."""
-        is_new = self.state["last_seq"] < max(self.config.get("first_seq", 0), 1)
-        return is_new and self.is_declared and len(self.declared_consumers) == len(self.consumers)
+        """Whether it also has nothing but what is declared."""
+        is_declared = self.is_declared and len(self.declared_consumers) == len(self.consumers)
+        return self.is_unused and is_declared
 
     @property
     def is_replicated(self) -> bool:
@@ -285,4 +302,14 @@ async def describe(side: Side, name: str) -> DescribedStream | None:
         else:
             stream.takes_updates = "pubsub_copied" in answer
             stream.copied = answer.get("pubsub_copied", stream.copied)
+    return stream
+
+
+async def describe_existing(side: Side, name: str) -> DescribedStream:
+    """The same.
+
+    :raises MoveFailed: the side has no such stream.
+    """
+    if (stream := await describe(side, name)) is None:
+        raise MoveFailed(f"it was deleted at {side.title}", errors.STREAM_NOT_FOUND.number)
     return stream

@@ -11,8 +11,7 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-from datetime import datetime
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -22,9 +21,8 @@ from pubsub.admin.move.side import connected
 from pubsub.admin.replay.backups import BackupLetters, find_archive
 from pubsub.admin.replay.driver import ReplayDriver
 from pubsub.admin.terminal import QUESTION, is_confirmed, print_line, printable
-from pubsub.config.durations import parse_with_days
+from pubsub.admin.times import parse_time
 from pubsub.errors import UsageError
-from pubsub.jetstream.fields import InvalidField, parse_moment
 from pubsub.replay.cache import CachedLetters
 from pubsub.replay.letters import LAST, LetterSelection
 from pubsub.replay.requests import ReplayRequests
@@ -43,19 +41,6 @@ __all__ = ["replay"]
 _LOG_INTERVAL = 10.0
 
 
-def _time(flag: str, text: str) -> int:
-    with suppress(InvalidField):
-        return parse_moment(text)
-    with suppress(ValueError, OverflowError):
-        return round(datetime.fromisoformat(text).timestamp() * 1e6) * 1000
-    with suppress(ValueError):
-        if (ago := parse_with_days(text)) >= 0:
-            return time.time_ns() - round(ago * 1e9)
-    raise UsageError(
-        f"{flag} needs a time such as 2026-01-31T14:00:00Z, or an age such as 2h or 7d"
-    )
-
-
 def _selection(options: Namespace) -> LetterSelection:
     # An unset variable in a script must not select all letters.
     for flag in ("reason", "subject", "seq", "since", "until", "from_backup"):
@@ -68,8 +53,8 @@ def _selection(options: Namespace) -> LetterSelection:
     subject = options.subject or ""
     if subject and not (subject.isprintable() and is_valid(subject.encode())):
         raise UsageError(f"{subject!r} is not a valid subject")
-    since = _time("--since", options.since) if options.since else 0
-    until = _time("--until", options.until) if options.until else LAST
+    since = parse_time("--since", options.since) if options.since else 0
+    until = parse_time("--until", options.until) if options.until else LAST
     if options.since and since > until:
         raise UsageError("--since is later than --until")
     return LetterSelection(first, last, since, until, subject, options.reason or "")

@@ -38,10 +38,12 @@ class _SnapshotRequest(JsonFields):
     window_size: int = f.integer("window_size")
     #: accepted without effect: checksums are always verified
     jsck: bool = f.flag("jsck")
+    #: for the increments of ``pubsub-admin backup``, which reads their messages by gets
+    pubsub_no_messages: bool = f.flag("pubsub_no_messages")
 
 
 def _snapshot(request: ApiRequest) -> Steps[dict[str, Any]]:
-    from pubsub.jetstream.backups.packing import FILES, PACKERS
+    from pubsub.jetstream.backups.packing import FILES, PACKERS, pack_without_messages
     from pubsub.jetstream.backups.sending import Backup
 
     body = request.read(_SnapshotRequest)
@@ -60,12 +62,13 @@ def _snapshot(request: ApiRequest) -> Steps[dict[str, Any]]:
             _log_failure(request, "backup", name, error)
         _advise(request, "snapshot_complete", name, {**fields, "client": client, **outcome})
 
+    pack = pack_without_messages if body.pubsub_no_messages else PACKERS[backup_format]
     send = partial(
         Backup,
         hosted,
         account.client,
         target,
-        PACKERS[backup_format](hosted, not body.no_consumers),
+        pack(hosted, not body.no_consumers),
         chunk=body.chunk_size,
         window=body.window_size,
         is_subscribed=partial(account.is_subscribed, target),

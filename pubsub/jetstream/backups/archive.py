@@ -14,9 +14,18 @@ from pubsub.jetstream.backups.contents import InvalidArchive, MessageRun
 from pubsub.jetstream.extensions import COMPILED
 
 if COMPILED:
-    from pubsub.jetstream.native.archiving import find_run
+    from pubsub.jetstream.native.archiving import find_run, list_run
 
-__all__ = ["CONSUMERS", "END", "MAGIC", "ArchiveEntry", "ArchiveReader", "pack_entry", "pack_head"]
+__all__ = [
+    "CONSUMERS",
+    "END",
+    "MAGIC",
+    "ArchiveEntry",
+    "ArchiveReader",
+    "pack_entry",
+    "pack_head",
+    "split_run",
+]
 
 #: the first bytes of an archive
 MAGIC = b"NATSARC1"
@@ -66,6 +75,12 @@ def pack_head(entry: ArchiveEntry, size: int) -> bytes:
     numbers = (len(entry.name), zigzag, entry.seq, len(entry.headers), size)
     head = b"".join([_pack_number(number) for number in numbers])
     return b"".join([head, entry.name, entry.headers])
+
+
+def split_run(run: MessageRun) -> tuple[list[int], list[bytes], list[int]]:
+    """The sequences and the subjects of its messages, and where each ends in its entries. Only
+    compiled code finds runs."""
+    return cast("tuple[list[int], list[bytes], list[int]]", list_run(run.entries))
 
 
 class _Incomplete(Exception):

@@ -108,6 +108,11 @@ class BackupReader:
         """Whether the end of the backup has been read."""
         return self._format is not None and self._format.is_complete
 
+    @property
+    def is_tar(self) -> bool:
+        """Whether it has turned out to have the older format."""
+        return isinstance(self._format, _Files)
+
     def feed(self, data: bytes) -> Iterator[Content]:
         """Add data, and yield the contents that are complete. Each is decompressed when it is
         requested, and what follows the end is not.

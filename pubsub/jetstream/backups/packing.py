@@ -7,7 +7,7 @@ can be interrupted, and Deferreds to wait for.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from pubsub.steps import Steps
     from pubsub.store_interfaces import IConsumerStore
 
-__all__ = ["FILES", "PACKERS", "Archive", "EncodedChunk", "Parts"]
+__all__ = ["FILES", "PACKERS", "Archive", "EncodedChunk", "Parts", "pack_without_messages"]
 
 #: The formats by the oldest nats-server that restores them: the values of ``backup_format``.
 MESSAGES, FILES = "2.15", "2.9"
@@ -144,8 +144,22 @@ def _pack_messages(
     hosted: HostedStream, consumers: bool, records: _Records, scan: StreamScan
 ) -> Parts:
     """Encode an archive of messages."""
-    stream = hosted.stream
-    last, now = scan.last, stream.context.now()
+    return _pack_archive(hosted, consumers, records, scan.last, scan.entries())
+
+
+def pack_without_messages(hosted: HostedStream, consumers: bool) -> Archive:
+    """Encode such an archive with everything else."""
+    yield from _pack_archive(hosted, consumers, _Records(hosted), hosted.stream.store.last_seq, ())
+
+
+def _pack_archive(
+    hosted: HostedStream,
+    consumers: bool,
+    records: _Records,
+    last: int,
+    messages: Iterable[StoredMessage | bytes | Deferred[Any] | None],
+) -> Parts:
+    stream, now = hosted.stream, hosted.stream.context.now()
     included = _saved_consumers(hosted, consumers)
     state = {**stream.state(), "consumer_count": len(included)}
     # a list of any length, about messages that the archive does not have
@@ -157,7 +171,7 @@ def _pack_messages(
         entry = ArchiveEntry(CONSUMERS + consumer.name.encode(), now)
         yield pack_head(entry, sum(map(len, pieces)))
         yield from pieces
-    for part in scan.entries():
+    for part in messages:
         if isinstance(part, StoredMessage):
             seq, time, subject, headers, payload = part
             yield pack_entry(ArchiveEntry(subject, time, seq, headers, payload))

@@ -127,6 +127,21 @@ def find_run(bytearray data not None, Py_ssize_t at):
     return (start[:entry - start], count, first, last) if count else None
 
 
+def list_run(bytes entries not None):
+    """The sequences, the subjects and the ends of the entries from :func:`find_run`."""
+    cdef const char* start = entries
+    cdef const char* end = start + len(entries)
+    cdef Record record
+    cdef const char* at = read_entry(start, end, 0, &record)
+    cdef list seqs = [], subjects = [], ends = []
+    while at != NULL:
+        seqs.append(record.seq)
+        subjects.append(record.subject[:record.slen])
+        ends.append(at - start)
+        at = read_entry(at, end, record.seq, &record)
+    return seqs, subjects, ends
+
+
 def store_run(store, bytes entries not None):
     """Append the entries from :func:`find_run` to a stream in files or in memory.
 
