@@ -15,7 +15,7 @@ def test_each_request_declares_its_options() -> None:
     pages = page_requests(server)
     assert pages.keys() == {*ANSWERS, "DASHBOARD"}
     kinds = {kind for page in pages.values() for kind in page.fields.values()}
-    assert kinds == {"int", "uint64", "bool", "string", "time.Duration"}
+    assert kinds == {"int", "uint64", "bool", "string", "[]string", "time.Duration"}
     assert pages["CONNZ"].struct == "ConnzEventOptions"
 
 

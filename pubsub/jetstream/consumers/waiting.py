@@ -69,8 +69,7 @@ class WaitingPull:
         self.delivered = 0
         #: seconds of the reactor's clock; 0.0 for never
         self.expires = now + body.expires / _SECOND if body.expires else 0.0
-        self.heartbeat = 0.0
-        self.postpone_heartbeat(now)
+        self.heartbeat = now + body.idle_heartbeat / _SECOND if body.idle_heartbeat > 0 else 0.0
         #: requests with a lower rank are served first
         self.rank = LAST_RANK
         #: the requests that it belongs to, and its tickets in their lines
@@ -257,7 +256,8 @@ class WaitingPulls:
         pull.delivered += messages
         pull.left -= messages
         self.wanted -= messages
-        pull.postpone_heartbeat(now)
+        if pull.heartbeat:
+            pull.postpone_heartbeat(now)
         if pull.body.no_wait and not pull.in_satisfied:
             pull.in_satisfied = self._satisfied.append(pull)
         return True
