@@ -378,7 +378,7 @@ def main() -> int:
     else:
         rollover.SMALLEST_SEGMENT = 16 * 1024
         rollover._QUEUE, rollover._YOUNG_SEGMENT = 1, 32 * 1024
-        stream.RECLAIM_AFTER = 8 * 1024
+        stream.RECLAIM_AFTER, reclaim._COOLING = 8 * 1024, 0.001
         if "PUBSUB_CROWDED" in os.environ:
             # joining, packing and archiving never rest
             rollover.SMALLEST_SEGMENT, rollover.LARGEST_SEGMENT = 8 * 1024, 32 * 1024

@@ -178,7 +178,8 @@ cdef class RecordReader:
         if self.length:
             # The messages may be far apart: then most of the data would be read in vain.
             wanted = min(wanted, SPARSE * self.used)
-        wanted = max(wanted, size)
+        # The next message is probably as large, and a part of it would be read again.
+        wanted = size if size > MOST // 2 else max(wanted, size)
         self.length = self.used = 0
         held = self.log.held
         segment = self.log.segments[place >> 32]

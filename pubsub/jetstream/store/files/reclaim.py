@@ -28,7 +28,7 @@ from pubsub.jetstream.store.files.log import Segment, SegmentDamaged, remove_seg
 from pubsub.jetstream.store.files.pack import is_archived
 from pubsub.jetstream.store.files.placed import Liveness, place_at
 from pubsub.jetstream.store.files.reserve import LEAST_GAIN
-from pubsub.jetstream.store.files.rollover import MOST_SEQUENCES, largest_segment
+from pubsub.jetstream.store.files.rollover import MOST_SEQUENCES, ROOMY, largest_segment
 from pubsub.jetstream.store.files.upkeep import Job
 from pubsub.store_interfaces import StoreProblem
 from pubsub.values.links import TURN
@@ -69,6 +69,9 @@ _RANGES = 32
 _SORTED = 2048
 #: The number of wrong answers after which a copy in the archive counts as damaged: half a minute.
 _READS = 6
+#: On a roomy disk, a closed segment waits for at least so many seconds before it is joined. If new
+#: messages keep replacing the old ones, it is empty by then, and needs no copy.
+_COOLING = 1.0
 
 
 class _Joined(NamedTuple):
@@ -269,6 +272,8 @@ class Reclaimer:
         #: The number of the active segment at the last removal; 0 if nothing is left to join up to
         #: there. A stream that only grows is never copied.
         self._due = 0
+        #: The segments below this number have waited for ``_COOLING``.
+        self._cooled = 0
         self._losses = losses
         self._log = log
         self._group = group
@@ -338,15 +343,27 @@ class Reclaimer:
         # also with a whole reserve: a join that does not fit would be chosen again and again
         is_known = reserve.is_short or reserve.available
         most = min(_MOST, reserve.available - _LITTLE) if is_known else _MOST
-        unfit = self._damaged | self._eraser.torn
-        for damaged, adjacent in groupby(older, lambda each: each.key in unfit):
+        unfit, cooled = self._damaged | self._eraser.torn, self._without_fresh(older)
+        for damaged, adjacent in groupby(cooled, lambda each: each.key in unfit):
             if not damaged and (run := self._choose([*adjacent], live, most)):
                 space = _LITTLE + sum(_copied(each, live) for each in run)
                 return Job("reclaim space", run, partial(self._begin_join, run), space)
+        if len(cooled) < len(older):
+            return None
         # with more space, there may be more to do
         if self._due < self._log.checkpoint and not reserve.is_short and not self._eraser.torn:
             self._due = 0
         return None
+
+    def _without_fresh(self, older: list[Segment]) -> list[Segment]:
+        """Leave out the segments that have just been closed, unless a join is pressing."""
+        reserve = self._group.reserve
+        if reserve.free < ROOMY or reserve.is_short or self._eraser.stuck:
+            return older
+        if older and older[-1].number >= self._cooled:
+            cool = partial(setattr, self, "_cooled", older[-1].number + 1)
+            self._upkeep.wake_later(_COOLING, cool)
+        return [each for each in older if each.number < self._cooled]
 
     def _choose(self, older: list[Segment], live: dict[int, int], most: int) -> list[Segment]:
         """Choose adjacent segments to join: the oldest with little live data and its neighbours.

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
     from pubsub.jetstream.store.files.log import StreamLog
 
-__all__ = ["is_rollover_due", "is_wasteful", "largest_segment"]
+__all__ = ["ROOMY", "is_rollover_due", "is_wasteful", "largest_segment"]
 
 #: A segment is closed when it is as large as the stream, but within these bounds: so a small stream
 #: wastes little space, and a large one has few files. A segment with a large checkpoint becomes
@@ -34,7 +34,7 @@ HUGE_SEGMENT = 1 << 31
 #: busy stream begins dozens of segments a second, each with its syncs, its hint and its join.
 _YOUNG, _YOUNG_SEGMENT = 1.0, 32 * 1024 * 1024
 #: That needs free space for about all that a server can write in this time.
-_ROOMY = 512 * 1024 * 1024
+ROOMY = 512 * 1024 * 1024
 
 
 def largest_segment(size: int, free: int, memory: int = LARGEST_SEGMENT) -> int:
@@ -67,7 +67,7 @@ def is_rollover_due(
     if segment.size > HUGE_SEGMENT:
         return True
     smallest = SMALLEST_SEGMENT * (_QUEUE if log.is_queue else 1)
-    if free >= _ROOMY and 0 <= age() < _YOUNG:
+    if free >= ROOMY and 0 <= age() < _YOUNG:
         smallest = _YOUNG_SEGMENT
     largest = min(max(size, smallest), largest_segment(size, free, memory))
     largest = max(largest, _STATES * segment.state)

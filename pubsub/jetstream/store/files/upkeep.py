@@ -97,6 +97,7 @@ class SegmentUpkeep:
         #: the last pause of each kind whose last job has failed, and the timers of the pauses
         self._pauses: dict[Chooser, float] = {}
         self._timers: dict[Chooser, IDelayedCall] = {}
+        self._alarm: IDelayedCall | None = None
         #: The kinds whose last job asked for a loan from a whole reserve. Its repayment looks like
         #: new space, but a retry would find no more than before.
         self._borrowers: set[Chooser] = set()
@@ -128,6 +129,17 @@ class SegmentUpkeep:
         self._turn = 0
         if reserve.is_short:
             reserve.waiting[self._space_changed] = None
+
+    def wake_later(self, seconds: float, prepare: Callable[[], object]) -> None:
+        """Call ``prepare`` and :meth:`wake` after a delay, unless such a call is pending."""
+
+        def ring() -> None:
+            self._alarm = None
+            prepare()
+            self.wake()
+
+        if self._alarm is None:
+            self._alarm = self._group.clock.callLater(seconds, ring)
 
     def _space_changed(self) -> None:
         if not self._group.reserve.is_short:
@@ -290,6 +302,9 @@ class SegmentUpkeep:
     def halt(self) -> None:
         """Begin no further job, and end the present one after its step."""
         self._halted = True
+        if self._alarm is not None:
+            self._alarm.cancel()
+            self._alarm = None
         while self._timers:
             self._timers.popitem()[1].cancel()
         for kind in [*self._pauses]:

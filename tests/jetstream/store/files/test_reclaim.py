@@ -179,3 +179,36 @@ def test_one_removal_does_not_copy_full_segments(
     stream.settle()
     let_work(files)
     assert (len(stream.log.segments) < before) == is_copied
+
+
+@pytest.mark.parametrize(("free", "is_copied"), [(1 << 40, False), (100 << 20, True)])
+def test_segments_that_empty_within_a_second_are_copied_only_on_a_tight_disk(
+    free: int, is_copied: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    files, joins, join = Files(), [], reclaim.join_segments
+    files.disk.free = free
+    monkeypatch.setattr(type(files.disk), "can_reserve", True)
+    monkeypatch.setattr(reclaim, "join_segments", lambda *args: joins.append(1) or join(*args))
+    files.reopen()
+    stream = files.create()
+    for seq in range(1, 400):
+        stream.append(seq, b"a", b"", bytes(100))
+        stream.remove_before(seq - 10)
+        assert files.settle(stream.commit()) is None
+        files.clock.advance(0.01)
+    assert stream.log.active.number > 3
+    assert bool(joins) == is_copied
+
+    # A message that stays does not keep its segment.
+    kept = stream.last_seq
+    for seq in range(400, 700):
+        stream.append(seq, b"a", b"", bytes(100))
+        stream.remove(seq)
+        assert files.settle(stream.commit()) is None
+        files.clock.advance(0.01)
+    for _ in range(5):
+        files.clock.advance(1)
+        let_work(files)
+    assert joins
+    assert size_of(files) < 3 * 4000
+    assert stream.load(kept) is not None
