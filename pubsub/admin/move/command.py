@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from pubsub.admin.bar import progress_bar
 from pubsub.admin.move.comparison import StreamPair
 from pubsub.admin.move.consumers import DescribedConsumer, unsaved_consumers
-from pubsub.admin.move.contents import first_mismatch
+from pubsub.admin.move.contents import ArchiveEnd, first_mismatch
 from pubsub.admin.move.marks import CopyMark, save_mark
 from pubsub.admin.move.plan import (
     COPY,
@@ -108,8 +108,11 @@ class _Move:
             # these would follow their new origins
             if step.copy is not None and step.copy.origins:
                 await self._attempt(step.name, partial(self._remove_copy, step.name))
+        origins = {name for step in steps for name in local_origins(step)}
         for step in updated:
-            await self._attempt(step.name, partial(self._prepare, step.name))
+            # Later messages would be ahead of the positions in origins, or of those of followers.
+            reads_on = step.name not in origins and not (step.stream and step.stream.origins)
+            await self._attempt(step.name, partial(self._prepare, step.name, reads_on))
         ordered = [*reversed(updated), *copied]
         labelled = [(s, f"[{n}/{len(ordered)}] {s.name}") for n, s in enumerate(ordered, 1)]
         if self._target.is_nats_server and self._target.is_clustered:
@@ -185,7 +188,7 @@ class _Move:
     async def _send(
         self, step: MoveStep, label: str
     ) -> tuple[DescribedStream, CopyMark, StagedRestore | None]:
-        source, target, staged = self._source, self._target, None
+        source, target, staged, end = self._source, self._target, None, ArchiveEnd()
         stream = await self._remove_copy(step.name)
 
         async def counted(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
@@ -193,6 +196,8 @@ class _Move:
             if added or not (source.has_archives or target.is_nats_server):
                 yield archive_prefix(stream, added)
             async for chunk in chunks:
+                if not source.is_nats_server:
+                    end.feed(chunk)
                 yield chunk
                 bar.update(len(chunk))
 
@@ -209,11 +214,12 @@ class _Move:
                     await staged.send(saved["state"], counted(data))
                 else:
                     await target.restore(config, saved["state"], counted(data))
-        return stream, mark, staged
+        return stream, mark._replace(last_seq=max(mark.last_seq, end.seq)), staged
 
-    async def _prepare(self, name: str) -> None:
+    async def _prepare(self, name: str, reads_on: bool) -> None:
         stream = await describe_existing(self._source, name)
         self._updates[name] = await StreamUpdate.prepare(self._source, self._target, stream)
+        self._updates[name].reads_on = reads_on
 
     async def _update(self, step: MoveStep, label: str) -> None:
         update, began = self._updates[step.name], time.monotonic()
@@ -236,9 +242,11 @@ class _Move:
             return
         # an interrupted update has not verified its messages
         is_compared = copy.mark.is_compared and copy.mark.last_seq == copy.copied
-        mark = stream.mark_for_copy(stream.state["last_seq"])._replace(is_compared=is_compared)
+        mark = stream.mark_for_copy(update.last)._replace(is_compared=is_compared)
         await self._finish(step, stream, mark)
         print_line(f"{label}: updated in {time.monotonic() - began:.1f} s; new messages: {count:,}")
+        if not update.is_whole:
+            print_line(f"{label}: until the next run, it may lack keys that were written meanwhile")
 
     async def _finish(self, step: MoveStep, stream: DescribedStream, mark: CopyMark) -> None:
         """Record the state of a new copy, by which the next run notices clients."""

@@ -20,7 +20,7 @@ from pubsub.store_interfaces import StoredMessage
 if TYPE_CHECKING:
     from pubsub.admin.move.side import Side
 
-__all__ = ["SOURCED", "contents_of", "first_mismatch"]
+__all__ = ["SOURCED", "ArchiveEnd", "contents_of", "first_mismatch"]
 
 #: Servers agree only on the first two fields: the origin, and the sequence there.
 SOURCED = re.compile(rb"(\r\nNats-Stream-Source: \S+ \d+)[^\r]*")
@@ -45,6 +45,29 @@ async def contents_of(
                 raise MoveFailed(f"the backup of {side.title} is invalid: {error}") from None
     if not reader.is_complete:
         raise MoveFailed(f"the backup of {side.title} is incomplete")
+
+
+class ArchiveEnd:
+    """Finds the last message of an archive in passing. With pubsub, it can be later than the
+    snapshot has announced: see ``backups/scan.py``."""
+
+    def __init__(self) -> None:
+        self._reader = BackupReader(joined=True)
+        self.seq = 0
+
+    def feed(self, chunk: bytes) -> None:
+        """Read the next chunk.
+
+        :raises MoveFailed: it is corrupt.
+        """
+        try:
+            for content in self._reader.feed(chunk):
+                if isinstance(content, MessageRun):
+                    self.seq = content.last
+                elif isinstance(content, StoredMessage):
+                    self.seq = content.seq
+        except ValueError as error:
+            raise MoveFailed(f"the backup of the source is invalid: {error}") from None
 
 
 async def _next_entries(contents: AsyncGenerator[Content, None]) -> bytes:

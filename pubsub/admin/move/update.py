@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import json
+import math
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import chain, starmap
@@ -32,6 +33,8 @@ __all__ = ["NeedsWholeCopy", "StreamUpdate", "archive_prefix"]
 _CHUNK, _SECONDS = 1000 * 1000, 1.0
 #: How often to look whether a stream has caught up with its origins, and the seconds in between.
 _LOOKS, _PAUSE = 20, 0.05
+#: How often to read what is new in a stream with keys, and a number of messages that takes no time.
+_ROUNDS, _FEW = 50, 1000
 
 
 class NeedsWholeCopy(MoveFailed):
@@ -56,12 +59,19 @@ class StreamUpdate:
 
     Prepare origins before their mirrors and sources, and send them afterwards. So no copy finds a
     new message in its origin at the target, which it would store with a time of its own.
+
+    :ivar reads_on: whether the copy may get messages that are later than ``stream``.
+    :ivar last: the last sequence of the copy, once it is sent.
+    :ivar is_whole: whether it then has all keys and objects that have existed throughout.
     """
 
     source: Side
     target: Side
     stream: DescribedStream
     consumers: Sequence[SavedConsumer]
+    reads_on: bool = False
+    last: int = 0
+    is_whole: bool = True
 
     @classmethod
     async def prepare(cls, source: Side, target: Side, stream: DescribedStream) -> StreamUpdate:
@@ -101,6 +111,28 @@ class StreamUpdate:
             f"STREAM.UPDATE.{name}", **mark._replace(settings="").added_to(config)
         )
 
+    async def _messages(self, seqs: Iterable[int]) -> AsyncIterator[ArchiveEntry]:
+        """Read these messages, and the later ones that may have replaced some of them, or some of
+        the copy's. That takes rounds, until one has found all its messages."""
+        source, name, config = self.source, self.stream.name, self.stream.config
+        end = self.last = self.stream.state["last_seq"]
+        async for message in messages_at(source, name, seqs):
+            yield message
+        has_keys = config.get("max_msgs_per_subject", 0) > 0 or config.get("allow_rollup_hdrs")
+        self.is_whole, before = not has_keys, math.inf
+        for _ in range(_ROUNDS if has_keys else 0):
+            state = (await source.api(f"STREAM.INFO.{name}"))["state"]
+            later = range(max(end + 1, state["first_seq"]), (end := state["last_seq"]) + 1)
+            if later and (not self.reads_on or len(later) > max(before, _FEW)):
+                return
+            missing = before = len(later)
+            async for message in messages_at(source, name, later):
+                self.last, missing = message.seq, missing - 1
+                yield message
+            if not missing:
+                self.is_whole = True
+                return
+
     async def send(
         self, copy: DescribedStream, config: Fields, progress: Callable[[int], object]
     ) -> int:
@@ -130,7 +162,7 @@ class StreamUpdate:
             yield archive_prefix(stream, self.consumers, records)
             data, sent = bytearray(MAGIC + pack_entry(state)), now()
             new = within(seqs, copy.copied + 1, last)
-            async for message in messages_at(self.source, stream.name, new):
+            async for message in self._messages(new):
                 if "\ufffd".encode() in message.name or b"\n" in message.name:
                     raise NeedsWholeCopy(f"only a backup has the subject of message {message.seq}")
                 digest.update(entry := pack_entry(message))

@@ -168,7 +168,7 @@ class _Changes(StreamFiller):
         try:
             for subject, time, seq, headers, payload in entries:
                 is_valid = is_publishable(subject) and 0 <= time < 2**63
-                if not (is_valid and store.last_seq < seq <= self._last < MAX_SEQ):
+                if not (is_valid and store.last_seq < seq < MAX_SEQ and self._last < MAX_SEQ):
                     raise InvalidArchive(f"message {seq} is invalid, or out of order")
                 message = StoredMessage(seq, time, subject, headers, payload)
                 self._hosted.stream.copies.restore(message)
@@ -204,7 +204,7 @@ class _Changes(StreamFiller):
         self._check()
         if self._last == MAX_SEQ:
             raise InvalidArchive("the backup is not complete")
-        stream.ids.skip(self._last - stream.store.last_seq)
+        stream.ids.skip(max(self._last - stream.store.last_seq, 0))
         hosted.origins.advance(
             zip(map(index_name, stream.config.sources), self._sources, strict=False)
         )
