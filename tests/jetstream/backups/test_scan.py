@@ -96,13 +96,14 @@ def archived(archive: bytes) -> list[StoredMessage]:
     return [each for each in BackupReader().feed(archive) if isinstance(each, StoredMessage)]
 
 
-def restored(world: World, result: tuple[bytes, str]) -> dict[str, list[str]]:
+def restored(world: World, result: tuple[bytes, str], seconds: int = 0) -> dict[str, list[str]]:
     """The values of each key after a restore."""
     assert result[1] == _DONE
     other, found = World(), dict[str, list[str]]()
     other.advance(world.clock.seconds())
     answer: Any = restore(other, result[0], context(world).config.to_json(), 50_000)[-1]
     assert "error" not in answer, answer
+    wait(other, seconds)
     store = context(other).store
     for seq in store.search(None, 1)[0]:
         message = store.load(seq)
@@ -173,6 +174,7 @@ _REPLACEMENTS: dict[str, tuple[dict[str, Any], int, Callable[[World], object]]] 
     "one by one": (_BUCKET, 1, lambda world: [put(world, [key], "new") for key in _LATE]),
     "history": ({"max_msgs_per_subject": 2}, 2, lambda w: put(w, [*_LATE] * 2, "new")),
     "rollup": ({}, 1, lambda world: put(world, _LATE, "new", _ROLLUP)),
+    "rollup of a history": ({}, 2, lambda world: put(world, _LATE, "new", _ROLLUP)),
     "rollup of all": ({}, 1, lambda world: put(world, range(_KEYS), "new") or roll_up(world)),
     "purge": ({}, 1, lambda world: purge(world, {"seq": _KEYS + 1})),
     "purge of subjects": (
@@ -207,6 +209,39 @@ def test_each_way_to_replace_a_message_keeps_a_copy(world: World, way: str) -> N
     archive, _ = transfer(world, once(lambda: replace(world)))
     assert not context(world).store.subject_of(_KEYS * history)
     assert [each.seq for each in archived(archive)] == [*range(1, _KEYS * history + 1)]
+
+
+@pytest.mark.parametrize(
+    ("subjects", "body"),
+    [
+        ([f"x.{key}" for key in range(5)], {"filter": "S.x.*"}),
+        ([f"x.{key}" for key in range(50)], {"filter": "S.x.*"}),
+        (["x"] * 300, None),
+    ],
+    ids=["sparse purge", "dense purge", "limit"],
+)
+def test_removals_of_many_keep_copies(world: World, subjects: list[str], body: Any) -> None:
+    world.stream()
+    put(world, [*range(_KEYS), *subjects], "old")
+    work = once(lambda: world.request("STREAM.PURGE.S", body) if body else lower_limit(world))
+    archive, _ = transfer(world, work)
+    assert context(world).store.messages <= _KEYS + 1
+    assert len(archived(archive)) == _KEYS + len(subjects)
+
+
+def test_a_schedule_that_fires_meanwhile_fires_after_the_restore(world: World) -> None:
+    world.stream(allow_msg_schedules=True)
+    put(world, range(_KEYS), "old")
+    put(
+        world,
+        ["plan"],
+        "job",
+        "Nats-Schedule: @at 2026-01-02T03:04:07Z",
+        "Nats-Schedule-Target: S.job",
+    )
+    result = transfer(world, once(lambda: wait(world, 3)))
+    assert context(world).store.subject_state(b"S.plan") is None
+    assert restored(world, result, 2)["job"] == ["job"]
 
 
 @formats
@@ -371,11 +406,19 @@ def test_a_copy_continues_at_the_end_of_the_last_round(
     put(world, range(_KEYS), "old")
     add(world, "M", max_msgs_per_subject=1, **{kind: origin if kind == "mirror" else [origin]})
     wait(world, 2)
-    archive, _ = transfer(world, once(lambda: put(world, _LATE, "new")), backup_format, "M")
-    assert archived(archive)[-1].seq == _KEYS + len(_LATE)
+
+    def work() -> None:
+        put(world, _LATE, "new")
+        # only the saved position says that this one was copied
+        assert world.request("STREAM.MSG.DELETE.M", {"seq": _KEYS + len(_LATE)})["success"]
+
+    archive, _ = transfer(world, once(work), backup_format, "M")
+    assert archived(archive)[-1].seq == _KEYS + len(_LATE) - 1
     put(world, [0], "last")
     load(other, save(world, "S"))
     load(other, (archive, context(world, "M").config.to_json()))
     wait(other, 5)
     store = context(other, "M").store
-    assert (store.messages, store.last_seq) == (_KEYS, _KEYS + len(_LATE) + 1)
+    # a mirror continues at its last sequence, and an archive of several rounds ends at a message
+    again = kind == "mirror"
+    assert (store.messages, store.last_seq) == (_KEYS - 1 + again, _KEYS + len(_LATE) + again)
