@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from twisted.logger import Logger
 
 from pubsub.jetstream.consumers.dead_letters import MOVE, SUBJECT
-from pubsub.jetstream.consumers.key_rule import LIMIT, TOKENS
+from pubsub.jetstream.consumers.key_rule import LIMIT, ORDER, PRIORITIES, PRIORITY_TOKEN, TOKENS
 from pubsub.jetstream.consumers.retries import DELAYS
 from pubsub.jetstream.origins.heartbeats import IDLE_HEARTBEAT
 from pubsub.jetstream.streams.config import READS, StreamConfig
@@ -26,7 +26,7 @@ __all__ = ["describe_unknown_keys", "warn_of_unknown_keys"]
 
 _PREFIX = "pubsub."
 _OF_STREAMS = (PROTECTED, READS, IDLE_HEARTBEAT, *QUOTA_KEYS)
-_OF_CONSUMERS = (SUBJECT, MOVE, DELAYS, LIMIT, TOKENS)
+_OF_CONSUMERS = (SUBJECT, MOVE, DELAYS, LIMIT, TOKENS, ORDER, PRIORITIES, PRIORITY_TOKEN)
 #: The most keys in a warning, and the most characters of each: a client chooses both.
 _MOST, _LONGEST = 5, 48
 

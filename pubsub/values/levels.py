@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from typing import Final
 
-__all__ = ["LEVEL", "LEVEL_1", "LEVEL_2", "LEVEL_6", "OLDEST"]
+__all__ = ["LEVEL", "LEVEL_1", "LEVEL_2", "LEVEL_6", "LEVEL_7", "OLDEST"]
 
 #: The releases that announce no level.
 LEVEL_1: Final = 1
@@ -22,7 +22,9 @@ LEVEL_2: Final = 2
 #: Only a leader takes a change from a hub, or from a server without JetStream.
 #: In a planned handover, its successor buffers such changes.
 LEVEL_6: Final = 6
+#: Consumers can have turns and priorities, which an earlier leader would ignore.
+LEVEL_7: Final = 7
 #: That of this release.
-LEVEL: Final = LEVEL_6
+LEVEL: Final = LEVEL_7
 #: That of the previous minor release. No stream runs below it.
 OLDEST: Final = LEVEL_6

@@ -156,6 +156,14 @@ class Load:
             config["metadata"]["pubsub.retry_delays"] = "100ms"
             caller.api(f"CONSUMER.CREATE.{name}.c", stream_name=name, config=config)
 
+    def take_turns(self, caller: Caller) -> str:
+        """Let the keys of the jobs take turns; return the reason for a refusal."""
+        config = caller.api("CONSUMER.INFO.JOBS.c")["config"]
+        config["metadata"]["pubsub.key_order"] = "turns"
+        request = {"stream_name": "JOBS", "config": config}
+        answer = caller.ask("$JS.API.CONSUMER.CREATE.JOBS.c", request)
+        return str(answer.get("error", {}).get("description", ""))
+
     def add_quotas(self, caller: Caller) -> None:
         """Give quotas to streams that an earlier release has filled."""
         for name, quota in _QUOTAS.items():

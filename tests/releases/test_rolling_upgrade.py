@@ -308,10 +308,12 @@ def test_nothing_is_lost_or_repeated(upgrade: Upgrade, previous: Sequence[str], 
         upgrade.create(3)
     upgrade.work()
     assert level_of(one) == level_of(two) == level
+    assert "upgrade all servers first" in upgrade.load.take_turns(upgrade.caller)
     upgrade.replace(three, OWN_COMMAND)
     wait_for(lambda: {*map(level_of, (one, two, three))} == {LEVEL}, "the next level")
     upgrade.load.protect(upgrade.caller)
     upgrade.load.add_quotas(upgrade.caller)
+    assert upgrade.load.take_turns(upgrade.caller) == ""
     upgrade.work()
 
     if level < LEVEL:

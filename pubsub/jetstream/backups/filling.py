@@ -40,6 +40,7 @@ from pubsub.jetstream.backups.progress import (
 )
 from pubsub.jetstream.compiled import is_compiled_store
 from pubsub.jetstream.consumers.config import ConsumerConfig
+from pubsub.jetstream.consumers.key_updates import check_level
 from pubsub.jetstream.consumers.record import MARKS, ConsumerRecord
 from pubsub.jetstream.consumers.rules import check_consumer
 from pubsub.jetstream.errors import ApiError
@@ -52,6 +53,7 @@ from pubsub.jetstream.store.server_records import InBackup, OwnRecord, is_record
 from pubsub.jetstream.streams.config import INCOMPLETE, LIMITS
 from pubsub.router.subjects import escape_line_breaks, is_publishable
 from pubsub.store_interfaces import ConsumerProgress, StoredMessage
+from pubsub.values.levels import LEVEL
 from pubsub.wire.long_json import decode_long, release
 
 if COMPILED:
@@ -108,6 +110,7 @@ class StreamFiller:
     :param now: returns the time in nanoseconds since 1970.
     :param bounds: those of the backup.
     :param is_restore: the new stream has another time of creation than the saved one.
+    :param level: that of the cluster.
     :ivar store: ``None`` until it is created.
     """
 
@@ -121,6 +124,7 @@ class StreamFiller:
         bounds: Bounds | None = None,
         *,
         is_restore: bool = False,
+        level: int = LEVEL,
     ) -> None:
         self.store: IStreamStore | None = None
         self._config = config
@@ -130,7 +134,7 @@ class StreamFiller:
         self._now = now
         self._next, self._last, self._time = 1, MAX_SEQ, 0
         self._bounds = bounds or Bounds()
-        self._is_restore = is_restore
+        self._is_restore, self._level = is_restore, level
         #: Consumers and records are created when all messages are stored.
         self._consumers: dict[str, _ReadConsumer] = {}
         self._records: dict[str, SavedRecord] = {}
@@ -329,6 +333,7 @@ class StreamFiller:
             # the stream had replicas in a cluster
             config = replace(config, num_replicas=0)
         config = yield from check_consumer(config, self._config, *self._limits)
+        check_level(config, None, self._level)
         # only archives of nats-server before 2.15 have the time of the creation
         created = as_json_object(given).get("Created")
         moment = parse_moment(created) if isinstance(created, str) else self._now()

@@ -247,6 +247,8 @@ def store_progress(
         seq, consumer_seq, time = pending[at : at + 3]
         if seq < 0 or consumer_seq < 0:
             raise InvalidJson(f"invalid consumer state: message {seq}, delivery {consumer_seq}")
+        # a mark can precede the first delivery, and stores keep nothing with the number 0
+        consumer_seq = consumer_seq or int(is_mark(time))
         store.delivered(consumer_seq, seq, max(time, 0), again.pop(seq, 1))
         if at % _STEP == 0:
             yield

@@ -25,13 +25,13 @@ from pubsub.jetstream.compiled import Run, compiled_delivery
 from pubsub.jetstream.consumers.acks import Delivery, write_delivery
 from pubsub.jetstream.consumers.config import ACK_FLOW_CONTROL, ACK_NONE, ORIGINAL, ConsumerConfig
 from pubsub.jetstream.consumers.holds import Holds
-from pubsub.jetstream.consumers.key_rule import rule_of
-from pubsub.jetstream.consumers.keys import KeyOrder
+from pubsub.jetstream.consumers.key_rule import rule_of, tokens_of
 from pubsub.jetstream.consumers.priority import PinnedClient
 from pubsub.jetstream.consumers.pull import PullRequests
 from pubsub.jetstream.consumers.push import PushSubject
 from pubsub.jetstream.consumers.read_ahead import ReadAhead
 from pubsub.jetstream.consumers.receivers import DeliveryLog, describe_receivers
+from pubsub.jetstream.consumers.sorted_order import order_for
 from pubsub.jetstream.consumers.weak import weakly
 from pubsub.jetstream.limits import MAX_DELIVERIES
 from pubsub.jetstream.status import status
@@ -55,6 +55,7 @@ if TYPE_CHECKING:
     from pubsub.interfaces import IInternalClient
     from pubsub.jetstream.consumers.cursor import Cursor
     from pubsub.jetstream.consumers.events import ConsumerEvents
+    from pubsub.jetstream.consumers.keys import KeyOrder
     from pubsub.jetstream.consumers.progress import Progress
     from pubsub.jetstream.consumers.removed import RemovedMessages
     from pubsub.jetstream.consumers.subjects import AnswerSubjects
@@ -93,7 +94,8 @@ class Sender:
     :param answers: the subjects for the answers of clients.
     :param wake: called when more messages may be ready; it has to call :meth:`deliver`.
     :ivar cursor: the position in the stream; :meth:`move` replaces it.
-    :ivar keys: chooses the new messages instead of the cursor, if the order is per key.
+    :ivar keys: chooses the new messages instead of the cursor, for order per key, turns and
+        priorities.
     :ivar last_delivered: the time of the last delivery, nanoseconds since 1970; 0 for none.
     :ivar is_busy: whether :meth:`deliver` must not be called: a delivery or a :meth:`move` is under
         way, or the sender is closed.
@@ -219,7 +221,10 @@ class Sender:
             if self.keys is not None:
                 more = self.keys.step() or more
                 if self.keys.is_needless:
-                    self._end_keys()
+                    self._order_by_keys()
+            # an update that is not durable yet may be undone, and must leave no lines then
+            if self.keys is not None and not self.unanswered:
+                more = self.keys.sort() or more
             if self.is_paused:
                 self.pulls.at_end()
             elif self._stream.expiring is not None:
@@ -491,7 +496,12 @@ class Sender:
         self._used = self._used + self._prefetched if seq > self._prefetched_to else 0
         self._prefetched_to, self._prefetched = seq, 1
         most = min(wanted - 1 + self._used // 2, _PREFETCHED)
-        prefetch(store, self._following(seq, most), id(self), wanted - 1)
+        chosen = None if self.keys is None else self.keys.following(most)
+        if chosen is not None:
+            # their sequences do not rise, so they would not show whether a prefetch was wasted
+            self._prefetched = 0
+        following = self._following(seq, most) if chosen is None else iter(chosen)
+        prefetch(store, following, id(self), wanted - 1)
 
     def _following(self, seq: int, left: int) -> Iterator[int]:
         """The messages that are probably delivered after one. Counts those that the store takes."""
@@ -684,6 +694,15 @@ class Sender:
         else:
             self.keys.purged()
 
+    def divide_lines(self, marks: dict[int, int]) -> None:
+        """Replace all marks with those of :meth:`KeyOrder.find_marks`."""
+        assert self.keys is not None
+        self.keys.close()
+        self.keys, self._progress.marks = None, marks
+        self._progress.remember(())
+        self._stream.commits.changed()
+        self._order_by_keys()
+
     def restart(self) -> None:
         """Forget the last delivery, as the consumer was reset."""
         self._pace.restart()
@@ -705,21 +724,36 @@ class Sender:
         self._order_by_keys()
 
     def _order_by_keys(self) -> None:
-        """Apply the limit for each key. Messages that wait for their keys outlast the limit."""
-        rule, progress = rule_of(self._config), self._progress
-        if self.keys is not None and rule is not None and rule.tokens != self.keys.tokens:
-            assert not self.keys.has_lines, "such an update is refused"
+        """Apply the rule for keys. The lines outlast it, and keep their tokens."""
+        rule, progress, earlier = rule_of(self._config), self._progress, self.keys
+        if earlier is not None and (rule is None or earlier.may_revert):
+            tokens = earlier.tokens
+        elif progress.marks:
+            tokens = tokens_of(next(iter(progress.marks.values())))
+        elif rule is not None:
+            tokens = rule.tokens
+        else:
             self._end_keys()
-        if self.keys is not None:
-            self.keys.configure(rule)
-        elif rule is not None or progress.marks:
-            self._ahead.discard()
-            self.keys = KeyOrder(rule, self._stream, self.cursor, progress, self._wake)
+            return
+        if rule is None and earlier is not None and earlier.is_finished:
+            self._end_keys()
+            return
+        kind = order_for(rule, tokens, len(progress.marks), earlier)
+        if type(earlier) is kind and earlier.tokens == tokens and earlier.configure(rule):
+            return
+        if earlier is not None:
+            earlier.close()
+        self._ahead.discard()
+        self.keys = kind(rule, tokens, self._stream, self.cursor, progress, self._wake)
+        if earlier is not None and earlier.tokens == tokens:
+            self.keys.succeed(earlier)
 
     def _end_keys(self) -> None:
         if self.keys is not None:
             self.keys.close()
-            self.keys = self._progress.keys = None
+        if self._progress.keys is not None:
+            self._progress.keys.close()
+        self.keys = self._progress.keys = None
 
     def priority_groups(self) -> list[dict[str, Any]]:
         """The field of that name in ``ConsumerInfo``."""
@@ -730,6 +764,8 @@ class Sender:
         self.cursor.close()
         if self.keys is not None:
             self.keys.close()
+        if self._progress.keys is not None:
+            self._progress.keys.close()
         self._ahead.discard()
         self.is_busy = self._closed = True
         self._distant.close()

@@ -16,9 +16,10 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from heapq import heappop, heappush
+from itertools import filterfalse
 from typing import TYPE_CHECKING
 
-from pubsub.jetstream.consumers.key_rule import keys_of, rule_of, tokens_of
+from pubsub.jetstream.consumers.key_rule import joined, keys_of, rule_of, tokens_of
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.lazy_heap import LazyHeap
 from pubsub.router.large_dicts import PlainSequenceDict
@@ -74,7 +75,8 @@ def check_marks(progress: Progress, config: ConsumerConfig) -> bool:
     damaged, or a crash has kept only the first half of an update. Return whether it did."""
     rule, tokens = rule_of(config), {*map(tokens_of, progress.marks.values())}
     if rule is not None:
-        tokens.add(rule.tokens)
+        # the lines of an earlier rule may be finer
+        tokens.add(joined(rule.tokens, min(tokens, default=rule.tokens)))
     if len(tokens) <= (0 if progress.damaged else 1):
         return False
     progress.rewind(progress.floor[1] + 1)
@@ -89,19 +91,15 @@ class KeyProgress:
     A message counts for its key until its acknowledgement is durable. So no crash makes a consumer
     deliver a message again after it has delivered the one that had to wait for it.
 
-    :param tokens: those of :class:`~.key_rule.KeyRule`.
-    :param released: called with keys that have room for one more message.
+    :param tokens: the ``key_tokens`` of :class:`~.key_rule.KeyRule`.
+    :ivar released: called with keys that have room for one more message; ``None`` if keys have no
+        limit, so that no message waits for a commit.
     :ivar held: the number of messages that count for each key; none has 0.
     """
 
-    def __init__(
-        self,
-        progress: Progress,
-        stream: StreamContext,
-        tokens: int,
-        released: Callable[[list[bytes]], object],
-    ) -> None:
-        self._progress, self._stream, self._released = progress, stream, released
+    def __init__(self, progress: Progress, stream: StreamContext, tokens: int) -> None:
+        self._progress, self._stream = progress, stream
+        self.released: Callable[[list[bytes]], object] | None = None
         self.tokens = tokens
         self.held: dict[bytes, int] = {}
         #: the key of each pending message, in the order of their first deliveries
@@ -172,6 +170,8 @@ class KeyProgress:
         self._early.prune(most, self._is_open, self._stream.account.slices)
         if seq < progress.next_seq:
             progress.store_mark(seq)
+            if not progress.consumer_seq:
+                progress.store_position()
         else:
             heappush(self._unstored, seq)
 
@@ -216,6 +216,30 @@ class KeyProgress:
             progress.delivered_all(seqs[start:end], now, deadline)
             start = end
 
+    def delivered_from_lines(
+        self, seqs: list[int], marks: dict[int, int], now: int, deadline: float
+    ) -> None:
+        """Record the deliveries of the first messages of some lines, in any order.
+
+        :param marks: the new ones of these lines, by sequence. The messages have the former ones.
+        """
+        progress, end = self._progress, max(seqs) + 1
+        hold(self.held, self._keys, seqs, self.keys_at(seqs))
+        if len(seqs) > 1:
+            # the store may write when it has only some of the deliveries
+            self.store_marks(end)
+        progress.marks.update(marks)
+        firsts = {seq for seq in seqs if progress.marks.pop(seq, 0)}
+        for seq in (*marks, *filterfalse(firsts.__contains__, seqs)):
+            heappush(self._early, seq)
+        for seq in marks:
+            heappush(self._unstored, seq)
+        progress.next_seq = max(progress.next_seq, end)
+        self.store_marks(progress.next_seq)
+        progress.delivered_unordered(seqs, firsts, now, deadline)
+        most = len(progress.marks) + len(progress.pending)
+        self._early.prune(most, self._is_open, self._stream.account.slices)
+
     # acknowledgements
 
     def finished(self, seqs: Sequence[int]) -> tuple[int, int]:
@@ -223,7 +247,10 @@ class KeyProgress:
         if self._reading is not None:
             unread = [seq for seq in {*seqs} if seq not in self._keys]
             hold(self.held, self._keys, unread, self.keys_at(unread))
-        if keys := take_keys(self._keys, seqs):
+        keys = take_keys(self._keys, seqs)
+        if self.released is None:
+            release(self.held, keys)
+        elif keys:
             self._release_later(keys)
         return self.floor()
 
@@ -242,7 +269,8 @@ class KeyProgress:
     def _release(self, number: int) -> None:
         if keys := self._finished.pop(number, None):
             release(self.held, keys)
-            self._released(keys)
+            if self.released is not None:
+                self.released(keys)
 
     def _refuse(self, number: int) -> None:
         self._refused += self._finished.pop(number, ())

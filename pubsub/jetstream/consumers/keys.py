@@ -26,13 +26,14 @@ This is one file because deliveries, removals and searches all change the same l
 
 from __future__ import annotations
 
+from array import array
 from bisect import bisect_left, bisect_right
 from collections import OrderedDict
-from itertools import compress, islice
+from itertools import compress, filterfalse, islice
 from typing import TYPE_CHECKING, Any
 
 from pubsub.jetstream.consumers.key_progress import KeyProgress
-from pubsub.jetstream.consumers.key_rule import KeyRule, keys_of, mark_of, tokens_of
+from pubsub.jetstream.consumers.key_rule import UNLIMITED, KeyRule, keys_of, mark_of
 from pubsub.jetstream.consumers.weak import weakly
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.streams.config import WORK_QUEUE
@@ -47,9 +48,9 @@ if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.steps import Steps
 
-__all__ = ["KeyOrder"]
+__all__ = ["LISTED", "KeyOrder", "KeyLine"]
 
-#: The number of sequences that a line knows: with them, it takes up to 1.5 kB.
+#: The number of sequences that a line knows: with them, it takes up to 1 kB.
 _KNOWN = 32
 #: The number of messages whose keys are read in one step: less than a millisecond.
 _TOGETHER = 1024
@@ -59,9 +60,7 @@ _LINES = 256
 #: lines of ever more keys.
 _TURN = 16
 #: The number of keys that consumer info names.
-_LISTED = 10
-#: The limit of a consumer whose rule was removed, until its lines are empty.
-_UNLIMITED = 2**62
+LISTED = 10
 
 
 def find_blocked(
@@ -88,7 +87,7 @@ if COMPILED and not TYPE_CHECKING:
     from pubsub.jetstream.native.keys import find_blocked
 
 
-class _Line:
+class KeyLine:
     """The undelivered messages of one key that the cursor has passed.
 
     :ivar first: the sequence of the key's mark; its message may have been removed.
@@ -101,14 +100,17 @@ class _Line:
     def __init__(self, key: bytes, mark: int, first: int) -> None:
         self.key, self.mark, self.first = key, mark, first
         self.count, self.last = 0, first - 1
-        self.seqs: list[int] = []
+        self.seqs = array("q")
 
-    def add(self, seq: int) -> None:
-        """Add a message after all others."""
-        if len(self.seqs) == self.count < _KNOWN:
-            self.seqs.append(seq)
-            self.last = seq
-        self.count += 1
+    def extend(self, seqs: Sequence[int], most: int) -> int:
+        """Add messages after all others, and know up to ``most``; return how many more it knows."""
+        known, count = len(self.seqs), self.count
+        self.count += len(seqs)
+        if not known == count < most:
+            return 0
+        self.seqs.extend(seqs[: most - known])
+        self.last = self.seqs[-1]
+        return len(self.seqs) - known
 
     @property
     def deliverable(self) -> int:
@@ -120,6 +122,7 @@ class KeyOrder:
     """The lines of one consumer.
 
     :param rule: ``None`` if the consumer has none any more, but still has marks.
+    :param tokens: those of the marks.
     :param wake: called when more messages may be ready.
     :ivar left: the number of messages in all lines.
     """
@@ -127,23 +130,31 @@ class KeyOrder:
     def __init__(
         self,
         rule: KeyRule | None,
+        tokens: int,
         stream: StreamContext,
         cursor: Cursor,
         progress: Progress,
         wake: Callable[[], object],
     ) -> None:
         self._stream, self._progress, self._wake = stream, progress, wake
-        self._limit = _UNLIMITED if rule is None else rule.limit
-        self.tokens = rule.tokens if rule else tokens_of(next(iter(progress.marks.values())))
-        released = weakly(self._released)
-        self._keys = progress.keys = KeyProgress(progress, stream, self.tokens, released)
+        self.rule, self.tokens = rule, tokens
+        self._limit = UNLIMITED if rule is None else rule.limit
+        key_tokens = tokens if rule is None else rule.key_tokens
+        if progress.keys is not None and progress.keys.tokens != key_tokens:
+            progress.keys.close()
+            progress.keys = None
+        # that of an earlier order knows which acknowledgements are not durable yet
+        self._keys = progress.keys = progress.keys or KeyProgress(progress, stream, key_tokens)
+        self._keys.released = weakly(self._released)
+        #: the most sequences that a line may know, and those that all lines know
+        self._most_known, self._known = _KNOWN, 0
         #: in the order in which they began
-        self._lines: dict[bytes, _Line] = {}
+        self._lines: dict[bytes, KeyLine] = {}
         #: By key: the lines that can deliver, in the order of their turns; those that need a
         #: search; and those whose place among these, or whose mark, may be outdated.
-        self._ready: OrderedDict[bytes, _Line] = OrderedDict()
-        self._short: OrderedDict[bytes, _Line] = OrderedDict()
-        self._changed: OrderedDict[bytes, _Line] = OrderedDict()
+        self._ready: OrderedDict[bytes, KeyLine] = OrderedDict()
+        self._short: OrderedDict[bytes, KeyLine] = OrderedDict()
+        self._changed: OrderedDict[bytes, KeyLine] = OrderedDict()
         #: the keys of further lines that may be outdated, the first one last
         self._unchecked: list[bytes] = []
         self._loading: Steps[None] | None = None
@@ -163,10 +174,10 @@ class KeyOrder:
         #: the most messages to offer: subscribers may take only a few at a time
         self._longest = _TURN
         #: the result of :meth:`peek`: a line, or the key of the cursor's next message
-        self._next: _Line | bytes = b""
+        self._next: KeyLine | bytes = b""
         #: the result of :meth:`offer`: the line of each message; or messages from the cursor on,
         #: their keys, and the positions of those that have to wait
-        self._offered: list[_Line] | tuple[list[int], list[bytes], list[int]] = []
+        self._offered: list[KeyLine] | tuple[list[int], list[bytes], list[int]] = []
         #: the lines have no message from this sequence on
         self._passed = cursor.seq
         self.left = 0
@@ -179,12 +190,33 @@ class KeyOrder:
         self._cursor, cursor.keys, cursor.needs_subjects = cursor, self, True
         self.purged()
 
-    def configure(self, rule: KeyRule | None) -> None:
-        """Apply another limit. Without a rule, the lines are delivered without one."""
-        limit = _UNLIMITED if rule is None else rule.limit
+    def configure(self, rule: KeyRule | None) -> bool:
+        """Apply another limit, and return true; or else a new order has to apply the rule. Without
+        a rule, the lines are delivered without a limit."""
+        self.rule, limit = rule, UNLIMITED if rule is None else rule.limit
         if limit != self._limit:
             self._limit = limit
             self._reconsider()
+        return True
+
+    def succeed(self, earlier: KeyOrder) -> None:
+        """Take over the removals that can still fail from a closed order with the same tokens."""
+        self._gaps, self._passed = earlier._gaps, earlier._passed
+
+    def find_marks(self, tokens: int, most: int) -> Steps[dict[int, int] | None]:
+        """Return the marks that divide the lines by more tokens; ``None`` for over ``most``."""
+        yield from self.prepare()
+        marks, seen = dict[int, int](), set[bytes]()
+        for seqs, keys in self._parts(min(self._progress.marks, default=0)):
+            finer = keys_of(self._keys.subjects_at(seqs), tokens)
+            for seq, key, own in zip(seqs, keys, finer, strict=True):
+                if own not in seen and self._first_of(key) <= seq:
+                    seen.add(own)
+                    marks[seq] = mark_of(own, tokens)
+            if len(marks) > most:
+                return None
+            yield
+        return marks
 
     def _reconsider(self) -> None:
         """Other keys may have room."""
@@ -205,8 +237,13 @@ class KeyOrder:
 
     @property
     def is_needless(self) -> bool:
-        """Whether the rule was removed, and nothing is out of order any more."""
-        return self._limit == _UNLIMITED and self._keys.is_in_order and not self.may_revert
+        """Whether the consumer can go on with a simpler order, or with none."""
+        return self.rule is None and self.is_finished
+
+    @property
+    def is_finished(self) -> bool:
+        """Whether nothing is out of order any more."""
+        return self._keys.is_in_order and not self.may_revert
 
     @property
     def may_revert(self) -> bool:
@@ -215,10 +252,9 @@ class KeyOrder:
         return not commits.idle and max(self._gaps, default=0) > commits.durable
 
     def close(self) -> None:
-        """Leave the cursor, and free the state in steps."""
+        """Leave the cursor, and free the lines in steps. ``progress.keys`` stays open."""
         self._cursor.keys = None
         self._cursor.needs_subjects = self._cursor.selected is not None
-        self._keys.close()
         self._clear()
 
     def _clear(self) -> None:
@@ -227,7 +263,7 @@ class KeyOrder:
         self._lines, self._firsts, self._unchecked, self.left = {}, {}, [], 0
         self._ready, self._short, self._changed = OrderedDict(), OrderedDict(), OrderedDict()
         self._loading = self._searching = None
-        self._delivered = set()
+        self._delivered, self._known = set(), 0
 
     # work in steps
 
@@ -252,6 +288,11 @@ class KeyOrder:
         self._keys.limit_unstored(self._cursor.seq)
         return self._has_steps
 
+    def sort(self) -> bool:
+        """Put a part of the backlog into lines, if the order needs that; return whether there is
+        more."""
+        return False
+
     def prepare(self) -> Steps[None]:
         """Load the lines, in steps."""
         while self.step() and self._loading is not None:
@@ -270,8 +311,11 @@ class KeyOrder:
                 self._delivered.update(filter(self._was_delivered, found))
                 found = [each for each in found if each not in self._delivered]
             self._uncounted = seq
-            yield found, self._keys.keys_at(found)
+            yield found, self._keys_at(found)
             most = min(2 * most, _TOGETHER)
+
+    def _keys_at(self, seqs: Sequence[int]) -> list[bytes]:
+        return keys_of(self._keys.subjects_at(seqs), self.tokens)
 
     def _was_delivered(self, seq: int) -> bool:
         """Whether a job was delivered before the filters changed, and keeps its state."""
@@ -280,7 +324,7 @@ class KeyOrder:
             return False
         return seq in self._delivered or progress.count(seq) > 0
 
-    def _search(self, line: _Line) -> Steps[None]:
+    def _search(self, line: KeyLine) -> Steps[None]:
         """Find the next messages of a line, and those of other lines on the way."""
         lines, start, full = self._lines, line.last, set[bytes]()
         for seqs, keys in self._parts(start + 1):
@@ -288,14 +332,15 @@ class KeyOrder:
                 other = lines[key]
                 # the search must have seen all messages of this key since its last known one
                 if start <= other.last < seq and key not in full:
-                    if len(other.seqs) == _KNOWN:
+                    if len(other.seqs) >= self._most_known:
                         full.add(key)
                         continue
                     other.seqs.append(seq)
                     other.last = seq
+                    self._known += 1
                     if len(other.seqs) <= 2:
                         self._changed[key] = other
-            if len(line.seqs) >= min(line.count, _KNOWN):
+            if len(line.seqs) >= min(line.count, self._most_known):
                 break
             yield
         else:
@@ -328,12 +373,12 @@ class KeyOrder:
                 if not subject:
                     nameless.setdefault(mark, seq)
                 elif key not in lines:
-                    lines[key] = _Line(key, mark, nameless.get(mark, seq))
+                    lines[key] = self._new_line(key, mark, nameless.get(mark, seq))
             yield
         for found, keys in self._parts(marked[0]):
             for key in dict.fromkeys(keys) if nameless else ():
                 if key not in lines and (mark := mark_of(key, self.tokens)) in nameless:
-                    lines[key] = _Line(key, mark, nameless[mark])
+                    lines[key] = self._new_line(key, mark, nameless[mark])
             self._count(found, keys)
             yield
         self._reconsider()
@@ -345,18 +390,21 @@ class KeyOrder:
                     self._keys.remove_mark(seq)
             yield
 
+    def _new_line(self, key: bytes, mark: int, first: int) -> KeyLine:
+        return KeyLine(key, mark, first)
+
     def _count(self, seqs: Sequence[int], keys: list[bytes]) -> None:
         """Add the messages to the lines that are being loaded."""
         lines, pending = self._lines, self._progress.pending
         for seq, key in compress(zip(seqs, keys, strict=True), map(lines.__contains__, keys)):
             if seq >= (line := lines[key]).first:
-                line.add(seq)
+                self._known += line.extend((seq,), self._most_known)
                 self.left += 1
                 if seq in pending:
                     # the key has returned to an earlier message
                     self._progress.drop([seq])
 
-    def _settle(self, line: _Line) -> None:
+    def _settle(self, line: KeyLine) -> None:
         """Move the mark of a line to its first message, and decide what the line waits for."""
         key, first = line.key, line.first
         self._changed.pop(key, None)
@@ -367,12 +415,16 @@ class KeyOrder:
             line.first = line.seqs[0]
             self._keys.add_mark(line.first, line.mark)
             self._keys.remove_mark(first)
-        deliverable = line.deliverable
-        if line.count and not deliverable:
+        if line.count and not line.deliverable:
             self._short[key] = line
         else:
             self._short.pop(key, None)
-        if deliverable and self._keys.held.get(key, 0) < self._limit:
+        self._place(line)
+
+    def _place(self, line: KeyLine) -> None:
+        """Let a settled line have its turns, or not."""
+        key = line.key
+        if line.count and key not in self._short and self._keys.held.get(key, 0) < self._limit:
             self._ready[key] = line
         else:
             self._ready.pop(key, None)
@@ -421,7 +473,7 @@ class KeyOrder:
         """Some durable messages from the cursor's next one on, and their keys."""
         seqs = self._cursor.upcoming(most, seq)
         del seqs[bisect_right(seqs, self._stream.visible) :]
-        return seqs, self._keys.keys_at(seqs)
+        return seqs, self._keys_at(seqs)
 
     def _pass_blocked(self) -> int:
         """Move the cursor towards its first message that can be delivered; return that, or 0."""
@@ -446,30 +498,31 @@ class KeyOrder:
         for at in blocked:
             line = lines.get(key := keys[at])
             if line is None:
-                line = lines[key] = _Line(key, mark_of(key, self.tokens), seqs[at])
+                line = lines[key] = KeyLine(key, mark_of(key, self.tokens), seqs[at])
                 self._keys.add_mark(line.first, line.mark)
-            line.add(seqs[at])
+            self._known += line.extend((seqs[at],), self._most_known)
         self.left += len(blocked)
         self._cursor.seq = self._passed = seqs[end - 1] + 1
         self._cursor.left = max(self._cursor.left - end, 0)
 
     def take(self, seq: int) -> None:
         """The result of :meth:`peek` was delivered. The progress records that next."""
-        if isinstance(self._next, _Line):
+        if isinstance(self._next, KeyLine):
             self._take_from(self._next, seq)
         else:
             self._cursor.take(seq)
             self._keys.delivering(seq, self._next)
             self._turns = None
 
-    def _take_from(self, line: _Line, seq: int) -> None:
+    def _take_from(self, line: KeyLine, seq: int) -> None:
         key = line.key
         # a subscriber in this process may have removed messages during the delivery
-        is_first = self._lines.get(key) is line and line.seqs[:1] == [seq]
+        is_first = self._lines.get(key) is line and seq in line.seqs[:1]
         if is_first:
             del line.seqs[0]
             line.count -= 1
             self.left -= 1
+            self._known -= 1
             if line.seqs:
                 line.first = line.seqs[0]
                 self._keys.add_mark(line.first, line.mark)
@@ -481,7 +534,7 @@ class KeyOrder:
 
     def skip(self, seq: int) -> None:
         """The result of :meth:`peek` cannot be read, and is never delivered."""
-        if not isinstance(self._next, _Line):
+        if not isinstance(self._next, KeyLine):
             self._cursor.take(seq)
         elif seq in self._next.seqs:
             self._remove(self._next, [seq])
@@ -489,7 +542,7 @@ class KeyOrder:
     def offer(self, seq: int, most: int) -> list[int]:
         """The result of :meth:`peek`, and more messages that can be delivered after it."""
         most = min(most, self._longest)
-        if isinstance(self._next, _Line):
+        if isinstance(self._next, KeyLine):
             seqs: list[int] = []
             self._offered = lines = []
             for line in islice(self._ready.values(), min(self._turns or 1, most)):
@@ -504,6 +557,10 @@ class KeyOrder:
         self._spread = end / (end - len(blocked))
         self._offered = seqs, keys, blocked
         return _without(seqs[:end], blocked)
+
+    def following(self, most: int) -> list[int] | None:
+        """The messages that follow the result of :meth:`peek`; ``None`` for the cursor's."""
+        return None
 
     def delivered_all(self, seqs: list[int], now: int, deadline: float) -> None:
         """Record the deliveries of the first messages of :meth:`offer`, also in the progress."""
@@ -530,6 +587,11 @@ class KeyOrder:
         return bool(self._progress.marks)
 
     @property
+    def num_lines(self) -> int:
+        """The number of lines, loaded or not."""
+        return len(self._progress.marks)
+
+    @property
     def deliveries(self) -> Container[int] | None:
         """The pending messages, unless the cursor has passed no undelivered one."""
         return self._progress.pending if self.has_lines else None
@@ -551,7 +613,7 @@ class KeyOrder:
         return self._firsts.get(mark_of(key, self.tokens), end) if self._firsts else end
 
     def info(self) -> dict[str, Any]:
-        """The keys that wait, as in ``ConsumerInfo``."""
+        """Its fields in ``ConsumerInfo``."""
         held = self._keys.held
         longest = [
             {
@@ -560,9 +622,10 @@ class KeyOrder:
                 "num_ack_pending": held.get(line.key, 0),
                 "next_seq": line.first,
             }
-            for line in islice(self._lines.values(), _LISTED)
+            for line in islice(self._lines.values(), LISTED)
         ]
-        return {"num_keys": len(self._lines), "num_pending": self.left, "longest": longest}
+        waiting = {"num_keys": len(self._lines), "num_pending": self.left, "longest": longest}
+        return {"waiting_keys": waiting}
 
     # notifications from the cursor
 
@@ -587,12 +650,16 @@ class KeyOrder:
                 if own and key in self._lines:
                     self._remove(self._lines[key], own)
 
-    def _remove(self, line: _Line, seqs: Sequence[int]) -> None:
+    def _remove(self, line: KeyLine, seqs: Sequence[int]) -> None:
         """Take messages out of a line. Its mark moves later, after the store has the removal."""
         line.count -= len(seqs)
         self.left -= len(seqs)
         if known := {*seqs[: bisect_right(seqs, line.last)]}:
-            line.seqs = [seq for seq in line.seqs if seq not in known]
+            old = line.seqs
+            start, end = bisect_left(old, seqs[0]), bisect_right(old, seqs[-1])
+            kept = array("q", filterfalse(known.__contains__, old[start:end]))
+            line.seqs = old[:start] + kept + old[end:]
+            self._known -= len(old) - len(line.seqs)
         self._ready.pop(line.key, None)
         self._changed[line.key] = line
 

@@ -36,7 +36,8 @@ def find_passed_jobs(
     takes_all = config.ack_policy == ACK_EXPLICIT and config.deliver_policy == ALL
     if stream.config.retention != WORK_QUEUE or not takes_all or old.selected is None:
         return {}
-    rule = rule_of(config) or old.keys
+    has_lines = old.keys is not None and (old.keys.has_lines or old.keys.may_revert)
+    rule = old.keys if has_lines else rule_of(config) or old.keys
     tokens = _ONE_KEY if rule is None else rule.tokens
     store, marks, keys = stream.store, dict[int, int](), set[bytes]()
     seq = store.first_seq

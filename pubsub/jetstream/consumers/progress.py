@@ -222,7 +222,9 @@ class Progress:
 
     def free(self, slices: Slices) -> None:
         """Free the state in steps, before the consumer starts again or is deleted."""
-        self.keys = None
+        if self.keys is not None:
+            self.keys.close()
+            self.keys = None
         if not (self.pending or self.counts or self._deadlines or self.marks):
             return
         for items in (self.pending, self.counts, self._again.numbers, self._again.seqs):
@@ -333,7 +335,7 @@ class Progress:
                 counts[seq] = following
             self._renew(part, following, now, deadline_after(following))
             self._await(part)
-        self._store_position()
+        self.store_position()
 
     def _by_count(self, seqs: Iterable[int]) -> dict[int, list[int]]:
         """Pending messages by the number of their deliveries."""
@@ -344,7 +346,7 @@ class Progress:
         return found
 
     def _renew(self, seqs: list[int], deliveries: int, time: int, deadline: float) -> None:
-        """Change and write pending messages; :meth:`_store_position` has to follow. Each keeps the
+        """Change and write pending messages; :meth:`store_position` has to follow. Each keeps the
         consumer sequence of its first delivery, which the floor depends on."""
         pending, write = self.pending, self._store.delivered
         deadline -= self._shift
@@ -359,14 +361,16 @@ class Progress:
         self._again.discard_all(seqs)
         heapq.heappush(self._deadlines, (self.pending[seqs[0]].deadline, seqs[0], seqs[::-1]))
 
-    def _store_position(self) -> None:
+    def store_position(self) -> None:
+        """Write the sequences of the last delivery, and the floor."""
         # stores have no method for this alone: the first call also sets the floor
         self._store.passed(self.consumer_seq, self.next_seq - 1)
         self._store.acknowledged((), self.floor)
 
     def store_mark(self, seq: int) -> None:
-        """Write one of the marks."""
-        self._store.delivered(self.consumer_seq, seq, self.marks[seq], 1)
+        """Write one of the marks. Stores keep nothing with the consumer sequence 0, so before the
+        first delivery, that delivery or :meth:`store_position` has to follow."""
+        self._store.delivered(self.consumer_seq or 1, seq, self.marks[seq], 1)
 
     def unstore_mark(self, seq: int, floor: tuple[int, int]) -> None:
         """Remove a former mark from the store; ``floor`` is the new floor."""
@@ -385,7 +389,7 @@ class Progress:
         else:
             self.floor = (self.floor[0], max(self.floor[1], min(seq, self.pending.first()) - 1))
         if before != (self.next_seq, self.floor):
-            self._store_position()
+            self.store_position()
 
     def delivered_all(self, seqs: Sequence[int], now: int, deadline: float) -> None:
         """Record the deliveries of new messages, whose acknowledgements are due at the deadline."""
@@ -394,6 +398,27 @@ class Progress:
             return
         for seq in seqs:
             self.delivered(seq, now, deadline)
+
+    def delivered_unordered(
+        self, seqs: list[int], firsts: Container[int], now: int, deadline: float
+    ) -> None:
+        """The same for messages in any order, below ``next_seq``.
+
+        :param firsts: those that replace marks. The store gets them last, since it may write at
+            any time, and without its mark, a line's earlier messages count as delivered.
+        """
+        pending, write, last = self.pending, self._store.delivered, []
+        for number, seq in enumerate(seqs, self.consumer_seq + 1):
+            pending[seq] = _Pending(number, now, deadline - self._shift)
+            if seq in firsts:
+                last.append((number, seq))
+            else:
+                write(number, seq, now, 1)
+        for number, seq in last:
+            write(number, seq, now, 1)
+        self.consumer_seq += len(seqs)
+        self._await(seqs)
+        self.store_position()
 
     def passed(self, seq: int, count: int = 1) -> None:
         """Record ``count`` deliveries without acknowledgements; ``seq`` is the last message."""
@@ -467,7 +492,7 @@ class Progress:
                 self._await(part)
             else:
                 due.update(part)
-        self._store_position()
+        self.store_position()
         repeated = [*filter(due.__contains__, seqs)]
         self.repeat(repeated)
         return repeated
@@ -545,7 +570,7 @@ class Progress:
             for seq in part:
                 self.retrying[seq] = True
                 self.withheld.pop(seq, None)
-        self._store_position()
+        self.store_position()
 
     def block(self, seq: int) -> None:
         """Let a pending message count as a waiting retry until its deadline, or a restart."""
@@ -785,18 +810,16 @@ class Progress:
         elif not self.pending:
             self.floor = (self.consumer_seq, self.next_seq - 1)
         elif consumer_seq == self.floor[0] + 1:
+            # it is an earlier one if an order that was removed since has delivered it later
             lowest = self.pending.first()
-            if lowest > seq:
-                self.floor = (self.pending[lowest].consumer_seq - 1, lowest - 1)
-            else:
-                self.floor = (consumer_seq, seq)
+            self.floor = (self.pending[lowest].consumer_seq - 1, lowest - 1)
 
     def snapshot(self) -> ConsumerProgress:
         """The complete progress in the form that stores use."""
         pending = {seq: PendingAck(p.consumer_seq, p.time) for seq, p in self.pending.items()}
         for seq, mark in self.marks.items():
             if seq < self.next_seq:
-                pending[seq] = PendingAck(self.consumer_seq, mark)
+                pending[seq] = PendingAck(self.consumer_seq or 1, mark)
         return ConsumerProgress(self.last(), self.floor, pending, dict(self.counts))
 
 

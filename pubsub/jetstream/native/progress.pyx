@@ -96,7 +96,6 @@ def acknowledge_all(progress, list seqs not None):
     cdef PendingDelivery known
     cdef PendingDelivery first
     cdef uint64_t floor = progress.floor[0]
-    cdef uint64_t floor_seq = progress.floor[1]
     # whether the floor stays just before the first pending message, and is computed at the end
     cdef bint follows = False
     cdef bint any_pending = False
@@ -111,12 +110,8 @@ def acknowledge_all(progress, list seqs not None):
             continue
         done.append(seq)
         any_pending = True
-        if follows or known.consumer_seq != floor + 1 or pending.size == 0:
-            continue
-        follows = pending.first() > seq
-        if not follows:
-            floor = known.consumer_seq
-            floor_seq = seq
+        if known.consumer_seq == floor + 1:
+            follows = True
     if any_pending:
         if progress.keys is not None:
             progress.floor = progress.keys.finished(done)
@@ -124,9 +119,7 @@ def acknowledge_all(progress, list seqs not None):
             lowest = pending.first()
             first = <PendingDelivery?>pending[lowest]
             progress.floor = (first.consumer_seq - 1, lowest - 1)
-        elif pending.size:
-            progress.floor = (floor, floor_seq)
-        else:
+        elif not pending.size:
             progress.floor = (progress.consumer_seq, progress.next_seq - 1)
     if done:
         keep_acknowledged(progress._store, done, progress.floor)

@@ -44,6 +44,8 @@ class Holdings(NamedTuple):
     ttls: MessageTtls | None = None
     #: the bytes of the messages that a backup keeps after their removal
     copies: int = 0
+    #: of a consumer with turns or priorities, which has a share of its own
+    lines: object = None
 
     @property
     def nbytes(self) -> int:

@@ -301,7 +301,7 @@ class ConsumerTable(Table[str]):
             "rate": rates[0],
             "acknowledged_rate": rates[1],
             **counts._asdict(),
-            **({} if keys is None else {"waiting_keys": keys.info()}),
+            **({} if keys is None else keys.info()),
             **consumer.dead_letters.state(),
             "given_up": consumer.given_up,
             "is_stuck": bool((yield from stall(consumer, self._ages))),

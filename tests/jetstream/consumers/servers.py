@@ -13,6 +13,9 @@ from twisted.internet.task import Clock
 
 from pubsub.jetstream.store.files.store import FileStore
 from pubsub.jetstream.store.sqlite.store import SqliteStore
+from pubsub.router.internal import InternalMessage, MessageSink
+from pubsub.router_interfaces import Batch
+from pubsub.steps import Slices, complete
 from pubsub.store_interfaces import IStore
 from tests.jetstream.backups.copies import back_up, restore
 from tests.jetstream.store.disk import TestDisk
@@ -79,6 +82,23 @@ def sequences(messages: Iterable[Received]) -> list[int]:
 def fetch(world: World, batch: int = 100, name: str = "c") -> list[Received]:
     """The messages that a consumer can deliver now."""
     return [each for each in world.pull({"batch": batch, "no_wait": True}, name) if each.reply]
+
+
+def fetch_together(world: World, batch: int = 100) -> list[Received]:
+    """The same for a worker to which compiled code sends batches, as it does over a socket."""
+
+    def received(messages: Batch, end: float) -> None:
+        while messages:
+            got.append(Received.of(InternalMessage(*messages.popleft()[1:])))
+
+    got: list[Received] = []
+    worker = MessageSink(world.router, "A", world.clock, Slices(world.clock), received)
+    complete(worker.listen([b"together"]))
+    body = b'{"batch":%d,"no_wait":true}' % batch
+    world.client().publish(b"$JS.API.CONSUMER.MSG.NEXT.S.c", body, b"together")
+    world.advance()
+    worker.close()
+    return [each for each in got if each.reply]
 
 
 def exists(world: World, name: str = "c") -> bool:

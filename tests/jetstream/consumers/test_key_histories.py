@@ -31,6 +31,8 @@ class History:
     :ivar due: those of them that were refused, and have to be delivered again.
     """
 
+    subjects, batches, updates = _SUBJECTS, [1, 2, 100], 1
+
     def __init__(self, seed: int, directory: Path) -> None:
         self.chance = chance = Random(seed)
         self.retention = chance.choice(["limits", "workqueue", "interest"])
@@ -49,12 +51,15 @@ class History:
     def world(self) -> World:
         return self.server.world
 
-    def configure(self) -> None:
+    def metadata(self) -> dict[str, str]:
         metadata = {LIMIT: str(self.limit)} if self.limit else {}
         if self.limit and self.tokens:
             metadata[TOKENS] = self.tokens
+        return metadata
+
+    def configure(self) -> None:
         self.world.consumer(
-            metadata=metadata,
+            metadata=self.metadata(),
             filter_subject=self.filter,
             ack_wait=HOUR,
             max_deliver=3,
@@ -76,6 +81,9 @@ class History:
         has_room = held < self.limit or not self.limit
         return is_first and has_room and len(self.pending) < self.most
 
+    def take(self, seq: int) -> None:
+        self.new.remove(seq)
+
     def forget(self, seqs: list[int]) -> None:
         for seq in seqs:
             del self.stored[seq]
@@ -87,7 +95,7 @@ class History:
 
     def publish(self) -> None:
         for _ in range(self.chance.choice([1, 2, 12])):
-            subject = self.chance.choice(_SUBJECTS)
+            subject = self.chance.choice(self.subjects)
             seq = self.world.publish(subject)["seq"]
             if self.selects(subject):
                 self.new.append(seq)
@@ -105,15 +113,16 @@ class History:
         return [each for each in got if each.reply]
 
     def pull(self) -> None:
-        batch = self.chance.choice([1, 2, 100])
+        batch = self.chance.choice(self.batches)
         got = self.fetch(batch)
         for seq, message in zip(sequences(got), got, strict=True):
             if seq in self.due:
                 self.due.remove(seq)
             else:
                 assert seq in self.new, f"{seq} is delivered again"
+                assert not self.due, f"{seq} is delivered before a redelivery"
                 assert self.may_deliver(seq), f"{seq} is delivered too early"
-                self.new.remove(seq)
+                self.take(seq)
             self.pending[seq] = message
             self.deliveries[seq] += 1
             count, *_, left = message.reply.split(".")[4:]
@@ -147,7 +156,7 @@ class History:
             self.forget([seq])
 
     def purge(self) -> None:
-        subject, keep = self.chance.choice(["", *_SUBJECTS]), self.chance.choice([1, 2, 9])
+        subject, keep = self.chance.choice(["", *self.subjects]), self.chance.choice([1, 2, 9])
         assert self.world.request("STREAM.PURGE.S", {"filter": subject, "keep": keep})["success"]
         self.forget([seq for seq, own in self.stored.items() if subject in ("", own)][:-keep])
 
@@ -202,7 +211,7 @@ class History:
             self.delete: 3,
             self.purge: 1,
             self.remove_in_vain: 1,
-            self.update: 1,
+            self.update: self.updates,
             self.reset: 1,
             self.interrupt: 2,
         }

@@ -13,7 +13,6 @@ import pytest
 from pubsub.jetstream.backups import packing
 from pubsub.jetstream.consumers import keys
 from pubsub.jetstream.consumers.dead_letters import SUBJECT
-from pubsub.jetstream.consumers.key_progress import KeyProgress
 from pubsub.jetstream.consumers.key_rule import LIMIT, TOKENS, keys_of, mark_of
 from pubsub.jetstream.limits import ServerLimits
 from tests.jetstream.backups.copies import back_up, restore
@@ -236,11 +235,11 @@ def test_one_search_serves_all_lines(
     stream: World, monkeypatch: pytest.MonkeyPatch, is_shared: bool
 ) -> None:
     read: list[int] = []
-    keys_at, search = KeyProgress.keys_at, keys.KeyOrder._search
+    keys_at, search = keys.KeyOrder._keys_at, keys.KeyOrder._search
 
-    def count(kept: KeyProgress, seqs: Any) -> list[bytes]:
+    def count(order: keys.KeyOrder, seqs: Any) -> list[bytes]:
         read.extend(seqs)
-        found = keys_at(kept, seqs)
+        found = keys_at(order, seqs)
         return [key if key == only[0] else b"" for key in found] if only else found
 
     def alone(order: Any, line: Any) -> Any:
@@ -252,7 +251,7 @@ def test_one_search_serves_all_lines(
 
     only: list[bytes] = []
     monkeypatch.setattr(keys, "_KNOWN", 4)
-    monkeypatch.setattr(KeyProgress, "keys_at", count)
+    monkeypatch.setattr(keys.KeyOrder, "_keys_at", count)
     if not is_shared:
         monkeypatch.setattr(keys.KeyOrder, "_search", alone)
     fill(stream, [*range(20)] * 10)

@@ -193,11 +193,12 @@ class FileConsumer(KeptProgress):
 
     def delivered(self, consumer_seq: int, stream_seq: int, time: int, count: int) -> None:
         """Record a delivery that needs an acknowledgement."""
-        if stream_seq in self._acknowledged or (
-            stream_seq <= self._highest and stream_seq not in self._pending
-        ):
-            # recovery applies the deliveries of an entry before its acknowledgements
-            self.write()
+        is_acknowledged = stream_seq in self._acknowledged
+        if is_acknowledged or (stream_seq <= self._highest and stream_seq not in self._pending):
+            # Recovery applies the deliveries of an entry before its acknowledgements. The next
+            # entry has earlier ones only if it repeats lost changes.
+            if is_acknowledged or self._lost:
+                self.write()
             self._joinable = False
         KeptProgress.delivered(self, consumer_seq, stream_seq, time, count)
         add_delivered(self._new, stream_seq, consumer_seq, time, count)
