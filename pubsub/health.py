@@ -279,6 +279,14 @@ SYNC_FAILED = _row(
     "In the last minute, the disk has failed to write or sync a file, and the store has gone on.",
     "Check the disk: the next failure may stop a stream.",
 )
+ARCHIVE_LEFTOVERS = _row(
+    "archive_leftovers",
+    (),
+    "Segments that no stream needs stay in the archive: their removal fails, or the store is a"
+    " copy.",
+    "Restore the archive, or grant the permission that the warning names. In a store that replaces"
+    " its original, run pubsub-admin orphans --take-over.",
+)
 LIMIT_REACHED = _row(
     "limit_reached",
     (),

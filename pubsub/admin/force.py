@@ -70,7 +70,8 @@ def stopped_server(
     :raises StoreFailed: it is in use, or cannot be opened.
     """
     place.check_existing()
-    directory, extras, clock = str(place.directory), store_extras(place.options), OfflineClock()
+    directory, clock = str(place.directory), OfflineClock()
+    extras = store_extras(place.options, place.directory)
     if not has_been_member(Disk(), directory):
         raise ConfigError(f"{directory} belongs to no cluster")
     with ExitStack() as stack:

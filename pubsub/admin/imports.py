@@ -68,7 +68,7 @@ def import_streams(
     user = user_of(source)
     if user:
         raise ConfigError(f"{source} is in use by process {user}: stop nats-server first")
-    streams = find_streams(source, store_extras(place.options).keys)
+    streams = find_streams(source, store_extras(place.options, place.directory).keys)
     if not streams:
         raise ConfigError(f"there are no streams of nats-server in {source}")
     progress = start(sum(stream.size for stream in streams))

@@ -16,6 +16,7 @@ from pubsub.admin.bar import progress_bar
 from pubsub.admin.exports import export_streams
 from pubsub.admin.force import Forced, StoppedServer, stopped_server
 from pubsub.admin.imports import import_streams
+from pubsub.admin.orphans import handle_orphans
 from pubsub.admin.places import StorePlace, find_place
 from pubsub.admin.repair import acknowledge, repair
 from pubsub.admin.survey import StreamReport, Survey, is_database, survey
@@ -72,6 +73,12 @@ _FILES = {
     "cert": "TLS client certificate",
     "key": "private key of the client certificate",
 }
+_ORPHANS = {
+    "--remove": "remove them; the server may be running",
+    "--unknown-streams": "with --remove: also those of streams that this store does not have; "
+    "unsafe if another server uses the same prefix or directory",
+    "--take-over": "declare that no other copy of this store is in use, as after a restore",
+}
 _FORCED = "Start this server before the others.\n"
 
 
@@ -119,6 +126,7 @@ def _parser() -> argparse.ArgumentParser:
     add("verify", _verify, "Check all messages for corruption (read-only)")
     text = "Drop corrupt messages from streams; keeps the original files in lost+found"
     add("repair", _repair, text)
+    add("orphans", _orphans, "List or remove the objects in the archive that no stream needs")
     add("import", _import, "Import the streams of a stopped nats-server")
     add("export", _export, "Export the streams to the store of a stopped nats-server")
     text = "Force this replica of a stream to be authoritative; may discard acknowledged messages"
@@ -179,6 +187,9 @@ def _add_offline(command: argparse.ArgumentParser, name: str) -> None:
     )
     if name == "list":
         command.add_argument("--json", action="store_true", help="print JSON")
+    if name == "orphans":
+        for flag, text in _ORPHANS.items():
+            command.add_argument(flag, action="store_true", help=text)
     if name == "force":
         text = "also force all local replicas; unsafe if a stream has a quorum elsewhere"
         command.add_argument("--streams", action="store_true", help=text)
@@ -329,6 +340,15 @@ def _move(options: argparse.Namespace) -> int:
     changes = _changes(options)
     mode, may_redeliver = options.mode or "", options.allow_redelivery
     return 0 if move(source, target, options.streams, changes, mode, may_redeliver) else _FAILED
+
+
+def _orphans(options: argparse.Namespace) -> int:
+    if options.unknown_streams and not options.remove:
+        raise UsageError("--unknown-streams needs --remove")
+    flags = {name: getattr(options, name) for name in ("remove", "unknown_streams", "take_over")}
+    for line in handle_orphans(find_place(options.config, options.directory), **flags):
+        print_line(line)
+    return 0
 
 
 def _list(options: argparse.Namespace) -> int:

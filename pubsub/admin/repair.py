@@ -107,7 +107,7 @@ def acknowledge(place: StorePlace) -> list[str]:
 
 
 def _open(place: StorePlace, clock: OfflineClock) -> FileStore:
-    extras = store_extras(place.options)
+    extras = store_extras(place.options, place.directory)
     return FileStore(str(place.directory), clock, clock.in_thread, extras=extras)
 
 

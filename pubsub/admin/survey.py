@@ -167,7 +167,7 @@ def _unchanged_store(
     place: StorePlace, ignored: str, progress: Callable[[int], object], with_log: bool = False
 ) -> Iterator[tuple[FileStore, Sequence[tuple[str, FileStream]]]]:
     place.check_existing()
-    extras, clock = store_extras(place.options), OfflineClock()
+    extras, clock = store_extras(place.options, place.directory), OfflineClock()
     if extras.archive is not None:
         extras = replace(extras, archive=UnchangedArchive(extras.archive))
     disk = UnchangedDisk(str(place.directory), ignored, progress)

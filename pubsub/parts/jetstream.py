@@ -421,7 +421,10 @@ class Streams(_JetStreamPart):
             self._close(self.service)
             self.service = None
         elif self.service is not None:
+            from pubsub.parts.stores import change_archive_keys
+
             self._limit_space()
+            change_archive_keys(self.service, options)
 
     def _turn_on(self, service: _Prepared, options: Options) -> None:
         from pubsub.health import JETSTREAM_OFF

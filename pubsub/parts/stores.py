@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import time
+from contextlib import suppress
 from pathlib import Path
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from twisted.logger import Logger
 
@@ -15,7 +16,9 @@ from pubsub.jetstream.catalog.snapshot import has_been_member
 from pubsub.jetstream.limits import QUEUE_LIMIT, ServerLimits
 from pubsub.jetstream.other_stores import has_store, other_stores
 from pubsub.jetstream.service import JetStream
+from pubsub.jetstream.store.archive_interfaces import ArchiveRefused, IKeyedArchive, IListedArchive
 from pubsub.jetstream.store.files.disk import Disk
+from pubsub.jetstream.store.files.ownership import ArchiveOwnership
 from pubsub.jetstream.store.interfaces import IUpgradableStore
 from pubsub.jetstream.store.memory import MemoryStore
 from pubsub.jetstream.store.threads import disk_pool
@@ -59,6 +62,8 @@ if TYPE_CHECKING:
     from pubsub.parts.access import ServerAccess
 
 __all__ = [
+    "change_archive_keys",
+    "open_archive",
     "check_alone",
     "check_other_stores",
     "check_plugin_options",
@@ -285,7 +290,12 @@ def open_store(
     try:
         _make_directory(directory)
         if options.encryption_key or options.key_source or options.archive:
-            store = _extended(backend).open_extended(*place, store_extras(options), **keywords)
+            extended, extras = _extended(backend), store_extras(options, directory)
+            store = extended.open_extended(*place, extras, **keywords)
+            if (listed := IListedArchive(extras.archive, None)) is not None:
+                # a full disk must not prevent the start
+                with suppress(OSError):
+                    ArchiveOwnership(Disk(), str(directory)).set_location(listed.location)
         else:
             store = backend.open(*place, **keywords)
     except (OSError, StoreFailed) as error:
@@ -339,9 +349,10 @@ def encryption_keys(options: JetStreamOptions) -> EncryptionKeys | None:
     return EncryptionKeys(current, previous, options.cipher) if current else None
 
 
-def store_extras(options: JetStreamOptions) -> StoreExtras:
+def store_extras(options: JetStreamOptions, directory: Path | None = None) -> StoreExtras:
     """Return the encryption keys, and the open archive.
 
+    :param directory: that of the store; by default that of the options.
     :raises ConfigError: a plugin is not installed, or fails.
     """
     keys = encryption_keys(options)
@@ -355,11 +366,36 @@ def store_extras(options: JetStreamOptions) -> StoreExtras:
             )
     if options.archive is None:
         return StoreExtras(keys)
+    archive = open_archive(options, directory or store_directory(options))
+    return StoreExtras(keys, archive, options.archive.keep)
+
+
+def open_archive(options: JetStreamOptions, directory: Path) -> ISegmentArchive | None:
+    """Return the archive of the store in a directory, if it has one.
+
+    :raises ConfigError: its plugin is not installed, or fails.
+    """
+    if options.archive is None:
+        return None
     with concerning("jetstream", "archive"):
         plugin = _find_plugin(ISegmentArchivePlugin, "archive", options.archive.plugin)
-        archive = plugin.open(options_for(plugin, options.archive.options, "options"))
+        try:
+            archive = plugin.open(options_for(plugin, options.archive.options, "options"))
+        except ArchiveRefused as error:
+            # If the options have been right, the newer messages must not depend on the service.
+            if not ArchiveOwnership(Disk(), str(directory)).has_used(error.archive.location):
+                raise
+            _log.warn("Starting anyway, but {error}", error=error.message)
+            archive = error.archive
         check_object(archive, f"jetstream: the archive {plugin.name!r}", ISegmentArchive)
-    return StoreExtras(keys, archive, options.archive.keep)
+    return cast("ISegmentArchive", archive)
+
+
+def change_archive_keys(service: JetStream, options: JetStreamOptions) -> None:
+    """Give an archive in S3 the keys of a reloaded configuration."""
+    archive = getattr(service.stores.get(FILE), "archive", None)
+    if options.archive is not None and (keyed := IKeyedArchive(archive, None)) is not None:
+        keyed.change_keys(options.archive.options)
 
 
 def _find_plugin(interface: Any, noun: str, name: str) -> Any:

@@ -16,7 +16,6 @@ from urllib.request import urlopen
 import nats
 from nats.errors import Error as NatsError
 
-from pubsub.jetstream.store.files.references import is_reference
 from pubsub.testing import child
 from pubsub.testing.child import ServerFailed
 from pubsub.testing.logged import logged_exception
@@ -252,12 +251,9 @@ class Scenario:
             return
         erased = {text for slot in self.slots for model in slot.models for text in model.erased}
         files = {path: bytes(file.data) for path, file in self.storage.tree.items() if file}
-        references = b"".join(filter(is_reference, files.values()))
         for path, data in files.items():
-            # a crash can leave a copy in the archive to which no file refers
-            is_used = "/archive/" not in path or Path(path).name.encode() in references
             # the torn end of a log has messages that were never stored, and were published again
-            is_used &= "/cut-" not in path
+            is_used = "/cut-" not in path
             if is_used and (found := erased.intersection(_NAME.findall(data))):
                 raise Broken(f"{path} has {len(found)} erased messages, such as {min(found)!r}")
 

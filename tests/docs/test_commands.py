@@ -320,17 +320,23 @@ def fleet(blocks: list[str], start: Start) -> None:
 
 @session("docs/howto/stream-storage.rst")
 def stream_storage(blocks: list[str], start: Start) -> None:
-    add, create_key = blocks
+    add, create_key, take_over, orphans = blocks
     page = "docs/howto/stream-storage.rst"
     config = next(b.text for b in BLOCKS if b.kind == "config" and str(b).startswith(page))
     with start() as terminal:
-        terminal.write("server.conf", config)
+        archive = 'archive { options { path: "./archive" } }\n    store_dir'
+        terminal.write("server.conf", config.replace("store_dir", archive))
+        terminal.run("mkdir archive")
         terminal.run(create_key)
         terminal.type(SERVER)
         terminal.see(READY)
         terminal.run(add)
         terminal.run("nats stream info LOGS")
         terminal.see("Compression: S2")
+        terminal.run(take_over)
+        terminal.see("is now the only owner")
+        terminal.run(orphans)
+        terminal.see("orphans: 0")
 
 
 @session("docs/howto/back-up-streams.rst")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -12,10 +13,12 @@ from typing import Any
 import pytest
 import pytest_twisted
 
-from pubsub.errors import ConfigError
+from pubsub.errors import ConfigError, ReloadRefused
 from pubsub.jetstream.store.files.directories import StreamDirectories
+from pubsub.jetstream.store.files.references import make_reference
 from tests.jetstream.store.s3 import KEYS, names, s3_server
-from tests.parts.test_jetstream import api_request, server
+from tests.jetstream.store.test_s3_faults import DENIED, RIGHT, STORED, service  # noqa: F401
+from tests.parts.test_jetstream import Reloaded, api_request, server
 from tests.patience import until
 
 
@@ -163,8 +166,7 @@ def check_archive(directory: Path, options: str, count: Callable[[], int]) -> An
     client = one.security.access.internal_client("$G")
     for _ in range(12):
         yield client.request(b"orders.5", bytes(100_000), 60)
-    # A server that stops during an upload leaves the copy there, where nothing refers to it.
-    # So wait until a small file has taken the place of a segment.
+    # wait until a small file has taken the place of a segment
     files = partial((directory / "pubsub").rglob, "*.log")
     yield until(lambda: any(each.stat().st_size < 1000 for each in files()), "an archived part")
     assert count() > 0
@@ -202,3 +204,54 @@ def test_older_messages_are_read_from_s3(tmp_path: Path) -> Any:
         given = {"bucket": "streams", "endpoint": address, **KEYS}
         options = f"plugin: s3, options {json.dumps(given)}"
         yield check_archive(tmp_path, options, lambda: len(names(address)))
+
+
+def with_s3(directory: Path, options: dict[str, str]) -> str:
+    archive = f"archive {{ plugin: s3, options {json.dumps(options)} }}"
+    return f'jetstream {{ store_dir: "{directory}", {archive} }}'
+
+
+@pytest_twisted.ensureDeferred
+async def test_refusal_stops_only_a_store_that_has_not_run_with_the_bucket(
+    tmp_path: Path,
+    service: Any,  # noqa: F811
+) -> None:
+    async def run(**changes: str) -> None:
+        one = server(with_s3(tmp_path, service.options | changes))
+        await one.open()
+        await one.close()
+
+    service.answers = [DENIED]
+    with pytest.raises(ConfigError, match="AccessDenied"):
+        await run()
+    service.answers = [STORED, (206, {"Content-Range": "bytes 4-8/68"}, b"folde"), DENIED]
+    await run()
+    await run(access_key="another")
+    with pytest.raises(ConfigError, match="AccessDenied"):
+        await run(bucket="another")
+    # an earlier release has recorded no bucket
+    shutil.rmtree(tmp_path / "pubsub/archiving")
+    with pytest.raises(ConfigError, match="AccessDenied"):
+        await run()
+    (lost := tmp_path / f"pubsub/lost+found/S.{'a' * 16}").mkdir()
+    parts = make_reference(f"{'a' * 16}-00000001-0badf00d", 1, b"", (b"", b""), b"", None)
+    (lost / "00000001.log").write_bytes(next(parts))
+    await run()
+
+
+@pytest_twisted.ensureDeferred
+async def test_reload_changes_the_keys_of_the_archive_and_nothing_else(
+    tmp_path: Path,
+    service: Any,  # noqa: F811
+) -> None:
+    service.answers = [RIGHT]
+    world = Reloaded(with_s3(tmp_path, service.options))
+    await world.server.open()
+    for changes in ({"prefix": "another"}, {"secret_key": ""}):
+        with pytest.raises(ReloadRefused, match="archive"):
+            world.reload(with_s3(tmp_path, service.options | changes))
+    for key in (KEYS["access_key"], "rotated"):
+        world.reload(with_s3(tmp_path, service.options | {"access_key": key}))
+        assert world.server.jetstream.stores["file"].archive.read("name", 4, 2) == b"2345"
+        assert f"Credential={key}/" in service.requests[-1][2]["Authorization"]
+    await world.server.close()

@@ -13,8 +13,9 @@ from zope.interface import implementer
 
 from pubsub.durable import sync_file
 from pubsub.errors import ConfigError
+from pubsub.jetstream.store.archive_interfaces import IListedArchive
 from pubsub.portable_files import DIRECTORY, files
-from pubsub.store_interfaces import ISegmentArchive, ISegmentArchivePlugin
+from pubsub.store_interfaces import ISegmentArchivePlugin
 
 __all__ = ["DirectoryArchive", "DirectoryArchivePlugin"]
 
@@ -30,7 +31,7 @@ def _sync(path: str, flags: int = DIRECTORY) -> None:
         os.close(descriptor)
 
 
-@implementer(ISegmentArchive)
+@implementer(IListedArchive)
 class DirectoryArchive:
     """Copies of files in one directory.
 
@@ -39,6 +40,7 @@ class DirectoryArchive:
 
     def __init__(self, directory: str) -> None:
         self._directory = directory
+        self.location = os.path.abspath(directory)
 
     def add(self, name: str, path: str) -> None:
         """Copy a file, and return when the copy is on disk."""
@@ -62,9 +64,19 @@ class DirectoryArchive:
             os.close(descriptor)
 
     def remove(self, name: str) -> None:
-        """Remove a copy."""
-        with contextlib.suppress(FileNotFoundError):
-            files.unlink(f"{self._directory}/{name}")
+        """Remove a copy, also an unfinished one, and return when that is on disk."""
+        for suffix in ("", ".new"):
+            with contextlib.suppress(FileNotFoundError):
+                files.unlink(f"{self._directory}/{name}{suffix}")
+        _sync(self._directory)
+
+    def sizes(self) -> dict[str, int]:
+        """The sizes of all files; an unfinished copy has its final name."""
+        found = {}
+        for name in files.listdir(self._directory):
+            with contextlib.suppress(FileNotFoundError):
+                found[name.removesuffix(".new")] = files.stat(f"{self._directory}/{name}").st_size
+        return found
 
 
 @implementer(IPlugin, ISegmentArchivePlugin)

@@ -9,11 +9,10 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from threading import Condition, Lock
+from threading import Lock
 from typing import TYPE_CHECKING, TypeAlias, cast
 
 from twisted.internet.defer import Deferred
-from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub.jetstream.store.files.disk import store_failed
@@ -51,8 +50,6 @@ class FetchedArchive:
     :param in_thread: runs a function in a thread, and returns a Deferred with its result.
     """
 
-    _log = Logger()
-
     def __init__(
         self, archive: ISegmentArchive, in_thread: Callable[..., Deferred[object]]
     ) -> None:
@@ -60,21 +57,13 @@ class FetchedArchive:
         self._in_thread = in_thread
         self._parts: OrderedDict[_Part, bytes] = OrderedDict()
         self._lock = Lock()
-        #: the copies that are being removed; a new one with the same name has to wait
-        self._removing: set[str] = set()
-        self._removed = Condition(self._lock)
         #: who waits for the parts that are being read
         self._waiting: dict[_Part, list[Deferred[StoreFailed | None]]] = {}
 
     def add(self, name: str, path: str) -> None:
         """Copy a file. Called in a thread."""
-        with self._removed:
-            self._removed.wait_for(lambda: name not in self._removing)
-        try:
-            with _as_os_error():
-                self._archive.add(name, path)
-        finally:
-            self.forget(name)
+        with _as_os_error():
+            self._archive.add(name, path)
 
     def forget(self, name: str) -> None:
         """Drop the parts of a copy from memory, so that the next read asks the archive."""
@@ -83,26 +72,10 @@ class FetchedArchive:
                 del self._parts[part]
 
     def remove(self, name: str) -> None:
-        """Remove a copy later, as the deletion of a stream must not wait for the network."""
-        with self._removed:
-            self._removing.add(name)
+        """Remove a copy. Called in a thread."""
         self.forget(name)
-        self._in_thread(self._remove, name)
-
-    def _remove(self, name: str) -> None:
-        try:
-            with _as_os_error():
-                self._archive.remove(name)
-        except OSError as error:
-            self._log.warn(
-                "{name} is not needed any more, but stays in the archive: {error}",
-                name=name,
-                error=error.strerror or error,
-            )
-        finally:
-            with self._removed:
-                self._removing.discard(name)
-                self._removed.notify_all()
+        with _as_os_error():
+            self._archive.remove(name)
 
     def read(self, name: str, size: int, offset: int) -> bytes:
         """Read a part of a copy, and wait for it unless :meth:`fetch` has fetched it."""

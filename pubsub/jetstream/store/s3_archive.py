@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from contextlib import closing
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import closing, contextmanager
+from operator import methodcaller
 from queue import Empty, SimpleQueue
 from typing import Any, TypeVar
 
@@ -12,7 +15,20 @@ from twisted.plugin import IPlugin
 from zope.interface import implementer
 
 from pubsub.errors import ConfigError
-from pubsub.jetstream.store.s3_client import S3Client, checksum, is_refusal, range_length, status_of
+from pubsub.jetstream.store.archive_interfaces import (
+    EARLIER,
+    ArchiveRefused,
+    IKeyedArchive,
+    IListedArchive,
+)
+from pubsub.jetstream.store.s3_client import (
+    S3Client,
+    checksum,
+    code_of,
+    is_refusal,
+    range_length,
+    status_of,
+)
 from pubsub.store_interfaces import IDistantArchive, ISegmentArchivePlugin
 from pubsub.threads import OwnedThread
 
@@ -22,7 +38,14 @@ _Result = TypeVar("_Result")
 
 #: Seconds that the start of the server waits for the service. No client can connect meanwhile.
 _CHECK = 8.0
-_BEHIND_THE_END = 416
+_BEHIND_THE_END, _NOT_IMPLEMENTED = 416, 501
+#: The refusals that only other options can end, unlike those of a full bucket or of a wrong clock.
+_MISCONFIGURED = (
+    *("AccessDenied", "InvalidAccessKeyId", "SignatureDoesNotMatch"),
+    *("AuthorizationHeaderMalformed", "InvalidBucketName", "NoSuchBucket", "PermanentRedirect"),
+)
+#: The days for which an object from Glacier stays readable, and the seconds between two requests.
+_RESTORED_DAYS, _RESTORE_AGAIN = 7, 600.0
 #: The options, and whether they are required.
 _OPTIONS = {
     "bucket": True,
@@ -37,7 +60,7 @@ _MARK = "pubsub-archive.txt"
 _MARK_TEXT = b"This folder contains older parts of streams. The server needs them.\n"
 
 
-@implementer(IDistantArchive)
+@implementer(IDistantArchive, IKeyedArchive, IListedArchive)
 class S3Archive:
     """Objects in one bucket.
 
@@ -48,15 +71,28 @@ class S3Archive:
         self._client = client
         self._bucket = bucket
         self._prefix = prefix
+        self.location = f"{client.current.meta.endpoint_url}/{bucket}/{prefix}"
+        #: the objects whose return from Glacier was requested since a time
+        self._restoring: set[str] = set()
+        self._restoring_since = time.monotonic()
+
+    def change_keys(self, options: Mapping[str, object]) -> None:
+        """Use other credentials from the next request on."""
+        self._client.options = options
 
     def _place(self, name: str) -> dict[str, str]:
         return {"Bucket": self._bucket, "Key": self._prefix + name}
 
-    def _send(self, name: str, request: Callable[[Any], _Result]) -> _Result:
+    @contextmanager
+    def _converted(self, name: str) -> Iterator[None]:
         try:
-            return self._client.send(request)
+            yield
         except Exception as error:
             raise OSError(None, f"{self._bucket}/{self._prefix}{name}: {error}") from error
+
+    def _send(self, name: str, request: Callable[[Any], _Result]) -> _Result:
+        with self._converted(name):
+            return self._client.send(request)
 
     def check(self) -> None:
         """Write a small object and read it, with one attempt. Raises what botocore does."""
@@ -80,7 +116,13 @@ class S3Archive:
         """Read a part of an object."""
         if size <= 0:
             return b""
-        return self._send(name, lambda client: self._read(client, name, size, offset))
+        with self._converted(name):
+            try:
+                return self._client.send(lambda client: self._read(client, name, size, offset))
+            except Exception as error:
+                if code_of(error) != "InvalidObjectState":
+                    raise
+                raise OSError(self._restore(self._client.current, name)) from error
 
     def _read(self, client: Any, name: str, size: int, offset: int) -> bytes:
         """Return exactly the requested bytes, as far as the object has them. Any other answer is an
@@ -101,9 +143,73 @@ class S3Archive:
             raise OSError(None, f"the answer has {len(data)} bytes instead of {expected}")
         return data
 
+    def _restore(self, client: Any, name: str) -> str:
+        """Request an object that a lifecycle rule has moved to Glacier; return what to expect."""
+        if time.monotonic() - self._restoring_since > _RESTORE_AGAIN:
+            self._restoring, self._restoring_since = set(), time.monotonic()
+        if name not in self._restoring:
+            place = self._place(name)
+            try:
+                # this class moves the object back for good, and refuses a number of days
+                stays = client.head_object(**place).get("StorageClass") == "INTELLIGENT_TIERING"
+                client.restore_object(
+                    **place, RestoreRequest={} if stays else {"Days": _RESTORED_DAYS}
+                )
+            except Exception as error:  # noqa: BLE001  it is passed on
+                if code_of(error) != "RestoreAlreadyInProgress":
+                    return f"it is in a Glacier class, and cannot be restored: {error}"
+            self._restoring.add(name)
+        return "it is in a Glacier class and is being restored, which takes hours"
+
     def remove(self, name: str) -> None:
-        """Remove an object."""
-        self._send(name, lambda client: client.delete_object(**self._place(name)))
+        """Remove an object with all its versions: any of them may have an erased message."""
+        name, _, version = name.partition(EARLIER)
+        place = self._place(name)
+        if version:
+            self._send(name, methodcaller("delete_object", **place, VersionId=version))
+            return
+        answer = self._send(name, lambda client: client.delete_object(**place))
+        if not answer.get("DeleteMarker") and not answer.get("VersionId"):
+            return
+        with self._converted(name):
+            versions = [
+                each
+                for page in self._pages("list_object_versions", name)
+                for each in (*page.get("DeleteMarkers", ()), *page.get("Versions", ()))
+                if each["Key"] == place["Key"]
+            ]
+            # if a version is locked, the latest marker has to stay, but none of earlier attempts
+            for each in sorted(versions, key=lambda each: (each["IsLatest"], "Size" in each)):
+                self._client.send(
+                    methodcaller("delete_object", **place, VersionId=each["VersionId"])
+                )
+
+    def _pages(self, method: str, name: str = "") -> Iterator[Any]:
+        return self._client.pages(method, Bucket=self._bucket, Prefix=self._prefix + name)
+
+    def _sizes(self, method: str, field: str) -> dict[str, int]:
+        found: Counter[str] = Counter()
+        present = set()
+        for page in self._pages(method):
+            # the versions of an object are listed from the latest on
+            for each in page.get(field, ()):
+                name = each["Key"].removeprefix(self._prefix)
+                if each.get("IsLatest", True):
+                    present.add(name)
+                elif name in present:
+                    name += EARLIER + each["VersionId"]
+                found[name] += each["Size"]
+        return dict(found)
+
+    def sizes(self) -> dict[str, int]:
+        """The sizes of all objects, with their earlier versions if these can be listed."""
+        with self._converted(""):
+            try:
+                return self._sizes("list_object_versions", "Versions")
+            except Exception as error:
+                if not is_refusal(error) and status_of(error) != _NOT_IMPLEMENTED:
+                    raise
+            return self._sizes("list_objects_v2", "Contents")
 
 
 @implementer(IPlugin, ISegmentArchivePlugin)
@@ -118,19 +224,25 @@ class S3ArchivePlugin:
 
         The server also starts if the service cannot be reached, as newer messages are elsewhere.
 
-        :raises ConfigError: the options are invalid, or the service refuses to store anything, or
-            to give it back.
+        :raises ConfigError: the options are invalid.
+        :raises ArchiveRefused: the service does not know the bucket or the credentials, or these
+            lack a permission.
         """
         _check(options)
         archive = S3Archive(
             S3Client(options, "the archive s3"), options["bucket"], options.get("prefix", "")
         )
         error = _try_out(archive)
-        if error is not None and is_refusal(error):
-            raise ConfigError(f"the archive s3 is not usable: {' '.join(str(error).split())}")
+        if error is not None and _is_misconfigured(error):
+            text = f"the archive s3 is not usable: {' '.join(str(error).split())}"
+            raise ArchiveRefused(text, archive)
         if error is not None:
             self._log.warn("The archive is currently unavailable: {error}", error=str(error))
         return archive
+
+
+def _is_misconfigured(error: Exception) -> bool:
+    return code_of(error) in _MISCONFIGURED if status_of(error) else is_refusal(error)
 
 
 def _try_out(archive: S3Archive) -> Exception | None:

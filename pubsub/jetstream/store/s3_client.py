@@ -69,11 +69,12 @@ class S3Client:
 
     :param options: ``endpoint``, ``region``, ``access_key`` and ``secret_key``; all are optional.
     :param purpose: see :func:`connect`.
+    :ivar options: may be replaced at any time.
     :ivar current: botocore's client.
     """
 
     def __init__(self, options: Mapping[str, Any], purpose: str = "S3") -> None:
-        self._options = options
+        self.options = self._connected = options
         self._purpose = purpose
         self._lock = Lock()
         self._renewed = -_RENEWAL
@@ -85,6 +86,9 @@ class S3Client:
         botocore's own retries cover neither the body of an answer nor every kind of throttling, and
         it lets exceptions of other libraries through.
         """
+        if self.options != self._connected:
+            with self._lock:
+                self._connect()
         attempt = 1
         while True:
             client = self.current
@@ -114,10 +118,14 @@ class S3Client:
         """Return whether there is a newer client. botocore reads a file with keys only once."""
         with self._lock:
             is_due = time.monotonic() - self._renewed >= _RENEWAL
-            if self.current is denied and is_due and not self._options.get("access_key"):
+            if self.current is denied and is_due and not self.options.get("access_key"):
                 self._renewed = time.monotonic()
-                self.current = connect(self._options, self._purpose)
+                self._connect()
             return self.current is not denied
+
+    def _connect(self) -> None:
+        options = self.options
+        self.current, self._connected = connect(options, self._purpose), options
 
 
 def checksum(parts: Iterable[bytes | bytearray]) -> str:
@@ -164,6 +172,8 @@ def is_denial(error: Exception) -> bool:
     """Whether credentials are missing, invalid, or not enough for the request."""
     if isinstance(error, NoCredentialsError | PartialCredentialsError):
         return True
+    if code_of(error) == "InvalidObjectState":
+        return False
     return status_of(error) in (401, 403) or code_of(error) in _EXPIRED_CODES
 
 

@@ -23,8 +23,10 @@ from pubsub.admin.backups.places import (
     open_place,
 )
 from pubsub.jetstream.store import s3_client
+from pubsub.jetstream.store.s3_archive import S3ArchivePlugin
+from tests.jetstream.store.test_s3_archive import check_versions
 from tests.jetstream.store.test_s3_faults import service  # noqa: F401
-from tests.seaweed import s3_url, seaweed, use_s3  # noqa: F401
+from tests.seaweed import client_of, s3_url, seaweed, use_s3  # noqa: F401
 
 MIB = 1024 * 1024
 BLOCK = random.Random(1).randbytes(MIB + 1)
@@ -197,6 +199,13 @@ def test_lost_answer_is_no_failure(s3_url, monkeypatch, operation) -> None:  # n
     with place.writing("piece") as file:
         file.write(BLOCK * 9)
     assert (lost, place.read("piece") == BLOCK * 9) == ([], True)
+
+
+def test_archive_removes_versions_on_this_server_too(seaweed, s3_url, tmp_path) -> None:  # noqa: F811
+    """It is here since the start of SeaweedFS takes a while."""
+    client_of(seaweed).create_bucket(Bucket="versions")
+    archive = S3ArchivePlugin().open({"bucket": "versions", "prefix": "v/"})
+    check_versions(archive, client_of(seaweed), "versions", tmp_path)
 
 
 @pytest.fixture

@@ -97,16 +97,13 @@ class _Threads:
         return done
 
     def run(self, at: int) -> None:
-        """Run a waiting function. Removals from a distant archive block later uploads."""
-        removals = [each for each in self.waiting if "FetchedArchive._remove" in repr(each[0])]
-        for each in removals or [self.waiting[at]]:
-            self.waiting.remove(each)
-            function, arguments, done = each
-            try:
-                result = function(*arguments)
-            except Exception:  # noqa: BLE001  (what threads do)
-                result = Failure()
-            self.results.append(partial(done.callback, result))
+        """Run a waiting function."""
+        function, arguments, done = self.waiting.pop(at)
+        try:
+            result = function(*arguments)
+        except Exception:  # noqa: BLE001  (what threads do)
+            result = Failure()
+        self.results.append(partial(done.callback, result))
 
 
 class _Known:
@@ -485,10 +482,9 @@ class Interleaving:
         references = b"".join(filter(is_reference, files.values()))
         for path, data in files.items():
             assert not path.endswith((".new", ".pack", ".redo")), f"{path} is left over"
-            if path.startswith("/archive/") and path[9:].encode() not in references:
-                # the store has no list of its copies, so a crash can leave one behind
-                assert self.crashes, f"{path} is left over"
-                continue
+            assert "/archiving/0" not in path, f"{path} is left over"
+            if path.startswith("/archive/"):
+                assert path[9:].encode() in references, f"{path} is left over"
             decoded = bytes(disk.map(path)) if path.endswith((".log", ".hint")) else b""
             leaked = self.secrets.intersection(_TOKEN.findall(data + decoded))
             assert not leaked, f"{path} has the erased messages {leaked}"

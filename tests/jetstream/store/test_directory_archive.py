@@ -8,15 +8,16 @@ import pytest
 from zope.interface.verify import verifyObject
 
 from pubsub.errors import ConfigError
+from pubsub.jetstream.store.archive_interfaces import IListedArchive
 from pubsub.jetstream.store.directory_archive import DirectoryArchive, DirectoryArchivePlugin
-from pubsub.store_interfaces import ISegmentArchive, ISegmentArchivePlugin
+from pubsub.store_interfaces import ISegmentArchivePlugin
 from tests.jetstream.store.archives import check_archive
 
 
 def test_copies_are_read_and_removed(tmp_path: Path) -> None:
     (tmp_path / "archive").mkdir()
     archive = DirectoryArchivePlugin().open({"path": str(tmp_path / "archive")})
-    verifyObject(ISegmentArchive, archive)
+    verifyObject(IListedArchive, archive)
     check_archive(archive, tmp_path)
     assert [*(tmp_path / "archive").iterdir()] == []
 
@@ -44,3 +45,11 @@ def test_missing_directory_is_not_created(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="not a writable directory"):
         DirectoryArchivePlugin().open({"path": str(tmp_path / "not-mounted")})
     assert isinstance(DirectoryArchivePlugin().open({"path": str(tmp_path)}), DirectoryArchive)
+
+
+def test_unfinished_copy_is_listed_and_removed_by_its_name(tmp_path: Path) -> None:
+    (tmp_path / "name.new").write_bytes(b"part")
+    archive = DirectoryArchive(str(tmp_path))
+    assert archive.sizes() == {"name": 4}
+    archive.remove("name")
+    assert archive.sizes() == {}

@@ -107,25 +107,15 @@ def test_error_is_the_result_and_the_next_call_tries_again(fetched: Fetched) -> 
     assert result == [None]
 
 
-def test_removal_needs_no_waiting_and_forgets_the_parts(fetched: Fetched, tmp_path: Path) -> None:
+def test_removal_forgets_the_parts_and_reports_any_exception(fetched: Fetched) -> None:
     fetched.archive.read("name", 1, 0)
-    fetched.threads.hold()
+    fetched.distant.error = ValueError("no connection")
+    with pytest.raises(OSError, match="no connection"):
+        fetched.archive.remove("name")
+    assert fetched.archive.cached("name", 1, 0) == b""
+    fetched.distant.error = None
     fetched.archive.remove("name")
-    assert "name" in fetched.distant.copies
-    fetched.threads.release()
     assert fetched.distant.copies == {}
-    (tmp_path / "new").write_bytes(b"new")
-    fetched.archive.add("name", str(tmp_path / "new"))
-    assert fetched.archive.read("name", 5, 0) == b"new"
-
-
-def test_copy_that_cannot_be_removed_stays(fetched: Fetched, tmp_path: Path) -> None:
-    fetched.distant.error = OSError(None, "no connection")
-    fetched.archive.remove("name")
-    assert "name" in fetched.distant.copies
-    (tmp_path / "new").write_bytes(b"new")
-    fetched.archive.add("name", str(tmp_path / "new"))
-    assert fetched.distant.copies == {"name": b"new"}
 
 
 def test_any_exception_is_a_failed_read_that_can_be_repeated(fetched: Fetched) -> None:
@@ -137,10 +127,3 @@ def test_any_exception_is_a_failed_read_that_can_be_repeated(fetched: Fetched) -
     again = fetched.fetch(1, 0)
     fetched.clock.advance(0)
     assert again == [None]
-
-
-def test_replaced_copy_is_read_again(fetched: Fetched, tmp_path: Path) -> None:
-    fetched.archive.read("name", 1, 0)
-    (tmp_path / "new").write_bytes(b"new")
-    fetched.archive.add("name", str(tmp_path / "new"))
-    assert fetched.archive.read("name", 5, 0) == b"new"

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 from zope.interface.verify import verifyObject
 
 from pubsub.errors import ConfigError
 from pubsub.jetstream.store import s3_client
+from pubsub.jetstream.store.archive_interfaces import IKeyedArchive, IListedArchive
 from pubsub.jetstream.store.s3_archive import S3Archive, S3ArchivePlugin
 from pubsub.store_interfaces import IDistantArchive, ISegmentArchivePlugin
 from tests.jetstream.store.archives import check_archive
-from tests.jetstream.store.s3 import KEYS, names, s3_server
+from tests.jetstream.store.s3 import KEYS, client_of, names, s3_server
 
 
 @pytest.fixture(scope="module")
@@ -28,7 +30,8 @@ def open_archive(endpoint: str, **options: str) -> S3Archive:
 
 def test_copies_are_read_and_removed(service: str, tmp_path: Path) -> None:
     archive = open_archive(service, prefix="one/")
-    verifyObject(IDistantArchive, archive)
+    for interface in (IDistantArchive, IKeyedArchive, IListedArchive):
+        verifyObject(interface, archive)
     check_archive(archive, tmp_path)
 
 
@@ -38,6 +41,50 @@ def test_names_begin_with_the_prefix(service: str, tmp_path: Path) -> None:
     open_archive(service).add("name", str(tmp_path / "segment"))
     assert names(service, "two/") == ["two/name"]
     assert names(service, "name") == ["name"]
+
+
+def check_versions(archive: S3Archive, client: Any, bucket: str, folder: Path) -> None:
+    client.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    (folder / "segment").write_bytes(b"text")
+    archive.remove("pubsub-archive.txt")
+    for name in ("name", "name", "name-2", "hidden"):
+        archive.add(name, str(folder / "segment"))
+    # as an earlier release has removed objects
+    client.delete_object(Bucket=bucket, Key="v/hidden")
+    (earlier,) = archive.sizes().keys() - {"name", "name-2", "hidden"}
+    assert earlier.startswith("name?versionId=")
+    archive.remove(earlier)
+    assert archive.sizes() == {"name": 4, "name-2": 4, "hidden": 4}
+    archive.add("name", str(folder / "segment"))
+    for name in ("name", "hidden", "absent"):
+        archive.remove(name)
+    left = client.list_object_versions(Bucket=bucket, Prefix="v/")
+    keys = {each["Key"] for each in (*left["Versions"], *left.get("DeleteMarkers", ()))}
+    assert keys == {"v/name-2"}
+
+
+def test_all_versions_are_listed_and_removed(service: str, tmp_path: Path) -> None:
+    client_of(service).create_bucket(Bucket="versions")
+    archive = open_archive(service, bucket="versions", prefix="v/")
+    check_versions(archive, client_of(service), "versions", tmp_path)
+
+
+def test_locked_version_fails_the_removal_and_gathers_no_markers(
+    service: str, tmp_path: Path
+) -> None:
+    client, place = client_of(service), {"Bucket": "locked", "Key": "name"}
+    client.create_bucket(Bucket="locked", ObjectLockEnabledForBucket=True)
+    archive = open_archive(service, bucket="locked")
+    client.put_object(
+        **place,
+        Body=b"text",
+        ContentMD5=s3_client.checksum([b"text"]),
+        ObjectLockLegalHoldStatus="ON",
+    )
+    for _ in range(3):
+        with pytest.raises(OSError, match="AccessDenied"):
+            archive.remove("name")
+    assert len(client.list_object_versions(Bucket="locked")["DeleteMarkers"]) == 1
 
 
 def test_refusal_stops_the_start_and_does_not_show_the_key(service: str) -> None:

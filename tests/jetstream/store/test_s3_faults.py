@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import re
 import socket
+from contextlib import nullcontext
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 
@@ -15,6 +17,7 @@ from pubsub.jetstream.store import s3_archive, s3_client
 from pubsub.jetstream.store.s3_archive import S3Archive, S3ArchivePlugin
 from pubsub.jetstream.store.s3_client import S3Client
 from tests.jetstream.store.s3 import KEYS
+from tests.seaweed import use_s3
 
 RIGHT = 206, {"Content-Range": "bytes 2-5/10"}, b"2345"
 THROTTLED = 429, {}, b"<Error><Code>TooManyRequests</Code></Error>"
@@ -29,6 +32,7 @@ class Scripted(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         self.server.bodies.append(self.rfile.read(int(self.headers.get("Content-Length", 0))))
+        self.server.requests.append((self.command, self.path, self.headers))
         answers = self.server.answers
         status, headers, body = answers.pop(0) if len(answers) > 1 else answers[0]
         self.send_response(status)
@@ -37,7 +41,7 @@ class Scripted(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body if self.command != "HEAD" else b"")
 
-    do_PUT = do_HEAD = do_GET
+    do_DELETE = do_POST = do_PUT = do_HEAD = do_GET
 
     def log_message(self, *arguments) -> None:
         """Write nothing to standard error."""
@@ -47,7 +51,7 @@ class Scripted(BaseHTTPRequestHandler):
 def service(monkeypatch):
     monkeypatch.setattr(s3_client, "_PAUSE", 0)
     with ThreadingHTTPServer(("127.0.0.1", 0), Scripted) as server:
-        server.bodies = []
+        server.bodies, server.requests = [], []
         endpoint = f"http://127.0.0.1:{server.server_port}"
         server.options = {"bucket": "streams", "endpoint": endpoint, **KEYS}
         server.archive = S3Archive(S3Client(server.options), "streams")
@@ -107,6 +111,58 @@ def warning_at_start(options) -> str:
 def test_throttling_does_not_stop_the_start(service) -> None:
     service.answers = [THROTTLED]
     assert "TooManyRequests" in warning_at_start(service.options)
+
+
+def refusal(status: int, code: str):
+    return status, {}, f"<Error><Code>{code}</Code></Error>".encode()
+
+
+@pytest.mark.parametrize(
+    ("status", "code"),
+    [
+        (403, "QuotaExceeded"),
+        (400, "XMinioAdminBucketQuotaExceeded"),
+        (403, "RequestTimeTooSkewed"),
+    ],
+)
+def test_full_bucket_or_wrong_clock_does_not_stop_the_start(service, status, code) -> None:
+    service.answers = [refusal(status, code)]
+    assert code in warning_at_start(service.options)
+    # Object Lock requires it
+    assert service.requests[0][2]["Content-MD5"]
+
+
+@pytest.mark.parametrize("is_rotated", [True, False])
+def test_denied_keys_are_read_from_their_file_again(service, monkeypatch, tmp_path, is_rotated):
+    def write(key: str) -> None:
+        text = f"[default]\naws_access_key_id = {key}\naws_secret_access_key = secret\n"
+        (tmp_path / "credentials").write_text(text)
+
+    use_s3(monkeypatch, service.options["endpoint"])
+    monkeypatch.delenv("AWS_ACCESS_KEY_ID")
+    monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(tmp_path / "credentials"))
+    write("old")
+    archive = S3Archive(S3Client({}), "streams")
+    write("new" if is_rotated else "old")
+    service.answers = [refusal(403, "InvalidAccessKeyId"), RIGHT if is_rotated else DENIED]
+    with nullcontext() if is_rotated else pytest.raises(OSError, match="AccessDenied"):
+        assert archive.read("name", 4, 2) == b"2345"
+    keys = [
+        re.search(r"Credential=(\w+)", each["Authorization"])[1] for *_, each in service.requests
+    ]
+    assert keys == ["old", "new" if is_rotated else "old"]
+
+
+def test_object_in_glacier_is_requested_once(service) -> None:
+    frozen = refusal(403, "InvalidObjectState")
+    service.answers = [frozen, STORED, DENIED, frozen, STORED, (202, {}, b""), frozen, RIGHT]
+    for text in ("cannot be restored.*AccessDenied", "being restored", "being restored"):
+        with pytest.raises(OSError, match=f"streams/name: it is in a Glacier class.*{text}"):
+            service.archive.read("name", 4, 2)
+    assert service.archive.read("name", 4, 2) == b"2345"
+    assert [path for method, path, _ in service.requests if method == "POST"] == [
+        "/streams/name?restore"
+    ] * 2
 
 
 def test_silence_does_not_stop_the_start(service, monkeypatch) -> None:

@@ -1,15 +1,15 @@
 """The rules for changing the ``jetstream`` block by a reload.
 
-A reload can change all limits, and the format of backups. (nats-server only raises
-``max_memory_store`` and ``max_file_store``, and only if they were set.) It can turn JetStream on
-and off. While it is on, its files and its domain stay where they are.
+A reload can change all limits, the format of backups, and the keys of an archive in S3.
+(nats-server only raises ``max_memory_store`` and ``max_file_store``, and only if they were set.) It
+can turn JetStream on and off. While it is on, its files and its domain stay where they are.
 """
 
 from __future__ import annotations
 
-from dataclasses import fields
+from dataclasses import fields, replace
 
-from pubsub.config.blocks.jetstream.options import JetStreamOptions
+from pubsub.config.blocks.jetstream.options import ArchiveOptions, JetStreamOptions
 from pubsub.errors import ReloadRefused
 
 __all__ = ["LIMITS", "check_jetstream"]
@@ -50,11 +50,21 @@ def check_jetstream(old: JetStreamOptions, new: JetStreamOptions) -> None:
     """
     if old.enabled != new.enabled:
         return
+    old, new = (replace(each, archive=_without_keys(each.archive)) for each in (old, new))
     for field in fields(JetStreamOptions):
         before, after = getattr(old, field.name), getattr(new, field.name)
         if before != after and field.name not in LIMITS:
             texts = (_worded(value) if field.repr else _REDACTED for value in (before, after))
             raise ReloadRefused(f"jetstream.{field.name}", *texts)
+
+
+def _without_keys(archive: ArchiveOptions | None) -> ArchiveOptions | None:
+    keys = "access_key", "secret_key"
+    if archive is None or archive.plugin != "s3":
+        return archive
+    if not all((key := archive.options.get(name)) and isinstance(key, str) for name in keys):
+        return archive
+    return replace(archive, options={k: v for k, v in archive.options.items() if k not in keys})
 
 
 def _worded(value: object) -> str:

@@ -55,6 +55,9 @@ _MOST_WAITING, _MOST_LATE = 65_536, 16_384
 #: Seconds until a further one is refused, so that it does not retry in a loop.
 _REFUSAL = 0.05
 
+#: Seconds until a segment that the archive has not returned is read again.
+_PROBE = 5.0
+
 #: the start and the end of some bytes in a file
 _Range: TypeAlias = tuple[int, int]
 
@@ -113,6 +116,7 @@ class ColdReads:
         self._busy: dict[str, int] = defaultdict(int)
         self._waiting: dict[str, int] = defaultdict(int)
         self._timer: IDelayedCall | None = None
+        self._probes: set[IDelayedCall] = set()
         self._was_used = self._closed = False
         self.problems: list[StoreProblem] = []
         #: those that have read ahead since the last check, and their number before it
@@ -391,9 +395,21 @@ class ColdReads:
         else:
             self.kept, self._data, self._size = {}, OrderedDict(), 0
 
+    def probe_later(self, probe: Callable[[], object]) -> None:
+        """Call a function that repeats a failed read, unless the store is closed by then."""
+
+        def run() -> None:
+            self._probes.remove(call)
+            probe()
+
+        if not self._closed:
+            self._probes.add(call := self._clock.callLater(_PROBE, run))
+
     def close(self) -> None:
         """Begin no further job. Those in flight close their files when they end."""
         self._closed = True
+        while self._probes:
+            self._probes.pop().cancel()
         if self._threads is not None:
             self._threads.close()
         if self._timer is not None:

@@ -25,8 +25,6 @@ from threading import Lock
 from typing import TYPE_CHECKING
 from zlib import crc32
 
-from twisted.logger import Logger
-
 from pubsub.jetstream.store.fetched_archive import FetchedArchive
 from pubsub.jetstream.store.files import frames, records, references
 from pubsub.jetstream.store.files.damage import CannotOpen, Fault, FileFindings
@@ -41,6 +39,7 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
     from pubsub.jetstream.store.files.frames import FrameHead
+    from pubsub.jetstream.store.files.ledger import ArchiveLedger
     from pubsub.store_interfaces import ISegmentArchive, StoreFailed
 
 __all__ = ["FramedDisk", "file_id"]
@@ -84,12 +83,13 @@ class FramedDisk(Disk):
     :param prepare: called in a thread before the first file with frames is created.
     :param archive: contains files that are replaced by a ``reference`` to it.
     :param findings: gets the faults of files.
+    :ivar ledger: removes the copies in the archive; set by the store if there is one.
     :ivar active: whether there may be files with frames.
     :ivar unencrypted: the ``file_id`` of each file that is valid without encryption. In an
         encrypted store, all bytes of any other such file count as damaged.
     """
 
-    _log = Logger()
+    ledger: ArchiveLedger
 
     def __init__(
         self,
@@ -112,8 +112,6 @@ class FramedDisk(Disk):
         #: copies in the archive that the store does not need any more, by the directory of the
         #: files that referred to them: until it is synced, a crash can bring these back
         self._unused: dict[str, list[str]] = {}
-        #: Held while these are removed, as a copy with the same name may be added afterwards.
-        self._removing = Lock()
         self._framing = framing
         self._by_path: dict[str, FramedFile] = {}
         #: Held while a name is looked up or changed: another file may get it at the same time.
@@ -676,7 +674,8 @@ class FramedDisk(Disk):
     def rename(self, path: str, new: str) -> None:
         """Rename a file or directory."""
         with self._names(path, new):
-            replaced = self._archived_name(new)
+            # a segment is only brought back from the archive to erase messages
+            replaced = self._note_removal(new, is_erased=path.endswith(".pack"))
             # it belongs to the file that is replaced here, which was readable without it
             self._remove_redo(new)
             self.inner.rename(path, new)
@@ -692,7 +691,7 @@ class FramedDisk(Disk):
     def remove(self, path: str) -> None:
         """Remove a file."""
         with self._names(path):
-            replaced = self._archived_name(path)
+            replaced = self._note_removal(path, is_erased=False)
             self.inner.remove(path)
             self._by_path.pop(path, None)
             self._no_longer_used(path, replaced)
@@ -710,13 +709,14 @@ class FramedDisk(Disk):
             with self._noting:
                 self._unused.setdefault(path.rpartition("/")[0], []).extend(names)
 
-    def _archived_name(self, path: str) -> list[str]:
-        """The name of an existing file in the archive, if it is there."""
+    def _note_removal(self, path: str, *, is_erased: bool) -> list[str]:
+        """Prepare to remove an existing file; return its name in the archive, if it is there."""
         if self.archive is None or not path.endswith(".log"):
             return []
         with contextlib.suppress(OSError, CannotOpen):
-            if not self.is_plain(path):
-                return [found.name] if (found := self._by_path[path].archived) else []
+            if not self.is_plain(path) and (found := self._by_path[path].archived):
+                self.ledger.note(found.name, is_erased=is_erased)
+                return [found.name]
         return []
 
     # the same as without frames
@@ -730,26 +730,18 @@ class FramedDisk(Disk):
         copies in the archive to which files there have referred."""
         with self._noting:
             unused = [*self._unused.get(path, ())]
-        self.inner.sync_directory(path)
-        if unused:
-            with self._removing:
-                for name in unused:
-                    self._remove_copy(path, name)
-
-    def _remove_copy(self, directory: str, name: str) -> None:
-        """Remove a copy from the archive, unless another thread has done so."""
-        assert self.archive is not None
-        if name not in self._unused.get(directory, ()):
+        if not unused:
+            self.inner.sync_directory(path)
             return
-        try:
-            self.archive.remove(name)
-        except OSError as error:
-            text = "{name} is not needed any more, but stays in the archive: {error}"
-            self._log.warn(text, name=name, error=error.strerror or error)
+        self.ledger.sync()
+        self.inner.sync_directory(path)
         with self._noting:
-            left = [each for each in self._unused.pop(directory, ()) if each != name]
-            if left:
-                self._unused[directory] = left
+            # another thread may have taken some, or added others
+            present = {*self._unused.pop(path, ())}
+            if left := present.difference(unused):
+                self._unused[path] = sorted(left)
+        for name in sorted(present - left):
+            self.ledger.release(name)
 
     def sync_all(self, *paths: str) -> None:
         """Return when the file systems of these paths have tried to write all their data."""

@@ -19,7 +19,6 @@ from array import array
 from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any
-from zlib import crc32
 
 from twisted.internet.defer import execute, inlineCallbacks
 
@@ -46,8 +45,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Packer", "archive_file", "copy_back", "is_archived", "pack_file"]
 
-#: The number of bytes at the end of a packed segment that identify it: most of its index.
-_TAIL = 4096
 #: The bytes of a file that refers to the archive, without those for each frame and message.
 _REFERENCE = 4096
 #: The number of bytes to copy at once.
@@ -104,15 +101,13 @@ def archive_file(disk: FramedDisk, path: str, salt: int) -> tuple[str, list[byte
         if disk.archived_name(source) or not disk.is_packed(source, compressed=False):
             return "", []
         size = disk.inner.size(source)
-        # the same after a crash, but different for segments that replace this one
-        version = crc32(disk.inner.read(source, _TAIL, max(size - _TAIL, 0)))
-        name = f"{file_id(path).replace('/', '-')}-{version:08x}"
         start = int.from_bytes(disk.inner.read(source, 4, size - 4), "little")
         index = disk.inner.read(source, size - 4 - start, start)
         contents = disk.size(source)
         ends = disk.read(source, ENDS, 0), disk.read(source, ENDS, max(contents - ENDS, 0))
         times = read_times(disk, source, salt)
         assert disk.archive is not None
+        name = disk.ledger.begin(file_id(path).replace("/", "-"))
         try:
             # even an upload that fails may leave a copy
             disk.archive.add(name, path)
@@ -123,18 +118,11 @@ def archive_file(disk: FramedDisk, path: str, salt: int) -> tuple[str, list[byte
                 if part != disk.inner.read(source, len(part), offset):
                     raise OSError(None, f"the archive returns other bytes of {name} than it got")
         except OSError:
-            _remove_copy(disk, name)
+            disk.ledger.release(name)
             raise
     finally:
         disk.close(source)
     return name, [*make_reference(name, size, index, ends, times, disk.framing_of(path))]
-
-
-def _remove_copy(disk: FramedDisk, name: str) -> None:
-    """Remove a copy to which no file refers; if that fails, the next upload replaces it."""
-    assert disk.archive is not None
-    with contextlib.suppress(OSError):
-        disk.archive.remove(name)
 
 
 def _read_copy(disk: FramedDisk, name: str, size: int) -> Iterator[tuple[int, bytes]]:
@@ -302,8 +290,13 @@ class Packer:
         name, parts = yield self._upkeep.read(self._upload, path)
         self._uploaded = ""
         if name:
-            copy = yield self._upkeep.change(self._write_reference, path, name, parts)
-            yield self._replace(segment, copy)
+            try:
+                copy = yield self._upkeep.change(_write_beside, self._disk, path, parts)
+                yield self._replace(segment, copy)
+            except OSError:
+                yield self._upkeep.change(self._release_unless_used, path, name)
+                raise
+            yield self._upkeep.change(self._disk.ledger.keep, name)
         self._archived.add(segment.key)
 
     def _upload(self, path: str) -> tuple[str, list[bytes]]:
@@ -319,15 +312,12 @@ class Packer:
         """Remove the copy whose job has ended before it could write a file that refers to it."""
         name, self._uploaded = self._uploaded, ""
         if name:
-            run(_remove_copy, self._disk, name)
+            run(self._disk.ledger.release, name)
 
-    def _write_reference(self, path: str, name: str, parts: list[bytes]) -> str:
-        """Write the file that refers to a copy; return its path. Runs in a thread."""
-        try:
-            return _write_beside(self._disk, path, parts)
-        except OSError:
-            _remove_copy(self._disk, name)
-            raise
+    def _release_unless_used(self, path: str, name: str) -> None:
+        """Remove a copy unless its reference has replaced the segment. Runs in a thread."""
+        if not is_archived(self._disk, path):
+            self._disk.ledger.release(name)
 
     @inlineCallbacks
     def make_local(self, segment: Segment) -> Generator[Any, Any, None]:

@@ -51,6 +51,8 @@ class ReadableStream(ReplicatedStream):
     #: that only the message itself has its time.
     _times: dict[int, int]
     known_first_time = 0
+    #: for each segment that the archive has not returned, a message to try; ``None`` if none is due
+    _unread: dict[str, int] | None = None
 
     # messages
 
@@ -87,7 +89,32 @@ class ReadableStream(ReplicatedStream):
             self.losses.readable(self.log.path_of(place))
             return self._found_corrupt(seq, place)
         self.losses.read_failed(self.log.path_of(place), error)
+        if getattr(self.log.files.disk, "archive", None) is not None:
+            if self._unread is None:
+                self._unread = {}
+                self._cold.probe_later(self._probe)
+            self._unread[self.log.path_of(place)] = seq
         return store_failed(f"read {self.log.directory}", error)
+
+    def _probe(self) -> None:
+        """Repeat failed reads, one at a time: otherwise their reports would outlast an outage."""
+        while self._unread and not self._closed:
+            path = next(iter(self._unread))
+            # if it fails again, it becomes the last one
+            seq = self._index.next_seq(None, self._unread.pop(path))
+            is_needed = seq and self.log.path_of(self._index.place_of(seq)) == path
+            if is_needed and path in self.losses.unreadable and (ready := self.fetch(seq)):
+                ready.addCallback(self._probed, path, seq)
+                return
+            self.losses.readable(path)
+        self._unread = None
+
+    def _probed(self, failure: StoreFailed | None, path: str, seq: int) -> None:
+        if self._unread is not None and path in self.losses.unreadable:
+            self._unread[path] = seq
+            self._cold.probe_later(self._probe)
+        else:
+            self._probe()
 
     def _found_corrupt(self, seq: int, place: int) -> StoreFailed:
         # a replica keeps the message: the others have it, and a leader must not pass it over

@@ -34,6 +34,7 @@ __all__ = [
     "Reference",
     "is_reference",
     "make_reference",
+    "name_in",
     "parse_reference",
     "read_times",
     "reference_version",
@@ -113,6 +114,12 @@ def _parse_lines(data: bytes) -> tuple[str, int, int, int] | None:
     if len(lines) != 6 or lines[4] != b"%08x" % crc32(text):
         return None
     return lines[2].decode(), int(lines[1]), int(lines[3]), len(text) + 9
+
+
+def name_in(start: bytes) -> str:
+    """The name of the copy in a file that begins with these bytes; ``""`` if it is not intact."""
+    lines = _parse_lines(start) if start.startswith(_START) else None
+    return lines[0] if lines else ""
 
 
 class _Pairs(Sequence[int]):

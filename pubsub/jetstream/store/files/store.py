@@ -49,6 +49,7 @@ from pubsub.jetstream.store.files.erase import finish_erasing
 from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.journal import Journal, check_journals
 from pubsub.jetstream.store.files.keys import StoreKeys, encrypted_framing, plain_framing
+from pubsub.jetstream.store.files.ledger import ArchiveLedger
 from pubsub.jetstream.store.files.leftovers import Leftovers
 from pubsub.jetstream.store.files.log import StreamLog
 from pubsub.jetstream.store.files.manifest import NAME, Description, Manifest
@@ -131,7 +132,7 @@ class FileStore:
         extras: StoreExtras | None = None,
     ) -> None:
         extras = extras or StoreExtras()
-        archive = extras.archive
+        archive = self.archive = extras.archive
         self._directory = directory
         self._disk = disk = disk or Disk()
         self._in_thread = in_thread
@@ -147,6 +148,7 @@ class FileStore:
         self._patient: list[PatientThreads] = []
         if archive is not None and IDistantArchive.providedBy(archive):
             archive = FetchedArchive(archive, self._patient_threads(clock))
+        self._ledger: ArchiveLedger | None = None
         #: fire when streams are not being opened, moved or deleted; ``None`` once the store closes
         self._moving: set[Deferred[None]] | None = set()
         try:
@@ -161,6 +163,8 @@ class FileStore:
                 self._directories = StreamDirectories(directory, disk, self._framed, self._manifest)
                 self._directories.make_missing()
                 disk.sync_directory(directory)
+                if archive is not None:
+                    self._open_ledger(archive, clock)
             except (OSError, StoreFailed):
                 self._marker.release()
                 raise
@@ -192,6 +196,12 @@ class FileStore:
         threads = PatientThreads(clock, _PATIENT)
         self._patient.append(threads)
         return threads.run
+
+    def _open_ledger(self, archive: ISegmentArchive, clock: IReactorTime) -> None:
+        in_thread = self._patient_threads(clock) if self._framed.distant else self._in_thread
+        ledger = ArchiveLedger(self._disk, self._directory, archive, clock, in_thread)
+        self._ledger = self._framed.ledger = ledger
+        ledger.load()
 
     def _open_files(
         self, keys: EncryptionKeys | None, archive: ISegmentArchive | None
@@ -256,6 +266,8 @@ class FileStore:
             self._leftovers,
         )
         found = startup.read(self._accept_unencrypted)
+        if self._ledger is not None:
+            self._ledger.resume()
         streams = [(each.account, self._open_stream(path, each)) for path, each in found.items()]
         self._is_recovered = startup.is_complete
         self._write_manifest(sync=bool(self.faults))
@@ -343,6 +355,7 @@ class FileStore:
             *self._group.problems(),
             *self._cold.problems,
             *self._leftovers.problems(),
+            *(self._ledger.problems() if self._ledger else ()),
         ]
 
     def acknowledge(self) -> list[str]:
@@ -645,6 +658,8 @@ class FileStore:
     def _close(self, _: object) -> None:
         self._group.stop()
         self._files.close()
+        if self._ledger is not None:
+            self._ledger.close()
         for threads in self._patient:
             threads.close()
         self._open.note_all()
