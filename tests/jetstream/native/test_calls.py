@@ -7,9 +7,11 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+import pubsub
 from pubsub.interfaces import RouterSettings
 from tests.jetstream.consumers.servers import HOUR, standing
 from tests.jetstream.native.client import Client
+from tests.jetstream.store.disk import SmallDisk
 from tests.jetstream.world import World, file_store
 from tests.router.recording import native_backend
 
@@ -83,6 +85,33 @@ def test_a_quota_takes_no_call_for_a_put(world: World, quota: str, history: int,
     assert calls_for_each(world, put) < 1
     state = world.request("STREAM.INFO.KV_T")["state"]
     assert (state["last_seq"], state["messages"]) == (_PENDING, kept)
+
+
+def test_a_commit_of_each_of_many_streams_takes_few_calls() -> None:
+    """Only the journal is written. The clock and the disk of the test do not count."""
+    disk, router = SmallDisk(2**30), native_backend().create(RouterSettings(seed=1))
+    world = World(files=lambda clock: file_store(clock, disk), router=router)
+    for number in range(30):
+        world.stream(f"S{number}")
+    client, called, writes = Client(world), [], []
+    client.subscribe("in")
+
+    def publish() -> None:
+        for _ in range(20):
+            client.link.feed(b"".join(b"PUB S%d.a in 0\r\n\r\n" % each for each in range(30)))
+            world.advance()
+
+    publish()
+    disk.on_call = lambda name, path: writes.append(path) if name == "write" else None
+    sys.setprofile(lambda frame, event, _: event == "call" and called.append(frame.f_code))
+    try:
+        publish()
+    finally:
+        sys.setprofile(None)
+    calls = sum(each.co_filename.startswith(pubsub.__path__[0]) for each in called)
+    assert 30 < calls / 600 <= 69
+    assert writes == ["/store/journal/00000001.journal"] * 20
+    world.close()
 
 
 def answer_all(client: Client, *payloads: str) -> Callable[[], object]:

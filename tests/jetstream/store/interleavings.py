@@ -33,6 +33,7 @@ from pubsub.jetstream.store.files import checkpoint, commit, frames, hint_writer
 from pubsub.jetstream.store.files import stream as stream_module
 from pubsub.jetstream.store.files.references import is_reference
 from pubsub.store_interfaces import ConsumerProgress, StoreFailed
+from tests.jetstream.store.disk import SmallDisk
 from tests.jetstream.store.files.crashes import check
 from tests.jetstream.store.model import ModelConsumer, ModelStream, messages_of, progress_of
 from tests.jetstream.store.stores import (
@@ -132,10 +133,15 @@ class _Known:
 class Interleaving:
     """One history.
 
+    :param delays: whether the disk has a reserve, and all streams are busy, so that writes are
+        delayed behind the journal.
     :ivar totals: how often what has happened.
     """
 
-    def __init__(self, make: type[Files], seed: int, totals: Counter[str] | None = None) -> None:
+    def __init__(
+        self, make: type[Files], seed: int, totals: Counter[str] | None = None, delays: bool = False
+    ) -> None:
+        self.delays = delays
         self.chance = chance = Random(seed)
         self.totals = Counter[str]() if totals is None else totals
         self.number = 0
@@ -157,10 +163,13 @@ class Interleaving:
         self._calm = False
         self.files = make()
         self.files.disk.kill()
+        if delays:
+            self.files.disk = SmallDisk(2**28)
         self._open(self.files)
 
     def _deeds(self) -> list[Callable[[_Known], None]]:
         often = [self.append, self.append, self.erase, self.remove, self.deliver, self.acknowledge]
+        often += [self.chatter] * 12 * self.delays
         return [*often * 3, self.thin_out, self.purge, self.update, self.consumer, self.back_up]
 
     def _open(self, files: Files) -> None:
@@ -208,7 +217,9 @@ class Interleaving:
         if self._successor is not None:
             return
         if kind < 0.25:
-            self.request()
+            # otherwise the threads fall behind, and each flight begins a segment
+            if not self.delays or kind < 0.06:
+                self.request()
         elif kind < 0.33:
             for known in self.known.values():
                 if self.chance.random() < 0.8:
@@ -258,7 +269,10 @@ class Interleaving:
             self.totals["failed writes"] += 1
             raise OSError(errno.ENOSPC, "No space left on device")
         is_log = path.endswith((".log", ".journal")) and name == "write"
-        if is_log and self.chance.random() < self.log_faults:
+        # few flights have delayed writes, so more of those have to fail
+        streams = self.files.store._group._delayed.streams
+        share = 3 if any(path.startswith(each.log.directory) for each in streams) else 1
+        if is_log and self.chance.random() < self.log_faults * share:
             return self.chance.randrange(100)
         # the manifest is written with a lock, for which another thread would wait for ever here
         is_locked = path == "/store" or "manifest" in path
@@ -347,21 +361,28 @@ class Interleaving:
             known.model.consumers, known.erased = dict(known.consumers), {}
             known.is_reverted = True
             self.totals["reverts"] += 1
+            self.totals["reverts with delayed writes"] += bool(stream.log.held.delayed)
 
     def _failed(self, failure: Failure) -> None:
         self.errors.append(failure.getTraceback())
 
-    def append(self, known: _Known) -> None:
-        for _ in range(self.chance.choice((1, 3, 10))):
+    def append(self, known: _Known, count: int = 0, *sizes: int) -> None:
+        for _ in range(count or self.chance.choice((1, 3, 10))):
             self.number += 1
             subject = b"s.%d" % self.chance.randrange(6)
             # read as the length of an entry, any four of these bytes are a plausible one
             payload = b"<token %d>" % self.number + b"\0\1\0\0" * self.chance.choice(
-                (0, 10, 60, 200)
+                sizes or (0, 10, 60, 200)
             )
             seq = known.stream.append(self.number, subject, b"", payload)
             assert seq == known.model.append(self.number, subject, b"", payload)
             self.totals["messages"] += 1
+
+    def chatter(self, _: _Known) -> None:
+        """Commit a small message in each stream."""
+        for known in self.known.values():
+            self.append(known, 1, 0)
+            self.commit(known)
 
     def _some(self, known: _Known, count: int) -> list[int]:
         seqs = [*known.model.messages]
@@ -496,6 +517,7 @@ class Interleaving:
         self.totals["archived segments"] += len(references) > 0
         problems = self.files.store.problems()
         assert not problems, problems
+        assert not self.files.store._group.reserve.promised
 
     def reopen(self) -> None:
         """Close the store in the midst of its work, and start again."""
@@ -523,6 +545,7 @@ class Interleaving:
         disk = self.files.disk
         called, disk.on_call = disk.on_call, lambda name, path: None
         self._successor = self.files.copy()
+        self.totals["crashes with delayed writes"] += bool(self.files.store._group._delayed.streams)
         self.files._ids, self._successor._ids = tee(self.files._ids)
         disk.on_call = called
         if self.chance.random() < 0.7:
@@ -567,6 +590,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--minutes", type=float, default=1.0, help="how long to run (1)")
     parser.add_argument("--seed", type=int, default=0, help="the first seed (0)")
+    parser.add_argument("--delays", action="store_true", help="let busy streams delay writes")
     given = parser.parse_args()
     use_small_segments(pytest.MonkeyPatch())
     totals: Counter[str] = Counter()
@@ -574,7 +598,7 @@ def main() -> int:
     while seed == given.seed or time.monotonic() < end:
         make = STORES[seed % len(STORES)]
         try:
-            Interleaving(make, seed, totals).run(3000)
+            Interleaving(make, seed, totals, given.delays).run(3000)
         except Exception:  # noqa: BLE001  it is reported
             totals["FINDINGS"] += 1
             sys.stdout.write(f"seed {seed}, {make.__name__}: {traceback.format_exc(-4)[-3000:]}\n")

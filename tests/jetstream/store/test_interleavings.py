@@ -8,6 +8,7 @@ from contextlib import nullcontext
 
 import pytest
 
+from pubsub.jetstream.store.files.delayed import DelayedWrites
 from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
 from tests.crash.server import erase_unowned, forget_copies
 from tests.jetstream.store.interleavings import STORES, Interleaving, use_small_segments
@@ -63,3 +64,18 @@ def test_copy_of_an_erased_message_is_noticed(monkeypatch: pytest.MonkeyPatch) -
     with pytest.raises(AssertionError, match="has the erased messages"):  # noqa: PT012
         for seed in range(30):
             Interleaving(Files, seed).run(600)
+
+
+@pytest.mark.parametrize("is_control", [False, True])
+def test_delayed_writes_outlast_crashes_and_failed_writes(monkeypatch, is_control):
+    """In the control, a journal is removed before its writes are in their segments."""
+    if is_control:
+        monkeypatch.setattr(DelayedWrites, "flush", lambda self: (yield) or set())
+    totals: Counter[str] = Counter()
+    with pytest.raises(AssertionError) if is_control else nullcontext():
+        for seed in range(30 if is_control else rounds(3, 60)):
+            history = Interleaving(STORES[seed % len(STORES)], seed, totals, delays=True)
+            history.log_faults = 0.0 if is_control else 0.25 * (seed % 3 > 0)
+            history.run(2000)
+    assert totals["crashes with delayed writes"]
+    assert is_control or totals["reverts with delayed writes"]

@@ -5,11 +5,15 @@ gets that in one of three kinds of ``jobs``, which begin at the end of a turn or
 
 round     The writes of all logs that have few, and one sync: of the only log's segment, or of the
           ``journal``. The commits that arrive meanwhile share the next round, so the number of
-          messages acknowledged per second hardly depends on the duration of a sync.
+          messages acknowledged per second hardly depends on the duration of a sync. Busy logs write
+          only the journal, and their segments later: see ``delayed``.
 own       The write and the syncs of one log with many bytes, or with a new file. Several run in
           parallel, beside the round. If all are busy, large writes go through the journal, too.
 writing   The writes that must not wait for a sync: those of replicas, those under a sync interval,
           and those of a log that has so many that it has to write and sync at the same time.
+
+This is one file because the end of a job decides on all else: the next jobs, the failures of
+streams, and the end of a journal.
 """
 
 from __future__ import annotations
@@ -30,6 +34,7 @@ from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.health import DISK_FULL, SYNC_FAILED, WRITE_FAILED, RecentProblems
 from pubsub.histogram import Histogram
 from pubsub.jetstream.store.files.backlog import WriteBacklog
+from pubsub.jetstream.store.files.delayed import DelayedWrites
 from pubsub.jetstream.store.files.disk import SyncFailed, is_shortage, store_failed, sync_paths
 from pubsub.jetstream.store.files.io import THREADS, DiskThreads
 from pubsub.jetstream.store.files.jobs import CommitJob, LogWork
@@ -105,7 +110,10 @@ class GroupCommit:
         self._journal = journal
         self.threads = DiskThreads(disk, clock, in_thread)
         self.backlog = WriteBacklog()
+        self._delayed = DelayedWrites(self)
         self._retiring = DeferredLock()
+        #: the journals that have ended and are not being removed yet, with the files they cover
+        self._ended_journals: dict[str, Sequence[str]] = {}
         self._forgetting: list[tuple[Deferred[None], bool]] = []
         #: the streams that may need a sync, and those that may need writing
         self._unsynced: dict[Committed, None] = {}
@@ -139,7 +147,7 @@ class GroupCommit:
         self._distrusted: set[str] = set()
         #: the last journal that has to stay until the next start, if any
         self._kept = ""
-        self.reserve = Reserve(disk, clock, in_thread, self._free_journal)
+        self.reserve = Reserve(disk, clock, in_thread, self.free_journal)
         self.note_ends: Callable[[Iterable[Committed]], object] = lambda streams: None
         #: what goes wrong outside commits, by whatever reports and withdraws it
         self.troubles: dict[object, StoreProblem] = {}
@@ -150,11 +158,11 @@ class GroupCommit:
         full = [DISK_FULL.problem(self.reserve.problem)] if self.reserve.is_short else []
         return [*full, *self.troubles.values(), *self._harmless.problems()]
 
-    def report(self, directory: str, problem: StoreProblem) -> None:
-        """Log why a log cannot be written any more, and show that until it is closed."""
-        if self.troubles.get(directory) != problem:
+    def report(self, key: object, problem: StoreProblem) -> None:
+        """Log why a log cannot be written, and show that among the ``troubles``."""
+        if self.troubles.get(key) != problem:
             _log.error("{text}", text=problem.text)
-        self.troubles[directory] = problem
+        self.troubles[key] = problem
 
     def report_harmless(self, path: str, error: OSError) -> None:
         """Report a failed sync that no commit depends on: the first sign of a bad disk."""
@@ -165,6 +173,7 @@ class GroupCommit:
 
     def forget(self, stream: Committed) -> None:
         """End the reports and the retries of a stream that is closed."""
+        self._delayed.forget(stream)
         self.troubles.pop(stream.log, None)
         self.troubles.pop(stream.log.directory, None)
         if stream in self._rereads:
@@ -174,8 +183,8 @@ class GroupCommit:
         """A value that changes whenever the disk has done some work; ``None`` while it has none."""
         return next((job.began for job in self._jobs), None)
 
-    def _free_journal(self) -> None:
-        """Give the space of the journal to a full disk; a journal that stays is logged."""
+    def free_journal(self) -> None:
+        """Begin to remove the journals; one that stays is logged."""
         if self._journal is not None:
             self.forget_journal().addErrback(lambda _: None)
 
@@ -198,7 +207,9 @@ class GroupCommit:
     def write(self, stream: Committed) -> None:
         """Plan the jobs that a stream needs."""
         held = stream.log.held
-        can_write = (held.writes or held.must_shorten) and not (held.flight or held.is_stalled)
+        # ``needs_flight``, without its call
+        is_needed = len(held.writes) > held.delayed or held.is_due or held.must_shorten
+        can_write = is_needed and not (held.flight or held.is_stalled)
         commits = () if held.is_deferring else held.commits
         joins = can_write and commits and held.size <= _MOST_JOINED
         if can_write and not joins:
@@ -221,15 +232,20 @@ class GroupCommit:
             return succeed(None)
         done: Deferred[None] = Deferred()
         held.attempts.append((held.target, done))
+        held.is_due = True
+        self.write(stream)
         return done
 
     def sync(self, stream: Committed, place: int | None = None) -> Deferred[None]:
         """Fires when a stream is on disk up to a place, by default with its pending writes."""
         if stream.is_broken:
             return fail(stream.failure)
-        done: Deferred[None] = Deferred()
         held = stream.log.held
+        if held.delayed and place is not None and place <= stream.log.synced:
+            return succeed(None)
+        done: Deferred[None] = Deferred()
         held.syncs.append((held.target if place is None else place, done))
+        held.is_due = bool(held.writes)
         self.write(stream)
         return done
 
@@ -342,28 +358,43 @@ class GroupCommit:
         """Remove a journal that has ended, when the files that it covers are on disk.
 
         :raises OSError: the journal stays until the next start, which replays and removes it.
-        :raises StoreFailed: the same, or an older one stays, and ``erase`` is given.
+        :raises StoreFailed: the same; or an older one stays, and ``erase`` is given; or one stays
+            until its delayed writes are in their segments.
         """
+        journals = self._ended_journals
         if path:
-            try:
-                yield self.in_thread(sync_paths, self._disk, covered)
-                yield from self._jobs_in_flight()
-                self._check_syncs(covered)
-                yield self.in_thread(remove_journal, self._disk, path, erase)
-            except (OSError, StoreFailed) as error:
-                self._kept = path
-                if isinstance(error, SyncFailed):
-                    self.distrust(error.filename.rpartition("/")[0], error)
-                raise
+            journals[path] = covered
+        lacking = yield from self._delayed.flush()
+        for each in [*journals]:
+            if lacking.isdisjoint(file.rpartition("/")[0] for file in journals[each]):
+                yield from self._remove_journal(each, journals.pop(each), erase)
+        if journals:
+            raise StoreFailed(f"{min(journals)} has writes that their segments lack")
         if erase and self._kept:
             raise StoreFailed(f"{self._kept} is still needed")
+
+    def _remove_journal(
+        self, path: str, covered: Sequence[str], erase: bool
+    ) -> Generator[Any, Any, None]:
+        try:
+            yield self.in_thread(sync_paths, self._disk, covered)
+            yield from self._jobs_in_flight()
+            self._check_syncs(covered)
+            yield self.in_thread(remove_journal, self._disk, path, erase)
+        except (OSError, StoreFailed) as error:
+            self._kept = path
+            if isinstance(error, SyncFailed):
+                self.distrust(error.filename.rpartition("/")[0], error)
+            raise
 
     def _check_syncs(self, paths: Sequence[str]) -> None:
         """Check that no sync of these files has failed so far.
 
         The system reports an error only once: later syncs succeed, although data was lost.
         """
-        lost = self.failed.intersection(path.rpartition("/")[0] for path in paths)
+        lost = (self.failed | self._distrusted).intersection(
+            path.rpartition("/")[0] for path in paths
+        )
         if lost:
             raise StoreFailed(f"a sync of {min(lost)} has failed")
 
@@ -393,13 +424,28 @@ class GroupCommit:
     def _begin_round(self) -> None:
         shared: list[LogWork] = []
         journal, copied, copies = self._journal, 0, 0
+        is_crowded = journal is not None and len(self._unsynced) >= MANY
+        room = self._delayed.room() if is_crowded or self._delayed.streams else 0
         for stream in [*islice(self._unsynced, _MOST_LOGS)]:
             del self._unsynced[stream]
             work, held = LogWork(), stream.log.held
             work.stream = stream
             is_free = not (held.flight or held.is_stalled or held.is_deferring)
-            if is_free and held.commits and held.writes and held.size <= _MOST_JOINED:
+            joins = is_free and held.commits and held.writes and held.size <= _MOST_JOINED
+            # the first commit in each second has a flight, so rare ones cost no second job
+            if joins and (is_crowded or held.delayed) and stream in self._quiet:
+                if room < SMALL:
+                    self.reserve.add_replica(stream)
+                if not self._distrusted and (copy := held.begin_copy(min(room, SMALL))):
+                    work.sync, work.is_copy = copy, True
+                    shared.append(work)
+                    room, copied, copies = room - copy[3], copied + copy[3], MANY
+                    continue
+            if joins:
                 work.flight, work.is_written = held.begin_flight(), False
+            elif held.delayed:
+                # Its flight comes first: after a failed sync, a stream keeps what its files have.
+                continue
             _, _, writes, size = work.sync = held.begin_sync(work.flight)
             # without a journal, the first sync of a job makes all its writes durable
             if journal is not None and (
@@ -422,7 +468,7 @@ class GroupCommit:
         for stream in [*islice(self._unwritten, _MOST_LOGS)]:
             del self._unwritten[stream]
             held = stream.log.held
-            if (held.writes or held.must_shorten) and not (held.flight or held.is_stalled):
+            if held.needs_flight and not (held.flight or held.is_stalled):
                 work = LogWork()
                 work.stream, work.flight, work.is_written = stream, held.begin_flight(), False
                 logs.append(work)
@@ -471,16 +517,30 @@ class GroupCommit:
         stream, error = work.stream, work.error
         log = stream.log
         held = log.held
-        if not work.is_written:
+        if work.is_copy:
+            assert work.sync is not None
+            held.end_copy()
+            self.reserve.promised += work.sync[3]
+            self._delayed.streams[stream] = self._quiet[stream] = None
+            stream.committer.written()
+        elif not work.is_written:
             assert error is not None
             assert work.flight is not None
             held.flight = None
             held.stall()
             if work.sync is not None:
                 held.cancel_sync(work.sync)
+            if held.delayed:
+                # settling repeats the flight
+                self._quiet[stream] = None
+                self._unsynced.pop(stream, None)
+                self._delayed.failed(stream, error)
             stream.committer.write_failed(work.flight, error, work.remains)
         else:
             if work.flight is not None:
+                if held.delayed:
+                    self._quiet[stream] = None
+                    self._delayed.written(stream)
                 held.end_flight()
                 stream.committer.written()
             if work.sync is not None and (error or log.directory in self._distrusted):
@@ -488,14 +548,15 @@ class GroupCommit:
             elif work.sync is not None:
                 held.end_sync(work.sync)
                 self._quiet[stream] = None
-        reached = held.end if held.is_deferring else log.synced
+        reached = held.journaled if held.delayed else held.end if held.is_deferring else log.synced
         if count := bisect_left(held.commits, (reached + 1,)):
             work.durable = held.commits[count - 1][1]
             del held.commits[:count]
         if held.syncs and work.sync is not None:
             work.synced = [each[1] for each in held.syncs if each[0] <= log.synced]
             held.syncs = [each for each in held.syncs if each[0] > log.synced]
-        if held.writes or held.commits or held.syncs or held.must_shorten:
+        is_behind = len(held.writes) > held.delayed or held.is_due
+        if is_behind or held.commits or held.syncs or held.must_shorten:
             self.write(stream)
 
     def _report(self, work: LogWork) -> None:
@@ -513,7 +574,7 @@ class GroupCommit:
 
     def _check_idle(self, stream: Committed) -> None:
         held = stream.log.held
-        is_planned = (held.writes or held.must_shorten) and not held.is_stalled
+        is_planned = held.needs_flight and not held.is_stalled
         is_failing = stream in self._refused or stream in self._reloading
         if not (held.flight or held.is_syncing or is_planned or stream in self._unsynced):
             for done in () if is_failing else self._idle.pop(stream, ()):

@@ -41,14 +41,14 @@ class LocalCommitter:
 
     def commit(self, commit: Commit) -> None:
         """Begin to make all changes durable."""
-        stream = self._stream
+        stream, held = self._stream, self._stream.log.held
         if stream.failure is None:
             stream.add_changes()
             stream.write()
         if stream.failure is not None:
             stream.refused()
             self._group.refuse(stream, commit.number)
-        elif stream.log.is_synced:
+        elif held.target == held.journaled or (not held.writes and stream.log.is_synced):
             stream.commit_queue.skip(commit)
         else:
             self._group.commit(stream, commit.number)

@@ -1,7 +1,8 @@
 """One job of the group commit: the flights of some logs, and then their syncs or the journal's.
 
 A job ends at its first error, so the journal never gets a write that its segment has rejected. If a
-shared job fails, each of its logs goes on alone, and only the cause fails.
+shared job fails, each of its logs goes on alone, and only the cause fails. A log that had only a
+copy gets a flight then. If that fails too, the copy is removed before the commits are refused.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ class LogWork:
     """The part of one log in a job.
 
     :ivar is_written: whether the flight has succeeded, or there is none.
+    :ivar is_copy: whether ``sync`` has writes for the journal that no flight precedes.
     :ivar has_begun: whether a failed flight may have changed its file.
     :ivar error: why the flight has failed if it is not written, otherwise the sync.
     :ivar remains: why a failed flight is still in its file.
@@ -44,7 +46,7 @@ class LogWork:
     flight: Flight | None = None
     sync: SyncWork | None = None
     is_written = True
-    has_begun = False
+    has_begun = is_copy = False
     error: OSError | None = None
     remains: OSError | None = None
     durable = 0
@@ -141,11 +143,29 @@ class CommitJob:
                 work.is_written, work.error = True, None
             self._ended(self)
             return
+        copied = [work for work in self.logs if work.is_copy]
         for work in self.logs:
             _note_progress(work, done, error)
+        for work in copied:
+            work.flight, work.sync = work.stream.log.held.replace_copy()
+            work.is_copy, work.is_written, work.error = False, False, _INTERRUPTED
         if self._retries:
             ends: list[Deferred[None]] = [*map(self._finish_alone, self.logs)]
-            DeferredList(ends).addCallback(lambda _: self._ended(self))
+            DeferredList(ends).addCallback(lambda _: self._cancel_copies(copied))
+        else:
+            self._ended(self)
+
+    def _cancel_copies(self, copied: list[LogWork]) -> None:
+        """End the job. A replay must not restore refused writes, least of all over later ones."""
+        refused = [work for work in copied if not work.is_written]
+
+        def cancelled(_: int, error: OSError | None) -> None:
+            for work in refused:
+                work.remains = work.remains or error
+            self._ended(self)
+
+        if refused and self.journal is not None and (steps := self.journal.cancel_write()):
+            self._group.threads.run(steps, cancelled)
         else:
             self._ended(self)
 

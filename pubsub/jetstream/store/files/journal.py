@@ -2,8 +2,8 @@
 
 A disk needs almost twice as long to sync two files as one, so that many streams with small changes
 would wait for each other. Instead, their writes are copied to the journal, and only this file is
-synced. Their own files are synced later; then the journal is removed. After a crash, missing data
-in the files of the streams is restored from the journal.
+synced. Their own files are written and synced later; then the journal is removed. After a crash,
+missing data in the files of the streams is restored from the journal.
 
 The file begins with ``MAGIC``. Each write has a header of 24 bytes: length of the data, CRC-32 of
 the rest of the header and of the data, ID of the stream, key of the segment, and offset. Zeros
@@ -114,7 +114,7 @@ class Journal:
         #: its descriptor, once a thread has created the file
         self._opened: list[int] = []
         self.path = ""
-        self.size = self._zeroed = 0
+        self.size = self._zeroed = self._last_write = 0
         self.covered: dict[str, None] = {}
         self.failed = False
 
@@ -134,7 +134,8 @@ class Journal:
         if size > self._zeroed:
             parts.append(bytes(_AHEAD))
             self._zeroed = size + _AHEAD
-        offset, self.size = self.size, size
+        offset = self._last_write = self.size
+        self.size = size
         self.covered.update(dict.fromkeys(paths))
         if self._opened:
             (file,) = self._opened
@@ -148,6 +149,13 @@ class Journal:
             (io.SYNC_DIRECTORY, self._directory, 0, None),
             (io.CREATE, _witness(path), 0, None),
         ]
+
+    def cancel_write(self) -> list[io.Step]:
+        """The steps that keep a replay from finding the last write, which has failed. They need no
+        space. The zeros at the end show that the file was not cut by accident."""
+        sizes = self._last_write, self._last_write + _HEAD
+        steps = [*((io.TRUNCATE, size) for size in sizes), (io.SYNC, 0)]
+        return [(kind, file, size, None) for file in self._opened for kind, size in steps]
 
     def end(self) -> tuple[str, list[str]]:
         """Close the journal; return its path, if it has a file, and the files that it covers."""
@@ -306,7 +314,9 @@ class _Replay:
         while at < last:
             write = _decode(data, at)
             if write is None:
-                heads = one_bit_away(data[at : at + _HEAD])
+                # a last write with a wrong length would pass for a torn one
+                rest = max(last - at - _HEAD, 0).to_bytes(4, "little") + data[at + 4 : at + _HEAD]
+                heads = (*one_bit_away(data[at : at + _HEAD]), rest)
                 write = next(filter(None, (_decode(data, at, head) for head in heads)), None)
                 if write is not None:
                     self.findings.add(Fault.JOURNAL_WRITE_DAMAGED, path, at)
@@ -353,8 +363,8 @@ class _Replay:
             descriptor = disk.open(path)
         except OSError as error:
             if error.errno in (errno.ENOENT, errno.ENOTDIR):
-                # the segment was removed after the write
-                return True
+                # the segment was removed after the write, unless its key is what is damaged
+                return not damaged
             raise
         try:
             start = disk.read(descriptor, records.HEADER_SIZE, 0)
@@ -383,5 +393,8 @@ class _Replay:
         parts = sector_parts(size, write.offset)
         data = b"".join(found[part] if any(found[part]) else write.data[part] for part in parts)
         if not _decode(head + data, 0):
+            if data != write.data:
+                # the damage may be in the offset
+                return b""
             self.damaged.add(write.stream_id)
         return data if any(data) else b""

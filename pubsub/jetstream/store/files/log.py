@@ -137,8 +137,9 @@ class StreamLog:
     :ivar salt: the initial value for the checksums of the entries.
     :ivar entry: the number of the next entry. Numbers follow each other without a gap, also from
         one segment to the next: recovery takes a gap for damage.
-    :ivar synced: the place up to which the log is on disk. It never goes back, and a commit
-        succeeds only when it has passed the commit's entries, unless there is a sync interval.
+    :ivar synced: the place up to which the log is in its files, and on disk. It never goes back.
+        A commit succeeds only when this or ``held.journaled`` has passed the commit's entries,
+        unless there is a sync interval.
     :ivar checkpoint: the number of the last segment with a complete checkpoint; 0 if unknown.
     :ivar least_number: the lowest number for a new segment; those before may have been in use.
     :ivar is_queue: most messages are removed at once, so the stream is small even if it is busy.
@@ -356,14 +357,14 @@ class StreamLog:
             self.add(records.SYNCED, segment, offset, payload=payload)
 
     def revert(self, before: tuple[int, int, int] | None = None) -> None:
-        """Discard the buffer and the pending writes, with the segments that these have begun after
-        their first one.
+        """Discard the buffer and the pending writes that are not delayed, with the segments that
+        these have begun after their first one.
 
-        :param before: ``before_write`` of the first pending write, if there is one.
+        :param before: ``before_write`` of the first such write, if there is one.
         """
         if before is not None:
             self._written_entry, self._written_mark, self.checkpoint = before
-            place, _, first, *_ = self.held.writes[0]
+            place, _, first, *_ = self.held.writes[self.held.delayed]
             self.held.discard()
             for each in [each for each in self.segments.values() if each.number > first.number]:
                 del self.segments[each.key]
@@ -411,9 +412,10 @@ class StreamLog:
 
     @property
     def ends_synced(self) -> bool:
-        """Whether everything up to the end of the active segment is on disk."""
+        """Whether everything up to the end of the active segment is on disk, if only in a
+        journal."""
         active = self.active
-        return self.synced == active.number << 32 | active.size
+        return active.number << 32 | active.size in (self.synced, self.held.journaled)
 
     # reading
 

@@ -3,6 +3,7 @@
 The stream treats a pending write like any other: its messages have their places, and reads find
 them here. A *flight* takes the oldest writes, all of one segment, to a thread. A log has one flight
 and one sync at a time, so a killed process leaves no gap. ``commit`` decides when they begin.
+A *copy* takes the place of both: it puts writes into the journal only, see ``delayed``.
 
 While small commits follow each other quickly, the active segment is longer than its entries: zeros
 are written ahead. A sync that does not have to change the size of a file takes a third of the time,
@@ -32,6 +33,8 @@ SMALL = 32 * 1024
 #: The number of consecutive small flights after which zeros are written ahead, and their maximum.
 _OFTEN = 16
 _AHEAD = 256 * 1024
+#: The memory of delayed writes at which they go to their segment.
+_MOST_DELAYED = 96 * 1024
 #: The memory that a write takes beside its bytes, with the means to revert it.
 _OVERHEAD = 512
 
@@ -70,12 +73,19 @@ class Flight:
     must_create = is_noted = False
 
 
+#: Keeps flights from beginning during a copy.
+_COPY = Flight()
+
+
 class PendingWrites:
     """What the files of one log lack, and what waits for that.
 
     :ivar end: the place up to which the files are written.
     :ivar target: the place behind the last pending write; ``end`` if there is none.
     :ivar size: the memory of the pending writes.
+    :ivar delayed: the number of the first pending writes that a journal has made durable.
+    :ivar journaled: the place behind the last write that was delayed.
+    :ivar is_due: whether the delayed writes need a flight.
     :ivar uncommitted: has the later writes of a replica.
     :ivar is_stalled: a flight has failed, and no other may begin.
     :ivar commits: the place that each commit needs, and its number; in their order.
@@ -86,14 +96,50 @@ class PendingWrites:
     :ivar is_deferring: whether commits end when they are written. Never without an interval.
     """
 
+    # CPython is much slower with over 30 attributes in a dictionary.
+    __slots__ = (
+        "_copied",
+        "_copy",
+        "_copying",
+        "_inherited",
+        "_log",
+        "_names",
+        "_padded",
+        "_required",
+        "_small_flights",
+        "_sync_end",
+        "_zeroed",
+        "attempts",
+        "backlog",
+        "commits",
+        "delayed",
+        "directories",
+        "end",
+        "flight",
+        "interval",
+        "is_deferring",
+        "is_due",
+        "is_stalled",
+        "is_syncing",
+        "journaled",
+        "must_shorten",
+        "size",
+        "syncs",
+        "target",
+        "uncommitted",
+        "unsynced",
+        "writes",
+    )
+
     def __init__(self, log: StreamLog) -> None:
         self._log = log
         self.backlog = WriteBacklog()
         self.writes: list[_Pending] = []
         self.end = self.target = self.size = 0
+        self.delayed = self.journaled = self._copying = 0
         self.uncommitted: HeldWrites | None = None
         self.flight: Flight | None = None
-        self.is_stalled = self.is_syncing = False
+        self.is_stalled = self.is_syncing = self.is_due = False
         self.commits: list[tuple[int, int]] = []
         self.syncs: list[tuple[int, Deferred[None]]] = []
         self.attempts: list[tuple[int, Deferred[None]]] = []
@@ -133,8 +179,49 @@ class PendingWrites:
             backlog.is_congested |= backlog.size > backlog.limit
 
     def shorten(self) -> None:
-        """Remove the zeros with the next flight, as no further write is expected soon."""
+        """Remove the zeros, and delay nothing, as no further write is expected soon."""
         self._small_flights, self.must_shorten = 0, self._padded is not None
+        self.is_due = bool(self.writes)
+
+    @property
+    def needs_flight(self) -> bool:
+        """Whether there is anything to write that cannot wait."""
+        return len(self.writes) > self.delayed or self.is_due or self.must_shorten
+
+    # copies
+
+    def begin_copy(self, most: int) -> SyncWork | None:
+        """Begin to journal the writes that are not delayed yet; ``None`` if they need a flight.
+
+        All before them has to be durable. A replay creates no file, so the first write of a segment
+        needs a flight: its place is far from the last one.
+
+        :param most: the bytes that they may have.
+        """
+        log, writes = self._log, self.writes
+        size = self.target - (self.journaled if self.delayed else log.synced)
+        is_clean = self._copy == [] and not (self.unsynced or self.is_due or self.must_shorten)
+        if not (is_clean and 0 < size <= most) or self.interval or self.uncommitted is not None:
+            return None
+        assert log.synced == self.end
+        self.flight, self.is_syncing = _COPY, True
+        self._copying, self._sync_end = len(writes), self.target
+        copies = []
+        for _, _, segment, at, stored in writes[self.delayed :]:
+            copies.append(tuple.__new__(Write, (log.stream_id, segment.number, at, stored)))
+        return {segment.path: None}, [], copies, size
+
+    def end_copy(self) -> None:
+        """Note that the journal is on disk."""
+        self.flight, self.is_syncing = None, False
+        self.delayed, self.journaled = self._copying, self._sync_end
+        self.is_due |= self.size > _MOST_DELAYED
+
+    def replace_copy(self) -> tuple[Flight, SyncWork]:
+        """Begin a flight and a sync instead of a copy that has failed."""
+        self.flight, self.is_syncing = None, False
+        flight = self.begin_flight()
+        return flight, self.begin_sync(flight)
 
     # flights
 
@@ -143,6 +230,7 @@ class PendingWrites:
         assert self.flight is None
         assert not self.is_stalled
         flight = self.flight = Flight()
+        self.is_due = False
         writes = self.writes
         segment = flight.segment = self._padded or writes[0][2]
         if writes and writes[-1][2] is not segment:
@@ -183,6 +271,9 @@ class PendingWrites:
                 self._note(flight)
             self.end = self.writes[0][0] + flight.size
             del self.writes[: flight.count]
+            if self.delayed:
+                self._log.synced, self.delayed = self.journaled, 0
+            self.is_due &= bool(self.writes)
             size = flight.size + flight.count * _OVERHEAD
             self.size -= size
             if not self.is_stalled:
@@ -202,18 +293,20 @@ class PendingWrites:
     def stall(self, is_stalled: bool = True) -> None:
         """Stop writing, or go on. Writes that cannot drain must not congest other streams."""
         self.backlog.size += self.size * (self.is_stalled - is_stalled)
-        self.is_stalled = is_stalled
+        self.is_stalled, self.is_due = is_stalled, False
 
     def discard(self) -> None:
-        """Drop the pending writes."""
+        """Drop the pending writes, except for the delayed ones."""
         assert self.flight is None
         assert self.is_stalled
-        self.forget_frames()
-        self.writes, self.target, self.size = [], self.end, 0
+        self.forget_frames(self.delayed)
+        del self.writes[self.delayed :]
+        self.target = self.journaled if self.delayed else self.end
+        self.size = self.target - self.end + self.delayed * _OVERHEAD
 
-    def forget_frames(self) -> None:
+    def forget_frames(self, start: int = 0) -> None:
         """Take the pending writes out of the layout of encrypted files, which outlives the log."""
-        firsts = {each[2]: offset_of(each[0]) for each in reversed(self.writes)}
+        firsts = {each[2]: offset_of(each[0]) for each in reversed(self.writes[start:])}
         for segment, offset in firsts.items():
             self._log.files.disk.cut(segment.path, offset)
 
@@ -231,17 +324,22 @@ class PendingWrites:
         self.is_deferring = bool(self.interval) and self._log.synced >= self._required
 
     def _note(self, flight: Flight) -> None:
-        """Let the next sync cover a flight."""
-        log, segment = self._log, flight.segment
+        """Let the next sync cover a flight, as far as no journal has done so."""
+        log, segment, parts, size = self._log, flight.segment, flight.parts, flight.size
+        if self.delayed:
+            parts = [*map(itemgetter(3, 4), self.writes[self.delayed : flight.count])]
+            size -= self.journaled - self.end
+            if not size:
+                return
         self.unsynced[segment.path] = None
-        self._copied += flight.size
+        self._copied += size
         if not self.writes[0][0] & 0xFFFFFFFF:
             self._names += [*(each.rpartition("/")[0] for each in self.directories), log.directory]
             self._copy = None
         elif self._copy is None or (self._copied > SMALL and not flight.is_noted):
             self._copy = None
         else:
-            for part in flight.parts:
+            for part in parts:
                 # the constructor of a named tuple is Python code
                 self._copy.append(tuple.__new__(Write, (log.stream_id, segment.number, *part)))
 

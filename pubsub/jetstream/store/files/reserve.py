@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from pubsub.jetstream.store.files.disk import Disk
 
-__all__ = ["LEAST_GAIN", "Reserve"]
+__all__ = ["LEAST_GAIN", "Reserve", "give_up_half"]
 
 #: The bytes for entries and new segments. The least that the largest stream adds is the same, so
 #: that the file keeps its size while streams are small.
@@ -138,6 +138,20 @@ class _ReserveFile:
                 self.size = size
 
 
+def give_up_half(disk: Disk, directory: str) -> bool:
+    """Free space for the promised writes in a journal, at a start; false if there is none."""
+    try:
+        descriptor = disk.open(f"{directory}/reserve")
+    except FileNotFoundError:
+        return False
+    try:
+        size = disk.size(descriptor)
+        disk.truncate(descriptor, size // 2)
+    finally:
+        disk.close(descriptor)
+    return size > _SLACK
+
+
 class Reserve:
     """The reserve of one store. Without :meth:`open`, it does nothing.
 
@@ -161,7 +175,7 @@ class Reserve:
         self._became_short = became_short
         self.is_short = self._is_logged = False
         self.waiting: dict[Callable[[], object], None] = {}
-        #: the bytes that replicas have applied but not written: these cannot be refused any more
+        #: the bytes that only a Raft log or a journal has: these cannot be refused any more
         self.promised = 0
         #: The replicas that have had to write early, and the bytes that the file has for them.
         self._replicas: set[object] = set()
@@ -231,7 +245,8 @@ class Reserve:
             self.fill()
 
     def add_replica(self, replica: object) -> None:
-        """Make room for the held writes of a replica, if the disk has plenty."""
+        """Make room for the held writes of a replica, or the delayed ones of a stream, if the disk
+        has plenty."""
         if replica not in self._replicas and self._file.free > _ROOMY:
             self._replicas.add(replica)
             if self._wanted_held > self._held:
@@ -246,6 +261,13 @@ class Reserve:
     def most_promised(self) -> int:
         """The limit of ``promised``."""
         return BASE // 2 + self._held
+
+    @property
+    def unpromised(self) -> int:
+        """The bytes that may be promised to delayed writes; the other half is for replicas. None
+        on a tight disk, as a reserve does not hold on every file system."""
+        is_safe = not self.is_short and self._file.size > BASE and self._file.free > _ROOMY
+        return self.most_promised // 2 - self.promised if is_safe else 0
 
     @property
     def _wanted_held(self) -> int:

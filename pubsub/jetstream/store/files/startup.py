@@ -14,7 +14,7 @@ from twisted.logger import Logger
 
 from pubsub.jetstream.store.files.damage import CannotOpen, Fault, Finding
 from pubsub.jetstream.store.files.directories import StreamDirectories, id_of
-from pubsub.jetstream.store.files.disk import Disk, OpenFiles, store_failed, sync_paths
+from pubsub.jetstream.store.files.disk import Disk, OpenFiles, is_full, store_failed, sync_paths
 from pubsub.jetstream.store.files.erase import finish_erasing
 from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.journal import Replayed, damaged_journals, replay_journals
@@ -25,6 +25,7 @@ from pubsub.jetstream.store.files.open_streams import DIRECTORY
 from pubsub.jetstream.store.files.recovery import Evidence, read_log, unsynced, write_again
 from pubsub.jetstream.store.files.replay import Contents
 from pubsub.jetstream.store.files.reports import StoreReports
+from pubsub.jetstream.store.files.reserve import give_up_half
 from pubsub.jetstream.store.files.unsalted import add_salt
 from pubsub.store_interfaces import StoreFailed, StoreProblem
 
@@ -115,9 +116,7 @@ class Startup:
 
     def _replay_journals(self, directories: dict[bytes, str]) -> Replayed:
         try:
-            replayed = replay_journals(
-                self._disk, self._directories.journals, directories, self._findings
-            )
+            replayed = self._replay_with_reserve(directories)
         except OSError as error:
             raise store_failed(
                 f"replay the journals in {self._directories.journals}", error
@@ -129,6 +128,15 @@ class Startup:
                 f"{text}; to accept the loss, stop the server and run pubsub-admin repair"
             )
         return replayed
+
+    def _replay_with_reserve(self, directories: dict[bytes, str]) -> Replayed:
+        journals = self._directories.journals
+        while True:
+            try:
+                return replay_journals(self._disk, journals, directories, self._findings)
+            except OSError as error:
+                if not (is_full(error) and give_up_half(self._disk, journals.rpartition("/")[0])):
+                    raise
 
     def _read(self, directory: str, replayed: Replayed) -> Contents | None:
         """Read the log of a stream; ``None`` if that is not possible."""

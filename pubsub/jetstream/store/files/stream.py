@@ -475,7 +475,7 @@ class FileStream(ReadableStream):
     def _hand_over(self, *, frees: bool = False) -> None:
         """Note that the last write has all changes so far."""
         index, held = self._index, self.log.held
-        if held.uncommitted is not None or not held.writes:
+        if held.uncommitted is not None or len(held.writes) == held.delayed:
             self._keep_all()
             return
         undo = self._undo.copy()
@@ -518,8 +518,9 @@ class FileStream(ReadableStream):
             del self._revertible[:count]
 
     def written(self) -> None:
-        """Go on after a flight of a single stream."""
-        self.keep(self.log.held.end)
+        """Go on after a flight or a copy of a single stream."""
+        held = self.log.held
+        self.keep(held.journaled if held.delayed else held.end)
         if self._upkeep.waits:
             self._upkeep.written()
 
