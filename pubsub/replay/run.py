@@ -1,8 +1,9 @@
 """One replay: a survey that changes nothing, and then a second pass that moves the letters.
 
 A letter is removed only after its stream has acknowledged the job. The id of the job depends only
-on the letter, so the stream drops the jobs that a second run repeats. Hence a run keeps no state,
-and can be killed at any point. It holds one batch of letters at a time.
+on the letter, and on whether that is removed, so the stream drops the jobs that a second run
+repeats. Hence a run keeps no state, and can be killed at any point. It holds one batch of letters
+at a time.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from pubsub.jetstream import errors
 from pubsub.replay.letters import ReasonGroups, failure_header
+from pubsub.replay.originals import Originals
 from pubsub.replay.requests import (
     DENIED,
     JobPublish,
@@ -75,6 +77,7 @@ class LetterReplay:
     :ivar selected: the letters that the survey has found; ``streams`` counts their valid jobs.
     :ivar done: the letters that were sent or, without ``sends``, removed.
     :ivar duplicates: those of them whose jobs the stream already had.
+    :ivar originals: the jobs that the survey has found still in their work queues.
     :ivar is_stopping: set by the driver to end after the current batch.
     """
 
@@ -95,7 +98,7 @@ class LetterReplay:
         self.targets = ReplayTargets(self._requests)
         self.reasons, self.skipped = ReasonGroups(), SkippedLetters()
         self.streams: Counter[str] = Counter()
-        self.selected = self.done = self.duplicates = 0
+        self.selected = self.done = self.duplicates = self.originals = 0
         self.last_ack: Fields | None = None
         self.is_stopping = False
 
@@ -103,7 +106,9 @@ class LetterReplay:
         """Count the selected letters, and find the warnings of ``targets``."""
         yield from self.source.open(self._selection)
         self.targets = ReplayTargets(self._requests, spares_keys=self.source.has_keys)
+        originals = Originals(self.source, self.targets.warn)
         while self._has_more():
+            accepted = []
             for letter in (yield from self.source.read()):
                 if self._selection.matches(letter):
                     self._first, self._last = self._first or letter.seq, letter.seq
@@ -112,7 +117,10 @@ class LetterReplay:
                     if (yield from self._accepts(letter)):
                         is_named = letter.stream in self.streams or len(self.streams) < _MAX_NAMED
                         self.streams[letter.stream if is_named else "other streams"] += 1
+                        accepted.append(letter)
                 yield None
+            if self._removes:
+                self.originals += sum(len(it) for _, it in (yield from originals.find(accepted)))
 
     @property
     def rest(self) -> str:
@@ -143,7 +151,7 @@ class LetterReplay:
             yield from self.source.check_removal()
         # The streams may have changed while the user was reading the survey.
         self.targets = ReplayTargets(self._requests, spares_keys=self.source.has_keys)
-        self.skipped = SkippedLetters()
+        self.skipped, originals = SkippedLetters(), Originals(self.source, self.targets.warn)
         self.source.rewind(self._first, self._last)
         batch: list[Letter] = []
         size = 0
@@ -153,12 +161,12 @@ class LetterReplay:
                     batch.append(letter)
                     size += letter.size
                 if len(batch) == self._batch or size >= BATCH_BYTES:
-                    yield from self._move(batch)
+                    yield from self._move(batch, originals)
                     batch, size = [], 0
                 yield None
-        yield from self._move(batch)
+        yield from self._move(batch, originals)
 
-    def _move(self, letters: list[Letter]) -> Work[None]:
+    def _move(self, letters: list[Letter], originals: Originals) -> Work[None]:
         seconds = self._requests.seconds
         # The delays are short, so that a stop takes effect at any rate.
         while letters and not self.is_stopping and (delay := self._next_batch - seconds()) > 0:
@@ -172,6 +180,12 @@ class LetterReplay:
             seqs, failure = yield from self._publish(letters)
             self.done += len(seqs)
         if self._removes:
+            # first the originals, since only their letters lead to them
+            moved = {*seqs}
+            for queue, kept in (
+                yield from originals.find([it for it in letters if it.seq in moved])
+            ):
+                yield from queue.remove(kept)
             yield from self.source.remove(seqs)
             self.done += 0 if self._sends else len(seqs)
         if failure is not None:
@@ -192,8 +206,10 @@ class LetterReplay:
         conditions = yield from self.source.conditions(letters)
         letters, jobs = [letter for letter in letters if letter.seq in conditions], []
         for letter in letters:
+            # A job that was sent as a trial may be gone, and must not count for its letter.
+            job_id = f"{letter.job_id}.moved" if self._removes else letter.job_id
             # A subject mapping could lead to another stream than the one that was checked.
-            own = f"Nats-Msg-Id: {letter.job_id}", f"Nats-Expected-Stream: {letter.stream}"
+            own = f"Nats-Msg-Id: {job_id}", f"Nats-Expected-Stream: {letter.stream}"
             headers = [*map(str.encode, own), *conditions[letter.seq]]
             headers += self.source.job_headers(letter)
             jobs.append(JobPublish(letter.seq, letter.subject.decode(), headers, letter.payload))

@@ -50,7 +50,7 @@ class StreamLetters:
         self.requests, self.name, self._subject = requests, name, subject
         self.first, self.position, self.last = 1, 1, 0
         self._max_gets = max(1, min(_MAX_GETS, _MAX_GET_BYTES // max(max_payload, 1)))
-        self._gets = 1
+        self._gets, self.max_payload = 1, max_payload
         self._info: Fields = {}
 
     def open(self, selection: LetterSelection) -> Work[None]:

@@ -60,7 +60,8 @@ class ReplayTargets:
         self._last: tuple[object, str] = None, ""
         self.warnings: dict[str, None] = {}
 
-    def _warn(self, text: str) -> None:
+    def warn(self, text: str) -> None:
+        """Add a side effect."""
         text = text[:MAX_REPORTED]
         self.warnings[
             text if len(self.warnings) < _MAX_WARNINGS or text in self.warnings else "and more"
@@ -86,7 +87,7 @@ class ReplayTargets:
                 1 if limit == "max_msgs" else letter.size + len(letter.subject) + _RECORD
             )
             if target.room[limit] < 0:
-                self._warn(f"{name} may reach {limit}, and then discards its oldest messages")
+                self.warn(f"{name} may reach {limit}, and then discards its oldest messages")
         return self._last[1]
 
     def _check_subject(self, target: _TargetStream, letter: Letter) -> Work[str]:
@@ -103,13 +104,13 @@ class ReplayTargets:
             if selected.matches(subject):
                 receivers.append(consumer)
                 if consumer != letter.consumer:
-                    self._warn(f"the consumer {name} > {consumer} will receive the jobs again")
+                    self.warn(f"the consumer {name} > {consumer} will receive the jobs again")
             yield None
         if target.needs_interest and not receivers:
             # The stream would acknowledge the job, and drop it.
             return f"{name} has interest retention, and no consumer is known to select the subject"
         if target.consumers is not None and not receivers:
-            self._warn(f"{name} will get jobs that none of its consumers selects")
+            self.warn(f"{name} will get jobs that none of its consumers selects")
         return ""
 
     def _describe(self, name: str) -> Work[_TargetStream]:
@@ -133,11 +134,11 @@ class ReplayTargets:
                 target.room[limit] = config[limit] - info["state"][used]
         is_safe = self._spares_keys or config.get("discard_new_per_subject")
         if config.get("max_msgs_per_subject", 0) > 0 and not is_safe:
-            self._warn(f"{name} has max_msgs_per_subject, so jobs may replace newer messages")
+            self.warn(f"{name} has max_msgs_per_subject, so jobs may replace newer messages")
         if MAX_MSGS in config.get("metadata", {}) and config.get("discard") != "new":
-            self._warn(f"{name} has {MAX_MSGS}, so jobs may replace newer messages")
+            self.warn(f"{name} has {MAX_MSGS}, so jobs may replace newer messages")
         if config.get("republish"):
-            self._warn(f"{name} will republish the jobs")
+            self.warn(f"{name} will republish the jobs")
         target.consumers = yield from self._consumers(name)
         return target
 
@@ -165,7 +166,7 @@ class ReplayTargets:
                 offset += 1
             if not page["consumers"] or offset >= page["total"]:
                 return found
-        self._warn(
+        self.warn(
             f"other consumers of {name} may receive the jobs; they cannot be listed: {reason}"
         )
         return None

@@ -107,8 +107,10 @@ def test_a_dry_run_counts_by_reason_and_flags_select(app, replay):
     assert replay("D", "--reason", "KeyError", "--seq", "2-", "--since", "1h")[0] == 0
     assert counts(app) == (2, 2)
     assert (replay("D", "--seq", "1", "--keep")[0], counts(app)) == (0, (3, 2))
-    assert "Replayed: 2, of which 1 had been sent before" in replay("D")[1]
-    assert counts(app) == (4, 0)
+    assert "Replayed: 2, of which 1 had been sent before" in replay("D", "--keep")[1]
+    assert counts(app) == (4, 2)
+    # the jobs of a trial may be gone, so they do not count for letters that are removed
+    assert (replay("D")[0], counts(app)) == (0, (6, 0))
 
 
 @pytest.mark.parametrize(

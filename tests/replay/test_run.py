@@ -344,3 +344,46 @@ def test_the_job_of_a_restricted_user_is_no_duplicate_of_its_first_publish():
     queue.fail(1, "boom", "S.a", *ids)
     assert queue.publish("S.a", b"1", *ids)["duplicate"]
     assert (queue.replay().duplicates, queue.numbers()) == (0, [[1], []])
+
+
+def kept_jobs(retention="workqueue"):
+    """A queue that has kept three jobs beside their letters."""
+    queue = Queue(retention=retention)
+    metadata = {SUBJECT: "D.a", "pubsub.dead_letter_move": "false"}
+    queue.consumer(metadata=metadata, filter_subject="S.*", max_deliver=1)
+    for number in b"1", b"2", b"3":
+        queue.publish("S.a", number)
+        queue.send(queue.pull()[0].reply, b"-NAK")
+    assert queue.numbers() == [[1, 2, 3], [1, 2, 3]]
+    return queue
+
+
+@with_caches
+@pytest.mark.parametrize(("retention", "originals"), [("workqueue", 3), ("limits", 0)])
+def test_a_work_queue_loses_the_originals_of_replayed_jobs(retention, originals):
+    queue = kept_jobs(retention)
+    assert queue.replay().originals == originals
+    assert [each.seq for each in queue.messages("S")] == [*range(1 + originals, 7)]
+
+
+@pytest.mark.parametrize(
+    ("subject", "payload", "is_older"),
+    [("S.b", b"1", True), ("S.a", b"2", True), ("S.a", b"1", False)],
+)
+def test_another_job_at_the_sequence_of_a_letter_stays(subject, payload, is_older):
+    queue = Queue()
+    claims = {"Reason": "max_deliver", "Stream": "S", "Subject": "S.a", "Sequence": 1}
+    letter = ("D.a", b"1", *(f"Dead-Letter-{name}: {value}" for name, value in claims.items()))
+    for message in [(subject, payload), letter][:: 1 if is_older else -1]:
+        queue.publish(*message)
+        queue.advance(1)
+    assert (queue.replay().originals, len(queue.messages("S"))) == (0, 2)
+
+
+def test_originals_that_the_user_may_not_remove_are_a_warning():
+    queue, denied = kept_jobs(), {"error": {"kind": "denied", "description": "not permitted"}}
+    queue.network = lambda it: denied if it[:2] == ("STREAM.MSG.DELETE", "S") else queue.perform(it)
+    run = queue.survey()
+    assert "the jobs that S has kept stay there" in next(iter(run.targets.warnings))
+    queue.drive(run.run())
+    assert queue.numbers() == [[1, 2, 3, 1, 2, 3], []]
