@@ -49,10 +49,13 @@ def lame_duck_one(context: ClientContext, cid: int) -> bool:
     return client.send_async_info(ldm=True)
 
 
-def kick(context: ClientContext, cid: int) -> bool:
-    """Close one client; return False if it does not exist."""
+def kick(context: ClientContext, cid: int, start: float | None = None) -> bool:
+    """Close one client; return False if it does not exist.
+
+    :param start: when it has connected. After a restart, its id belongs to another client.
+    """
     client = context.registry.open.get(cid)
-    if client is None:
+    if client is None or (start is not None and client.describe().start != start):
         return False
     client.close(ClosedState.KICKED)
     return True

@@ -13,7 +13,7 @@ from urllib.parse import unquote
 
 from twisted.internet.defer import CancelledError, ensureDeferred
 from twisted.internet.interfaces import IAddress, IPushProducer, IReactorTime
-from twisted.logger import Logger
+from twisted.logger import Logger, LogPublisher
 from twisted.python.failure import Failure
 from twisted.web.http import HTTPChannel, HTTPFactory, Request, datetimeToString
 from zope.interface import implementer
@@ -150,6 +150,9 @@ class MonitorRequest(Request):
         }
         if answer.write is None:
             headers["Content-Length"] = str(sum(map(len, answer.body)))
+        if self.getHeader("X-Requested-With") == "dashboard":
+            # The browser would hold the answer back from the page, and ask for a password.
+            headers.pop("WWW-Authenticate", None)
         for name, value in headers.items():
             self.responseHeaders.setRawHeaders(name, [value])
         if answer.write is not None and self.method != b"HEAD":
@@ -191,6 +194,9 @@ class _Body:
 
 
 class _MonitorChannel(HTTPChannel):
+    #: Twisted logs only that it closes an idle connection, and each browser leaves several.
+    _log = Logger(observer=LogPublisher())
+
     def headerReceived(self, line: bytes) -> bool:
         """Ignore a header with a very long name; no page reads one."""
         if line.find(b":") > LONGEST_HEADER_NAME:

@@ -257,12 +257,12 @@ class WorkerPages:
         parts = yield from self._parts("connection_table", name=name, options=options)
         return [table for (table,) in parts]
 
-    def _kick(self, cid: int) -> Steps[Iterable[Any]]:
+    def _kick(self, cid: int, start: float | None) -> Steps[Iterable[Any]]:
         yield
-        return [kick(self._server.context, cid)]
+        return [kick(self._server.context, cid, start)]
 
-    def _all_kick(self, cid: int) -> Steps[bool]:
-        parts = yield from self._parts("kick", cid=cid)
+    def _all_kick(self, cid: int, start: float | None = None) -> Steps[bool]:
+        parts = yield from self._parts("kick", cid=cid, start=start)
         return any(done for (done,) in parts)
 
     def _lame_duck_one(self, cid: int) -> Steps[Iterable[Any]]:

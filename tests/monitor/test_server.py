@@ -12,7 +12,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.error import ConnectionDone
 from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransport
-from twisted.logger import Logger, formatEvent
+from twisted.logger import Logger, capturedLogs, formatEvent
 from twisted.python.failure import Failure
 from twisted.web.http_headers import _nameEncoder
 
@@ -144,9 +144,10 @@ def test_headers_above_the_limit_close_the_connection(browser: Browser) -> None:
     assert browser.transport.disconnecting
 
 
-def test_idle_connection_is_closed(browser: Browser, clock: Clock) -> None:
-    clock.advance(76)
-    assert browser.transport.disconnecting
+def test_idle_connection_is_closed_silently(browser: Browser, clock: Clock) -> None:
+    with capturedLogs() as events:
+        clock.advance(76)
+    assert (browser.transport.disconnecting, events) == (True, [])
 
 
 def test_requests_are_logged_at_debug_level(

@@ -166,6 +166,7 @@ def _described(info: ConnectionInfo) -> dict[str, Any]:
     counters = info.counters
     return {
         "cid": info.cid,
+        "start": info.start,
         "name": info.name or info.mqtt_client,
         "library": " ".join(filter(None, (info.lang, info.version))),
         "address": f"{info.ip}:{info.port}" if info.port else info.ip,

@@ -10,7 +10,7 @@ import json
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from twisted.internet.protocol import Protocol, connectionDone
+from twisted.internet.protocol import connectionDone
 from twisted.logger import Logger
 
 from pubsub.client.protocol import ClientProtocol
@@ -19,11 +19,10 @@ from pubsub.connection.rate_limited_log import RateLimitedLog
 from pubsub.errors import AuthorizationViolation
 from pubsub.monitor.dashboard.admission import Visitor, login_refusal
 from pubsub.monitor.dashboard.replays import PageReplay
+from pubsub.monitor.dashboard.sockets import BrowserSocket, request_head
 from pubsub.monitor.pages import Answer
 from pubsub.monitor.query import Query
-from pubsub.transport.websocket import WebSocketTransport
 from pubsub.values.origins import PROXY_HEADERS
-from pubsub.wire.frames import FrameCodec
 from pubsub.wire.upgrade import Request, UpgradeRefused, UpgradeRules, check_request
 
 if TYPE_CHECKING:
@@ -36,8 +35,6 @@ if TYPE_CHECKING:
 
 __all__ = ["Logins"]
 
-#: Maximum bytes of a frame. The page cuts long messages into frames of half this size.
-_MAX_FRAME = 128 * 1024
 #: The replays and counts of a page, a named user, and all. Each can hold tens of megabytes.
 _MAX_PAGE_REPLAYS, _MAX_USER_REPLAYS, _MAX_REPLAYS = 4, 8, 16
 
@@ -55,7 +52,7 @@ class Logins:
     def answer(self, request: Any, caller: Caller) -> Answer:
         """Answer the request for a WebSocket. A POST only learns whether that would be accepted,
         since browsers hide the reason of a failed handshake from the page."""
-        head = _head(request)
+        head = request_head(request)
         visitor = self._visitor(request, head, caller)
         if refusal := login_refusal(visitor, self._context):
             self._log_refusal(visitor, refusal)
@@ -91,10 +88,8 @@ class Logins:
             or len(users) >= _MAX_REPLAYS
         ):
             return _plain(429, "There are too many replays")
-        socket = _BrowserSocket(PageReplay(login), acceptance, login.replays)
-        return Answer(
-            101, (), "", write=lambda request: request.channel.transport.switch_protocol(socket)
-        )
+        socket = BrowserSocket(PageReplay(login), acceptance, self._context.clock, login.replays)
+        return Answer(101, (), "", write=socket.take_over)
 
     def _visitor(self, request: Any, head: Request, caller: Caller) -> Visitor:
         context, transport = self._context, request.channel.transport
@@ -110,7 +105,7 @@ class Logins:
 
     def _connect(self, visitor: Visitor, page: str, acceptance: bytes, request: Any) -> None:
         client = _BrowserClient(self._context, visitor, page)
-        request.channel.transport.switch_protocol(_BrowserSocket(client, acceptance, self._clients))
+        BrowserSocket(client, acceptance, self._context.clock, self._clients).take_over(request)
 
     def _log_refusal(self, visitor: Visitor, refusal: str) -> None:
         if self._refusals.admits(visitor.peer):
@@ -187,49 +182,6 @@ class _BrowserClient(ClientProtocol):
             or (options.no_auth_user and identity.user == options.no_auth_user)
             or (options.default_sentinel and identity.jwt == options.default_sentinel)
         )
-
-
-class _BrowserSocket(Protocol):
-    """The connection after the HTTP request.
-
-    :param clients: contains the client while it is connected.
-    """
-
-    transport: Any
-
-    def __init__(
-        self, client: _BrowserClient | PageReplay, acceptance: bytes, clients: set[Any]
-    ) -> None:
-        self._client = client
-        self._acceptance = acceptance
-        self._clients = clients
-
-    def connectionMade(self) -> None:
-        """Answer the request, and let the client begin."""
-        client, codec = self._client, FrameCodec(_MAX_FRAME, 0)
-        self.transport.write(self._acceptance)
-        self._frames = WebSocketTransport(
-            self.transport, client, codec, client.context.clock, lambda _: _MAX_FRAME
-        )
-        self._clients.add(client)
-        client.makeConnection(self._frames)  # type: ignore[no-untyped-call]
-
-    def dataReceived(self, data: bytes) -> None:
-        """Receive frames."""
-        self._frames.received(data)
-
-    def connectionLost(self, reason: Failure = connectionDone) -> None:
-        """Notify the client."""
-        self._clients.discard(self._client)
-        self._frames.lost(reason)
-
-
-def _head(request: Any) -> Request:
-    headers = {
-        name.decode("latin-1").lower(): [value.decode("latin-1") for value in values]
-        for name, values in request.requestHeaders.getAllRawHeaders()
-    }
-    return Request(request.method.decode("ascii"), "", False, headers)
 
 
 def _plain(code: int, text: str) -> Answer:

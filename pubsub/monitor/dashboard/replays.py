@@ -1,7 +1,8 @@
 """Runs :mod:`pubsub.replay` for a page that has logged in, over a second WebSocket.
 
 The page is the driver: it sends each request on its own client connection, and returns the answer
-without the payload. So this code has no access to streams, and the user's permissions apply.
+with a checksum in place of the payload. So this code has no access to streams, and the user's
+permissions apply.
 
 Both sides send lines of JSON. The page begins with its order, and then answers each line with
 one: a request with JetStream's answer, and a report with whether to stop. The report after the
@@ -215,6 +216,8 @@ def _progress(run: LetterReplay) -> Fields:
         "warnings": [*run.targets.warnings],
         "skipped": run.skipped.lines(),
         "done": run.done,
+        "duplicates": run.duplicates,
+        "originals": run.originals,
         "ack": run.last_ack,
         "obstacle": run.source.requests.obstacle,
     }

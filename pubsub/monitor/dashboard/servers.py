@@ -68,6 +68,7 @@ def own_server(state: IServerState, *, is_public: bool = False) -> Steps[dict[st
     warnings = [each for each in found if not each.condition.fails]
     page = None if state.workers is None else (yield from combined(state, varz))
     return {
+        "id": state.info.server_id,
         "name": state.info.server_name,
         "version": VERSION,
         "no_quorum": no_quorum,

@@ -2,7 +2,8 @@
 
 The stream has an event ``sample`` each second with the figures of the whole server, ``health`` with
 its problems, and ``table`` with one page of the table that the browser shows. Another table, order
-or page means another stream. Without a viewer, no timer runs and nothing is kept.
+or page means another stream, which is a WebSocket or an endless response. Without a viewer, no
+timer runs and nothing is kept.
 """
 
 from __future__ import annotations
@@ -19,11 +20,13 @@ from twisted.logger import Logger
 
 from pubsub._release import VERSION
 from pubsub.client.control import kick
+from pubsub.errors import BadMonitorQuery
 from pubsub.monitor.dashboard.inspector import Inspector, read_login, read_subject
 from pubsub.monitor.dashboard.public import HEALTH, reduced_view
 from pubsub.monitor.dashboard.samples import Sampler
 from pubsub.monitor.dashboard.servers import own_server
 from pubsub.monitor.dashboard.session import Session, View
+from pubsub.monitor.dashboard.sockets import event_response
 from pubsub.monitor.dashboard.tables import Tables
 from pubsub.monitor.dashboard.viewer import Viewer
 from pubsub.monitor.index import linked_pages, path_prefix
@@ -67,7 +70,10 @@ _HEADERS = {
     # the files belong to the running version
     "Cache-Control": "no-cache",
 }
+#: nginx would hold events back until its buffer is full.
+_EVENT_HEADERS = {**_HEADERS, "X-Accel-Buffering": "no"}
 
+_DONE = Answer(200, [b"ok\n"], _TEXT, _HEADERS)
 _TOO_MANY = Answer(503, [b"There are too many open dashboards\n"], _TEXT, {"Retry-After": "10"})
 
 
@@ -148,32 +154,43 @@ class Dashboard:
         return Answer(200, [path.read_bytes()], _TYPES[path.suffix], _HEADERS)
 
     def operate(self, name: str, query: Query, caller: Caller) -> Steps[Answer]:
-        """Perform an action of an operator: ``kick`` closes the connection ``cid``, ``lame-duck``
-        starts the end of the server, and ``messages`` subscribes to ``subject``."""
-        control, workers = self._state.control, self._state.workers
+        """Perform an action of an operator: ``kick`` closes the connection ``cid`` that began at
+        ``start``, ``lame-duck`` starts the end of the ``server`` with this id, and ``messages``
+        subscribes to ``subject``."""
         if name == "kick":
-            cid = query.integer("cid")
-            if workers is not None:
-                closed = yield from workers.combine("kick", cid)
-            else:
-                closed = kick(cast("ClientContext", self._state.registry.context), cid)
-            if not closed:
-                return not_found()
-            self._log.info("{user} has closed the connection {cid}", user=caller.name, cid=cid)
-        elif name == "lame-duck":
-            if control.lame_duck:
-                return Answer(409, [b"The server is in lame duck mode\n"], _TEXT)
-            self._log.warn("{user} has started lame duck mode", user=caller.name)
-            if workers is not None:
-                # the supervisor passes it on to all workers
-                os.kill(workers.pid, signal.SIGUSR2)
-            else:
-                control.enter_lame_duck()
-        elif name == "messages":
-            return self._messages(query.text("subject"), caller)
+            return (yield from self._kick(query, caller))
+        if name == "lame-duck":
+            return self._lame_duck(query.text("server"), caller)
+        return self._messages(query.text("subject"), caller) if name == "messages" else not_found()
+
+    def _kick(self, query: Query, caller: Caller) -> Steps[Answer]:
+        cid, workers = query.integer("cid"), self._state.workers
+        try:
+            start = float(query.text("start")) if query.text("start") else None
+        except ValueError:
+            raise BadMonitorQuery("start is not a number") from None
+        if workers is not None:
+            closed = yield from workers.combine("kick", cid, start)
         else:
-            return not_found()
-        return Answer(200, [b"ok\n"], _TEXT, _HEADERS)
+            closed = kick(cast("ClientContext", self._state.registry.context), cid, start)
+        if not closed:
+            return Answer(404, [b"This connection has already ended. Nothing was closed.\n"], _TEXT)
+        self._log.info("{user} has closed the connection {cid}", user=caller.name, cid=cid)
+        return _DONE
+
+    def _lame_duck(self, server: str, caller: Caller) -> Answer:
+        control, workers = self._state.control, self._state.workers
+        if server not in ("", self._state.info.server_id):
+            return Answer(409, [b"The server has restarted, or is another one now\n"], _TEXT)
+        if control.lame_duck:
+            return Answer(409, [b"The server is in lame duck mode\n"], _TEXT)
+        self._log.warn("{user} has started lame duck mode", user=caller.name)
+        if workers is not None:
+            # the supervisor passes it on to all workers
+            os.kill(workers.pid, signal.SIGUSR2)
+        else:
+            control.enter_lame_duck()
+        return _DONE
 
     def _messages(self, subject: str, caller: Caller) -> Answer:
         if len(self._inspected) >= MAX_VIEWERS:
@@ -188,7 +205,7 @@ class Dashboard:
                 lambda _: self._inspected.pop(viewer).loseConnection()
             )
 
-        return Answer(200, (), "text/event-stream", _HEADERS, begin)
+        return Answer(200, (), "text/event-stream", _EVENT_HEADERS, begin)
 
     def disconnect(self) -> None:
         """Disconnect all viewers. They connect again if they still may."""
@@ -204,7 +221,7 @@ class Dashboard:
         if query.is_public:
             health = reduced_view(health, HEALTH)
         begin = partial(self._begin, view, health, since)
-        return Answer(200, (), "text/event-stream", _HEADERS, begin)
+        return Answer(200, (), "text/event-stream", _EVENT_HEADERS, begin)
 
     def _begin(self, view: View, health: View, since: int, request: Any) -> None:
         """Start to send events to a viewer that has the samples until ``since``."""
@@ -213,6 +230,7 @@ class Dashboard:
             self._end = None
         self._sampler.start()
         self._tables.start()
+        request = event_response(request, self._clock)
         session = Session(Viewer(request, self._clock), view, self._slices, self._clock)
         self._sessions[session] = Session(
             session.viewer, health, self._slices, self._clock, event="health"

@@ -7,6 +7,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.error import ConnectionDone
+from twisted.web.http_headers import Headers
 
 __all__ = ["OpenPage", "row_names"]
 
@@ -14,7 +15,10 @@ __all__ = ["OpenPage", "row_names"]
 class OpenPage:
     """The request whose response has the events."""
 
+    method = b"GET"
+
     def __init__(self) -> None:
+        self.requestHeaders = Headers()
         self.channel: Any = self
         self.transport = self
         self.producer: Any = None

@@ -11,6 +11,7 @@ from urllib.parse import urlencode
 
 import nats
 
+from tests.browser import Browser
 from tests.chromium import Chromium
 from tests.patience import PATIENCE
 
@@ -28,7 +29,7 @@ def _all(selector: str, within: str = "document") -> str:
 class Page:
     """The dashboard at ``url``."""
 
-    def __init__(self, browser: Chromium, url: str) -> None:
+    def __init__(self, browser: Browser, url: str) -> None:
         self.browser = browser
         self.open(url)
 
@@ -68,6 +69,22 @@ class Page:
                 f"{control}.dispatchEvent(new Event(kind, {{bubbles: true}}))"
             )
 
+    def type(self, text: str, *keys: str) -> None:
+        """Press a key for each character, and then keys such as ``Enter``."""
+        for key in (*text, *keys):
+            self.browser.press(key)
+
+    def value(self, name: str) -> str:
+        """The contents of a field."""
+        return str(self.browser.run(f"{_FRONT}.querySelector('[name=\"{name}\"]').value"))
+
+    def point_at(self, selector: str) -> None:
+        """Move the mouse to the first of these elements."""
+        self._wait(f"{_all(selector)}.length")
+        box = f"{_all(selector)}[0].getBoundingClientRect()"
+        middle = self.browser.run(f"(b => [b.x + b.width / 2, b.y + b.height / 2])({box})")
+        self.browser.point(*map(int, middle))
+
     def begin(self, words: str, within: str = "", /, **values: str) -> None:
         """Open a form, and fill it in."""
         self.click(words, within)
@@ -93,6 +110,7 @@ class Page:
         self.begin("Log in", **values)
         if file is not None:
             self.fill(method="Credentials file")
+            assert isinstance(self.browser, Chromium)
             self.browser.choose_file("dialog [type=file]", file)
 
     def log_in(self, user: str, **values: str) -> None:

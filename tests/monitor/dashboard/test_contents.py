@@ -208,7 +208,7 @@ def test_stream_is_created_and_edited(page: Page, app: Application) -> None:
     page.begin("New stream", json=config, name="MADE", subjects="made.* too", max_age="400d")
     page.finish("Create")
     for seq in (1, 2):
-        page.begin("Publish", subject="made.a", payload="00 ff", format="Hex", headers="A: b")
+        page.begin("Publish", subject="made.a", format="Hex", payload="00 ff", headers="A: b")
         page.finish("Publish")
         page.shows("#notice", f"Stored in MADE as sequence {seq}")
     has_sequences(page, [1, 2])
@@ -455,7 +455,7 @@ def test_keys_are_put_deleted_and_purged(page: Page, app: Application) -> None:
     assert app(bucket.get("a.b")).value == "ön".encode()
     page.begin("Edit", payload="mine")
     app(bucket.put("a.b", b"theirs\r\n"))
-    page.fails("Put", "wrong last sequence: 2")
+    page.fails("Put", "a.b was changed since this form was opened")
     page.begin("Edit")
     page.finish("Put")
     assert app(bucket.get("a.b", 3)).value == b"theirs\r\n"

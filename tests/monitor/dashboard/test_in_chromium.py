@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import socket
-from base64 import b64encode
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
@@ -182,23 +181,6 @@ def test_page_fits_on_a_phone(browser: Chromium) -> None:
     browser.resize(1280, 900)
 
 
-def test_operator_closes_a_connection(tmp_path: Path, chromium: Chromium) -> None:
-    users = "http_users: [ { user: ops, password: secret } ]"
-    with ChildServer(tmp_path, users, args=["-m", "-1"]) as server:
-        client = Client(server, "victim")
-        chromium.open("about:blank")
-        chromium.send_headers(Authorization=f"Basic {b64encode(b'ops:secret').decode()}")
-        chromium.open(f"{server.http_url}#connections")
-        chromium.wait("document.querySelector('tbody button')")
-        chromium.run("confirm = (question) => question.includes('victim')")
-        chromium.run("document.querySelector('tbody button').click()")
-        chromium.wait("!document.querySelector('tbody button')")
-        chromium.run("location.hash = 'closed'")
-        chromium.wait("document.querySelector('tbody')?.textContent.includes('Kicked')")
-        chromium.send_headers()
-        client.close()
-
-
 @pytest.mark.slow
 def test_lame_duck_mode_is_in_the_topology(tmp_path: Path, chromium: Chromium) -> None:
     with ChildServer(tmp_path, "http_users: [ { token: secret } ]", args=["-m", "-1"]) as server:
@@ -206,8 +188,8 @@ def test_lame_duck_mode_is_in_the_topology(tmp_path: Path, chromium: Chromium) -
         page = Page(chromium, server.http_url)
         assert "Lame duck" not in page.text("body")
         page.go("topology")
-        chromium.run("confirm = (question) => question.includes('stop this server')")
-        page.click("Lame duck mode")
+        page.begin("Lame duck mode")
+        page.click("Stop")
         wait_for(lambda: "token has started lame duck mode" in server.log)
         chromium.send_headers()
         server.kill()

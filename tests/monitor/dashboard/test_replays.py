@@ -134,7 +134,7 @@ def test_jobs_in_flight_show_their_attempt_and_when_a_retry_is_due(page, app):
     app(first.nak())
     app(app.client.request(take(app, "F").reply, b"-NAK", PATIENCE))
     page.go("consumer", stream="F", consumer="c", tab="delivered")
-    running, done, waiting = page.texts(".attempt")
+    running, done, waiting = page.texts("li:has(.seq) .attempt")
     assert running.startswith("Attempt 1 of 4 · times out at ")
     assert done == "Not in flight"
     assert waiting.startswith("Attempt 2 of 4 has failed · retry due at ")

@@ -161,22 +161,30 @@ def test_operator_starts_lame_duck_mode_once(busy: FakeServer, dashboard: Dashbo
     assert (codes, busy.control.lame_duck) == ([200, 409], True)
 
 
+def test_actions_spare_the_successor_of_their_target(
+    busy: FakeServer, dashboard: Dashboard
+) -> None:
+    for name, query, code in ("kick", b"cid=5&start=0.5", 404), ("lame-duck", b"server=OLD", 409):
+        assert finished(dashboard.operate(name, Query(query), OPERATOR)).code == code
+    assert not busy.control.lame_duck
+
+
 def test_operator_controls_all_workers(
     busy: FakeServer, dashboard: Dashboard, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     class Workers:
         pid = 77
 
-        def combine(self, name: str, cid: int) -> Steps[bool]:
+        def combine(self, name: str, cid: int, start: float) -> Steps[bool]:
             yield
-            return (name, cid) == ("kick", 9)
+            return (name, cid, start) == ("kick", 9, 0.1)
 
     busy.workers = Workers()
     sent: list[tuple[int, int]] = []
     monkeypatch.setattr(os, "kill", lambda pid, number: sent.append((pid, number)))
     answers = [
         finished(dashboard.operate(name, Query(query), OPERATOR)).code
-        for name, query in (("kick", b"cid=9"), ("kick", b"cid=5"), ("lame-duck", b""))
+        for name, query in (("kick", b"cid=9&start=0.1"), ("kick", b"cid=5"), ("lame-duck", b""))
     ]
     assert (answers, sent) == ([200, 404, 200], [(77, signal.SIGUSR2)])
 

@@ -63,7 +63,7 @@ export async function store(subject, payload, headers) {
   return read(answer);
 }
 
-export const describeAck = ({ stream, seq, duplicate }) => `${duplicate ? "Already stored" : "Stored"} in ${stream} as sequence ${seq}`;
+export const describeAck = ({ stream, seq, duplicate }) => `${duplicate ? "Already stored" : "Stored"} in ${stream} as sequence ${seq}${duplicate ? "; nothing was added" : ""}`;
 
 // The address of a section. It names the account, since others may have a stream of the same name.
 export const place = (section, parameters = {}) => `#${section}?${new URLSearchParams({ account: session.account, ...parameters })}`;

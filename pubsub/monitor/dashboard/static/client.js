@@ -24,6 +24,16 @@ export const isDenied = (error) => /^(Permissions Violation|permission denied)/.
 
 const unanswered = (text) => Object.assign(new Error(text), { isUnanswered: true });
 
+// A frozen server, or one behind a broken network, closes nothing.
+function inTime(subject, begin) {
+  let timer = 0;
+  return new Promise((resolve, reject) => {
+    const text = subject ? `No answer on ${subject} in ${PATIENCE / 1000} s. The request may still take effect.` : `The server has not answered in ${PATIENCE / 1000} s`;
+    timer = setTimeout(() => reject(unanswered(text)), PATIENCE);
+    begin({ resolve, reject, subject });
+  }).finally(() => clearTimeout(timer));
+}
+
 export class Client {
   // closed: called with the reason
   constructor(url, inboxPrefix, closed) {
@@ -38,7 +48,7 @@ export class Client {
     this.commands = [];
     this.requests = new Map();
     this.subscriptions = new Map();
-    this.greeted = new Promise((resolve, reject) => { this.greeting = { resolve, reject }; });
+    this.greeted = inTime("", (greeting) => { this.greeting = greeting; });
     this.socket = new WebSocket(url);
     this.socket.binaryType = "arraybuffer";
     this.socket.onmessage = ({ data }) => this.receive(new Uint8Array(data));
@@ -49,24 +59,27 @@ export class Client {
   async connect(credentials) {
     await this.greeted;
     const { headers, nonce } = this.info;
-    const fields = { name: "dashboard", lang: "javascript", protocol: 1, verbose: false, headers, no_responders: headers };
-    await this.command(encode(`CONNECT ${JSON.stringify({ ...fields, ...await credentials(nonce ?? "") })}\r\n`));
+    const fields = { name: "dashboard", lang: "javascript", protocol: 1, verbose: false, pedantic: false, headers, no_responders: headers };
+    await this.command("", encode(`CONNECT ${JSON.stringify({ ...fields, ...await credentials(nonce ?? "") })}\r\n`));
     // INFO with the account follows the first PONG
-    await this.command();
+    await this.command("");
   }
 
   close(reason) {
     if (this.reason) return;
     this.reason = reason;
     this.socket.close();
-    for (const { reject } of [this.greeting, ...this.commands, ...this.requests.values()]) reject(new Error(reason));
+    for (const { reject, subject } of [this.greeting, ...this.commands, ...this.requests.values()]) {
+      reject(new Error(subject ? `${reason}. The request on ${subject} may have taken effect.` : reason));
+    }
     this.closed(reason);
   }
 
-  command(...parts) {
-    return new Promise((resolve, reject) => {
+  // subject: that of a message, "" for other commands
+  command(subject, ...parts) {
+    return inTime(subject, (waiting) => {
       if (this.reason) throw new Error(this.reason);
-      this.commands.push({ resolve, reject });
+      this.commands.push(waiting);
       const data = concat([...parts, encode("PING\r\n")]);
       for (let at = 0; at < data.length; at += FRAME) this.socket.send(data.subarray(at, at + FRAME));
     });
@@ -78,7 +91,7 @@ export class Client {
     // the server would close the connection
     if (most >= 0 && size > most) throw new Error(`Maximum Payload Violation: ${size} bytes are more than ${most}`);
     const line = [headers.length ? "HPUB" : "PUB", checkSubject(subject, { wildcards: true }), reply, headers.length, `${size}\r\n`];
-    await this.command(encode(line.filter(Boolean).join(" ")), headers, payload, encode("\r\n"));
+    await this.command(subject, encode(line.filter(Boolean).join(" ")), headers, payload, encode("\r\n"));
   }
 
   // Returns a function that unsubscribes. most: the server ends the subscription after so many messages.
@@ -87,7 +100,7 @@ export class Client {
     const line = `SUB ${checkSubject(subject, { wildcards: true })} ${sid}\r\n`;
     this.subscriptions.set(sid, receive);
     try {
-      await this.command(encode(most ? `${line}UNSUB ${sid} ${most}\r\n` : line));
+      await this.command("", encode(most ? `${line}UNSUB ${sid} ${most}\r\n` : line));
     } catch (error) {
       this.subscriptions.delete(sid);
       throw error;
@@ -105,17 +118,14 @@ export class Client {
         throw error;
       }));
     const reply = `${this.inbox}.${this.number += 1}`;
-    let timer = 0;
     try {
-      const answer = await new Promise((resolve, reject) => {
-        this.requests.set(reply, { resolve, reject });
-        timer = setTimeout(() => reject(unanswered(`No answer on ${subject} in ${PATIENCE / 1000} s. The request may still take effect.`)), PATIENCE);
-        this.publish(subject, payload, headers, reply).catch(reject);
+      const answer = await inTime(subject, (waiting) => {
+        this.requests.set(reply, waiting);
+        this.publish(subject, payload, headers, reply).catch(waiting.reject);
       });
       if (status(answer).startsWith("503")) throw unanswered(`No responders on ${subject}`);
       return answer;
     } finally {
-      clearTimeout(timer);
       this.requests.delete(reply);
     }
   }

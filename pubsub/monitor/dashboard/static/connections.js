@@ -1,9 +1,10 @@
 // The tables of open and closed connections.
 
+import { action } from "./dialog.js";
 import { h } from "./dom.js";
 import { bytes, count, duration, exact, milliseconds, perSecond } from "./format.js";
 import { accountName } from "./names.js";
-import { button, operate, operator } from "./operator.js";
+import { operate, operator } from "./operator.js";
 import { PagedTable } from "./paged.js";
 import { twoLines } from "./table.js";
 
@@ -23,14 +24,19 @@ const address = { title: "Address", text: (row) => row.address, minor: true };
 const owner = { title: "Account / user", text: account, minor: true };
 
 const act = { title: "", class: "act", show: (cell, row) => {
-  cell.firstChild ?? cell.append(button("Close", close));
-  Object.assign(cell.firstChild.dataset, { cid: row.cid, name: name(row) });
+  cell.row = row;
+  cell.firstChild ?? cell.append(action("Close", () => close(cell.row), "danger"));
   // an operator of this server has no say on others
   cell.firstChild.hidden = row.isOwn === false;
+  cell.firstChild.disabled = Boolean(row.isGone);
 } };
 
-function close({ target: { dataset } }) {
-  if (confirm(`Close the connection of ${dataset.name}?`)) operate("kick", { cid: dataset.cid });
+function close(row) {
+  const which = [row.name, `#${row.cid}`].filter(Boolean).join(" ");
+  return operate("kick", { cid: row.cid, start: row.start }, {
+    title: `Close ${which}?`, verb: "Close", result: `Closed ${which}`,
+    loss: `This closes the connection of ${account(row)} from ${row.address}, which has been open for ${duration(row.age)}. The client may connect again.`,
+  });
 }
 
 export const columns = [

@@ -1,11 +1,12 @@
 // One consumer: its details, the messages that it is not done with, and its dead letters.
 
+import { ask, form } from "./actions.js";
 import { api, place } from "./api.js";
 import { ReasonPanel } from "./deadletters.js";
 import { Details } from "./details.js";
-import { confirmLoss, dialog, field, input, notify } from "./dialog.js";
+import { field, input, notify } from "./dialog.js";
 import { h, setText } from "./dom.js";
-import { DEAD_LETTERS, DURATION, editConsumer, filtersOf } from "./editor.js";
+import { DEAD_LETTERS, DURATION, editConsumer, filtersOf, hasInterestRetention } from "./editor.js";
 import { duration, exact, moment, several } from "./format.js";
 import { headerBlock } from "./headers.js";
 import { MessagePages, bounds } from "./pages.js";
@@ -18,7 +19,7 @@ import { View, link, tabs } from "./view.js";
 
 const TABS = { details: "Details", delivered: "In flight", pending: "Pending", dead: "Dead letters" };
 
-const pause = (names) => dialog(`Pause ${names[1]}`, [field(`For how long, ${DURATION.hint}`, input("duration", { value: "1h", required: true }))], {
+const pause = (names) => form(`Pause ${names[1]}`, [field(`For how long, ${DURATION.hint}`, input("duration", { value: "1h", required: true }))], {
   verb: "Pause",
   async run({ duration }) {
     // by the server's clock
@@ -35,18 +36,19 @@ async function resume(names) {
   return true;
 }
 
-async function deleteConsumer([stream, name]) {
-  const info = await api("CONSUMER.INFO", [stream, name]);
-  // the user may have permissions only for the consumer
-  const retention = await api("STREAM.INFO", [stream]).then(({ config }) => config.retention, () => "interest");
-  const loss = `This removes the consumer ${name} and its position, with ${exact(info.num_pending)} pending and ${exact(info.num_ack_pending)} unacknowledged messages. ${
-    retention === "interest" ? `With interest retention, ${stream} removes those that no other consumer waits for.` : `They stay in ${stream}.`}`;
-  return confirmLoss(`Delete ${name}?`, loss, "Delete", async () => {
-    await api("CONSUMER.DELETE", [stream, name]);
-    location.hash = place("stream", { stream, tab: "consumers" });
-    return `Deleted ${name}`;
-  });
-}
+const deleteConsumer = ([stream, name]) => ask("Delete", name, async () => {
+  const [info, isInterest] = [await api("CONSUMER.INFO", [stream, name]), await hasInterestRetention(stream)];
+  return {
+    text: `This removes the consumer ${name} and its position, with ${exact(info.num_pending)} pending and ${exact(info.num_ack_pending)} unacknowledged messages. ${
+      isInterest ? `With interest retention, ${stream} removes those that no other consumer waits for.` : `They stay in ${stream}.`}`,
+    basis: [info.created, isInterest],
+    async send() {
+      await api("CONSUMER.DELETE", [stream, name]);
+      location.hash = place("stream", { stream, tab: "consumers" });
+      return `Deleted ${name}`;
+    },
+  };
+});
 
 const position = ({ stream_seq: seq, consumer_seq: delivery }) => `sequence ${seq}, delivery ${delivery}`;
 

@@ -1,7 +1,8 @@
 // Dead letters grouped by their reason, and the questions before they are replayed or deleted.
 
-import { describeAck } from "./api.js";
-import { action, dialog } from "./dialog.js";
+import { ask } from "./actions.js";
+import { api, describeAck } from "./api.js";
+import { action } from "./dialog.js";
 import { h, setText } from "./dom.js";
 import { exact, several } from "./format.js";
 import { Replay } from "./replay.js";
@@ -9,10 +10,18 @@ import { Table, twoLines } from "./table.js";
 
 const retrying = ({ obstacle }) => (obstacle ? ` Retrying after: ${obstacle}` : "");
 
-function effect({ holder, sends, removes }, { selected, streams }) {
-  if (!sends) return `This removes ${several(selected, "dead letter")} from ${holder}. The jobs will not run.`;
+function effect({ holder, sends, removes }, { selected, streams, originals }) {
+  const kept = originals ? ` This also removes ${several(originals, "original job")} from the work queue.` : "";
+  if (!sends) return `This removes ${several(selected, "dead letter")} from ${holder}, so they cannot be replayed.${kept}`;
   const jobs = streams.map(([stream, number]) => `${several(number, "job")} to ${stream}`).join(", ");
-  return `This publishes ${jobs}. ${removes ? `Each letter is removed from ${holder} when its job is stored.` : `The dead letter stays in ${holder}.`}`;
+  return `This publishes ${jobs}. ${removes ? `Each letter is removed from ${holder} when its job is stored.` : `The dead letter stays in ${holder}.`}${kept}`;
+}
+
+function outcome({ sends }, { done = 0, selected, duplicates, isLost }, isStopping) {
+  const verb = sends ? "Replayed" : "Deleted";
+  if (isLost) return `${verb} at least ${exact(done)} of ${several(selected, "dead letter")}`;
+  return [`${verb} ${several(done, "dead letter")}`, duplicates && `an earlier run had sent ${exact(duplicates)} of the jobs`,
+    isStopping && done < selected && `stopped with ${exact(selected - done)} left`].filter(Boolean).join("; ");
 }
 
 // Surveys the letters, asks, and acts. Resolves to whether anything may have changed.
@@ -31,10 +40,10 @@ export async function actOnLetters(view, verb, order, { label = "", surveying = 
   async function run() {
     hasRun = true;
     status.hidden = false;
-    const { done = 0, selected, ack, error, skipped = [] } = await replay.run();
+    const report = await replay.run();
+    const { ack, error, skipped = [] } = report;
+    const result = outcome(order, report, replay.isStopping);
     status.hidden = true;
-    const rest = replay.isStopping && done < selected ? `; stopped with ${exact(selected - done)} left` : "";
-    const result = `${order.sends ? "Replayed" : "Deleted"} ${several(done, "dead letter")}${rest}`;
     if (!error && !skipped.length) return ack && !order.removes ? describeAck(ack) : result;
     // Another attempt needs another survey.
     status.closest("form").querySelector(".main").hidden = true;
@@ -46,11 +55,13 @@ export async function actOnLetters(view, verb, order, { label = "", surveying = 
     if (view.closed) return false;
     if (survey.error || !survey.streams.length) throw new Error(survey.error || survey.skipped.join("; ") || "These dead letters have been removed");
     const notes = [...survey.warnings.map((text) => `Warning: ${text}`), ...survey.skipped].map((text) => h("p", { class: "remark" }, text));
-    await dialog(`${verb}?`, [label ? h("p", {}, h("b", {}, label)) : null, h("p", {}, effect(order, survey)), ...notes, status],
-      { verb, run, danger: !order.sends || survey.warnings.length > 0 });
+    const text = [label ? h("p", {}, h("b", {}, label)) : null, h("p", {}, effect(order, survey)), ...notes, status];
+    const look = async () => ({ text, basis: (await api("STREAM.INFO", [order.holder])).created, send: run });
+    await ask(verb, order.holder, look, { title: `${verb}?`, danger: !order.sends || survey.warnings.length > 0 });
     return hasRun;
   } finally {
-    // Escape can close the dialog while the run goes on.
+    // Escape or Back can close the dialog, and with it the button that stops the run.
+    replay.isStopping = true;
     if (hasRun) await replay.ended;
     replay.close();
   }

@@ -1,7 +1,7 @@
 // The details of a stream or a consumer: state, lag over time, replicas and configuration.
 
+import { ask } from "./actions.js";
 import { api } from "./api.js";
-import { dialog } from "./dialog.js";
 import { h, setText } from "./dom.js";
 import { count, exact, milliseconds } from "./format.js";
 import { stringify } from "./json.js";
@@ -19,6 +19,15 @@ const REPLICAS = [
   { title: "Last heard", text: (row) => (row.active ? `${milliseconds(Number(row.active) / 1e6)} ago` : "–"), numeric: true, minor: true },
 ];
 
+const stepDown = (kind, names) => ask("Step down", `The leader of ${names[0]}`, async () => {
+  const { leader } = (await api(`${kind}.INFO`, names)).cluster;
+  return {
+    text: `${leader} hands ${names[0]} and all its consumers to another replica. Clients wait meanwhile.`,
+    basis: leader,
+    send: () => api(`${kind}.LEADER.STEPDOWN`, names).then(() => `${leader} has stepped down`),
+  };
+}, { title: "Elect another leader?", danger: false });
+
 export class Details {
   // kind: "STREAM" or "CONSUMER"; names: as in its requests; series: { label: color } of the plot
   constructor(view, kind, names, series) {
@@ -30,9 +39,7 @@ export class Details {
     this.config = h("pre", { class: "config" });
     this.plot = new Plot("Lag over time",
       Object.entries(series).map(([label, color], index) => ({ label, color, most: 5, value: ({ values }) => values[index] })), count);
-    this.stepDown = view.action("Step down", () => dialog("Elect another leader?",
-      [h("p", {}, `${this.leader} hands ${names[0]} and all its consumers to another replica. Clients wait meanwhile.`)],
-      { verb: "Step down", run: () => api(`${kind}.LEADER.STEPDOWN`, names).then(() => "The leader has stepped down") }));
+    this.stepDown = view.action("Step down", () => stepDown(kind, names));
     this.stepDown.hidden = true;
     const replicas = panel("Replicas", this.replicas.element);
     replicas.firstChild.append(h("span", { class: "buttons" }, this.stepDown));
@@ -44,7 +51,6 @@ export class Details {
   // facts: [[name, value]]
   update({ config, cluster: { leader, replicas = [] } = {} }, facts) {
     this.element.hidden = false;
-    this.leader = leader;
     this.facts.update(facts.filter(Boolean));
     const followers = replicas.map((each) => ({ ...each, alarm: each.offline }));
     this.replicas.update(leader ? [{ name: leader, leads: true }, ...followers] : followers);

@@ -56,8 +56,12 @@ export function dialog(title, content, { verb, run, danger = false } = {}) {
 
 const failed = (title, error) => dialog(title, [h("p", { class: "problem", role: "alert" }, error.message)]);
 
-// Asks before a destructive action. loss: what it removes
-export const confirmLoss = (title, loss, verb, run) => dialog(title, [h("p", {}, loss)], { verb, run, danger: true });
+// Resolves to whether the user agrees. run: the action, if it does not follow in a form below
+export const confirmLoss = (title, loss, verb, run = () => "") => dialog(title, [h("p", {}, loss)], { verb, run, danger: true });
+
+export function closeDialogs() {
+  for (const open of document.querySelectorAll("dialog")) open.close();
+}
 
 // A button that runs an action, one at a time, and shows its failure.
 export function action(text, run, kind = "") {

@@ -1,13 +1,15 @@
 // The forms that create and edit streams, buckets and consumers. Each has the whole configuration
 // as JSON, which is what it sends, and fields that change the usual parts of it.
 
+import { form } from "./actions.js";
 import { api, place } from "./api.js";
-import { area, choice, confirmLoss, dialog, field, input } from "./dialog.js";
+import { area, choice, confirmLoss, field, input } from "./dialog.js";
 import { h } from "./dom.js";
-import { bytes, several } from "./format.js";
+import { bytes, moment, several } from "./format.js";
 import { parse, stringify } from "./json.js";
 
 export const DEAD_LETTERS = "pubsub.dead_letter_subject";
+const MOST_REVISIONS = 64;
 
 // A whole number with one of these units, the largest first. No text means no limit, or the default.
 const measured = (units, hint) => ({
@@ -28,10 +30,18 @@ export const DURATION = measured({ d: 864e11, h: 36e11, m: 6e10, s: 1e9, ms: 1e6
 const SIZE = measured({ GiB: 2 ** 30, GB: 1e9, MiB: 2 ** 20, MB: 1e6, KiB: 1024, KB: 1e3, "": 1 }, "such as 500MB or 2GiB");
 const NUMBER = measured({ "": 1 });
 const TEXT = { show: (value) => value ?? "", read: (text) => text };
-const LIST = { show: (value) => value?.join(" ") ?? "", read: (text) => text.split(/,? +/), hint: "separated by spaces" };
+const TIME = { type: "datetime-local", show: (value) => (value ? moment(value).replace(" ", "T") : ""), read: (text) => new Date(text).toISOString() };
+// A subject may contain a comma. One that the configuration has stays whole.
+const listOf = ({ show, read }, hint) => ({
+  hint,
+  show: (values) => values?.map(show).join(" ") ?? "",
+  read: (text, old) => text.split(/\s+/).flatMap((word) => (old?.includes(word) ? word : word.split(","))).filter(Boolean).map(read),
+});
+const LIST = listOf(TEXT, "separated by spaces or commas");
 const oneOf = (...options) => ({ ...TEXT, options });
 
-// [key, label, kind, { fixed: cannot be edited later, within: the object that has the key }]
+// [key, label, kind, { fixed: cannot be edited later, within: the object that has the key,
+//   policy: the only deliver_policy that has the field }]
 const STREAM = [
   ["name", "Name", TEXT, { fixed: true }],
   ["subjects", "Subjects", LIST],
@@ -42,72 +52,132 @@ const STREAM = [
   ["max_msgs", "Maximum messages", NUMBER],
   ["max_bytes", "Maximum size", SIZE],
   ["max_age", "Maximum age", DURATION],
+  ["duplicate_window", "Duplicate window, at most the age", DURATION],
   ["max_msgs_per_subject", "Maximum messages per subject", NUMBER],
 ];
 const BUCKET = [
   ...STREAM.filter(([key]) => ["name", "storage", "num_replicas", "max_bytes", "max_age"].includes(key)),
-  ["max_msgs_per_subject", "Revisions per key", NUMBER],
+  ["max_msgs_per_subject", "Revisions per key", { ...NUMBER, hint: "1" }],
 ];
 const CONSUMER = [
   ["durable_name", "Name", TEXT, { fixed: true }],
   ["filter_subjects", "Filter subjects", LIST],
   ["deliver_policy", "Deliver", oneOf("all", "new", "last", "last_per_subject", "by_start_sequence", "by_start_time"), { fixed: true }],
+  ["opt_start_seq", "Start sequence", NUMBER, { fixed: true, policy: "by_start_sequence" }],
+  ["opt_start_time", "Start time", TIME, { fixed: true, policy: "by_start_time" }],
   ["ack_policy", "Acknowledgements", oneOf("explicit", "all", "none"), { fixed: true }],
   ["ack_wait", "Wait for an acknowledgement", DURATION],
+  ["backoff", "Backoff: the wait for each delivery", listOf(DURATION, "such as 30s 5m")],
   ["max_deliver", "Maximum deliveries", NUMBER],
   ["max_ack_pending", "Maximum unacknowledged", NUMBER],
   ["pubsub.retry_delays", "Retry delays", { ...TEXT, hint: "such as 1s,30s,10m" }, { within: "metadata" }],
   [DEAD_LETTERS, "Subject for dead letters", TEXT, { within: "metadata" }],
 ];
 
+const same = (one, other) => stringify([one]) === stringify([other]);
+const changedKeys = (old, config) => Object.keys({ ...old, ...config }).filter((key) => !same(old[key], config[key]));
+
+// `theirs` with the changes from `base` to `mine`.
+function rebased(base, mine, theirs) {
+  const pairs = changedKeys(base, mine).map((key) => [key, key === "metadata" ? rebased(base[key] ?? {}, mine[key] ?? {}, theirs[key] ?? {}) : mine[key]]);
+  return { ...theirs, ...Object.fromEntries(pairs) };
+}
+
+// save: gets the configuration, and a function that shows another one
 function edit(title, rows, config, verb, save) {
-  const json = area("json", 14, stringify(config, 2));
-  const fields = rows.map(([key, label, kind, { fixed, within } = {}]) => {
-    const control = kind.options ? choice(key, kind.options) : input(key, { placeholder: kind.hint });
+  const json = area("json", 14);
+  const fields = rows.map(([key, label, kind, { fixed, within, policy } = {}]) => {
+    const control = kind.options ? choice(key, kind.options) : input(key, { placeholder: kind.hint, type: kind.type, step: kind.type && 1 });
     const holder = (all) => (within ? (all[within] ??= {}) : all);
-    const checked = (work) => () => {
+    control.disabled = Boolean(fixed) && verb === "Save";
+    control.addEventListener("input", () => withConfig((all) => {
+      const text = control.value.trim();
       try {
-        work(parse(json.value));
+        holder(all)[key] = text ? kind.read(text, config[key]) : undefined;
         control.setCustomValidity("");
       } catch (error) {
-        // invalid JSON is reported when the form is sent
-        if (!(error instanceof SyntaxError)) control.setCustomValidity(error.message);
+        control.setCustomValidity(error.message);
       }
-    };
-    const show = checked((all) => { control.value = kind.show(holder(all)[key]); });
-    control.disabled = Boolean(fixed) && verb === "Save";
-    control.addEventListener("input", checked((all) => {
-      const text = control.value.trim();
-      holder(all)[key] = text ? kind.read(text) : undefined;
-      json.value = stringify(all, 2);
+      for (const each of fields) if (each.policy && each.policy !== all.deliver_policy) all[each.key] = undefined;
+      show(all, (each) => each.policy && each.control !== control);
     }));
-    json.addEventListener("input", show);
-    show();
-    return field(label, control);
+    return { key, policy, control, element: field(label, control), text: (all) => kind.show(within ? all[within]?.[key] : all[key]) };
   });
-  return dialog(title, [h("div", { class: "pairs" }, ...fields), h("details", {}, h("summary", {}, "All settings"), field("JSON", json))],
-    { verb, run: () => save(parse(json.value)) });
+
+  function withConfig(work) {
+    try {
+      work(parse(json.value));
+    } catch {
+      // invalid JSON, or a value of the wrong type, is reported when the form is sent
+    }
+  }
+
+  function fill(all, selected = () => true) {
+    for (const { policy, control, element, text } of fields.filter(selected)) {
+      element.hidden = Boolean(policy) && policy !== all.deliver_policy;
+      control.required = Boolean(policy) && !element.hidden;
+      control.setCustomValidity("");
+      control.value = text(all);
+    }
+  }
+
+  function show(all, selected) {
+    json.value = stringify(all, 2);
+    fill(all, selected);
+  }
+
+  json.addEventListener("input", () => withConfig(fill));
+  show(config);
+  return form(title, [h("div", { class: "pairs" }, ...fields.map((each) => each.element)), h("details", {}, h("summary", {}, "All settings"), field("JSON", json))],
+    { verb, run: () => save(parse(json.value), show) });
+}
+
+// The server replaces some values without an error.
+function result(text, old, wanted, { config }) {
+  const isNumber = (value) => ["number", "bigint"].includes(typeof value) && value > 0;
+  const replaced = changedKeys(old, wanted).filter((key) => isNumber(wanted[key]) && !same(wanted[key], config[key]));
+  return [text, ...replaced.map((key) => `the server has set ${key} to ${config[key] ?? 0}`)].join("; ");
 }
 
 // The API replaces the whole configuration, and would undo a change since the form was opened.
-async function unchanged(operation, names, config) {
-  const info = await api(operation, names);
-  if (stringify(info.config) !== stringify(config)) throw new Error("The configuration has changed since this form was opened. Open it again.");
-  return info;
+// So the check comes last, after the question.
+// read: returns the info; loss: the question for an info and a configuration, if it needs one
+async function editExisting(name, rows, read, loss, save) {
+  let old = await read();
+  return edit(`Edit ${name}`, rows, old.config, "Save", async (config, show) => {
+    async function unchanged() {
+      const [before, info] = [old, await read()];
+      const changed = changedKeys(before.config, info.config);
+      if (info.created !== before.created) throw new Error(`${name} was deleted and created again since this form was opened. Nothing was saved.`);
+      if (!changed.length) return info;
+      old = info;
+      show(rebased(before.config, config, info.config));
+      throw new Error(`${name} has changed since this form was opened: ${changed.join(", ")}. Nothing was saved. The form now has your changes on top of that; check it, and save again.`);
+    }
+    const question = await loss(await unchanged(), config);
+    if (question) {
+      if (!await confirmLoss(`Change ${name}?`, question, "Save")) return false;
+      await unchanged();
+    }
+    return result(`Saved ${name}`, old.config, config, await save(config, old.config));
+  });
 }
 
 export const createStream = () => edit("New stream", STREAM,
   { retention: "limits", storage: "file", discard: "old", num_replicas: 1 }, "Create", async (config) => {
-    await api("STREAM.CREATE", [config.name], config);
+    const info = await api("STREAM.CREATE", [config.name], config);
     location.hash = place("stream", { stream: config.name });
-    return `Created ${config.name}`;
+    return result(`Created ${config.name}`, {}, config, info);
   });
 
 export const createBucket = () => edit("New bucket", BUCKET, {
   storage: "file", num_replicas: 1, max_msgs_per_subject: 5, discard: "new", allow_rollup_hdrs: true, deny_delete: true, allow_direct: true,
 }, "Create", async ({ name: bucket = "", ...config }) => {
   if (!/^[\w-]+$/.test(bucket)) throw new Error("The name of a bucket consists of letters, digits, _ and -");
-  await api("STREAM.CREATE", [`KV_${bucket}`], { ...config, name: `KV_${bucket}`, subjects: [`$KV.${bucket}.>`] });
+  // Clients refuse a bucket without a limit for its history, or with a higher one.
+  const revisions = config.max_msgs_per_subject > 0 ? config.max_msgs_per_subject : 1;
+  if (revisions > MOST_REVISIONS) throw new Error(`A key has at most ${MOST_REVISIONS} revisions`);
+  await api("STREAM.CREATE", [`KV_${bucket}`], { ...config, max_msgs_per_subject: revisions, name: `KV_${bucket}`, subjects: [`$KV.${bucket}.>`] });
   location.hash = place("keys", { bucket });
   return `Created ${bucket}`;
 });
@@ -128,21 +198,23 @@ function losses(old, config) {
   ].filter(Boolean);
 }
 
-export async function editStream(stream) {
-  const { config: old } = await api("STREAM.INFO", [stream]);
-  return edit(`Edit ${stream}`, STREAM, old, "Save", async (config) => {
-    const { state } = await unchanged("STREAM.INFO", [stream], old);
-    const save = () => api("STREAM.UPDATE", [stream], config).then(() => `Saved ${stream}`);
-    const lost = losses(old, config).join("; ");
-    if (!lost) return save();
-    return await confirmLoss(`Change ${stream}?`, `${stream} has ${several(state.messages, "message")}. This removes ${lost}.`, "Save", save) && "";
-  });
-}
+export const editStream = (stream) => editExisting(stream, STREAM, () => api("STREAM.INFO", [stream]), ({ config: old, state }, config) => {
+  const lost = losses(old, config).join("; ");
+  return lost && `${stream} has ${several(state.messages, "message")}. This removes ${lost}.`;
+}, (config, old) => {
+  // The server refuses a longer window, also the default that it has chosen itself.
+  const isTooLong = config.max_age > 0 && config.duplicate_window > config.max_age && same(config.duplicate_window, old.duplicate_window);
+  return api("STREAM.UPDATE", [stream], isTooLong ? { ...config, duplicate_window: config.max_age } : config);
+});
 
 // A single filter is part of the request's subject, where permissions can restrict it.
-function saveConsumer(stream, name, edited, action) {
+function saveConsumer(stream, name, edited, old, action) {
   const { filter_subjects: filters, ...others } = edited;
   const config = filters?.length === 1 ? { ...others, filter_subject: filters[0] } : edited;
+  const { backoff, ack_wait: wait } = config;
+  if (backoff?.length && wait && !same(wait, old.ack_wait) && !same(wait, backoff[0])) {
+    throw new Error(`With a backoff, the wait for an acknowledgement is its first value, ${DURATION.show(backoff[0])}. Change the backoff, or remove it.`);
+  }
   return api("CONSUMER.CREATE", [stream, name], { stream_name: stream, config, action }, config.filter_subject);
 }
 
@@ -150,19 +222,19 @@ export const filtersOf = (config) => (config.filter_subject ? [config.filter_sub
 
 export const createConsumer = (stream) => edit(`New consumer of ${stream}`, CONSUMER,
   { deliver_policy: "all", ack_policy: "explicit" }, "Create", async (config) => {
-    const { name } = await saveConsumer(stream, config.durable_name ?? config.name, config, "create");
-    location.hash = place("consumer", { stream, consumer: name });
-    return `Created ${name}`;
+    const info = await saveConsumer(stream, config.durable_name ?? config.name, config, {}, "create");
+    location.hash = place("consumer", { stream, consumer: info.name });
+    return result(`Created ${info.name}`, {}, config, info);
   });
 
-export async function editConsumer(stream, name) {
-  const { config: old } = await api("CONSUMER.INFO", [stream, name]);
-  return edit(`Edit ${name}`, CONSUMER, { ...old, filter_subject: undefined, filter_subjects: filtersOf(old) }, "Save", async (config) => {
-    await unchanged("CONSUMER.INFO", [stream, name], old);
-    const save = () => saveConsumer(stream, name, config, "update").then(() => `Saved ${name}`);
-    const isRefiltered = filtersOf(config) && String(filtersOf(config)) !== String(filtersOf(old));
-    if (!isRefiltered || (await api("STREAM.INFO", [stream])).config.retention !== "interest") return save();
-    const loss = `${stream} has interest retention. This removes the messages outside the new filter that only ${name} waits for.`;
-    return await confirmLoss(`Change ${name}?`, loss, "Save", save) && "";
-  });
-}
+export const editConsumer = (stream, name) => editExisting(name, CONSUMER, async () => {
+  const { created, config } = await api("CONSUMER.INFO", [stream, name]);
+  return { created, config: { ...config, filter_subject: undefined, filter_subjects: filtersOf(config) } };
+}, async ({ config: old }, config) => {
+  const isRefiltered = filtersOf(config) && !same(filtersOf(config), filtersOf(old));
+  return isRefiltered && await hasInterestRetention(stream)
+    && `With interest retention in ${stream}, this removes the messages outside the new filter that only ${name} waits for.`;
+}, (config, old) => saveConsumer(stream, name, config, old, "update"));
+
+// A user may have permissions only for a consumer, and is warned then, too.
+export const hasInterestRetention = (stream) => api("STREAM.INFO", [stream]).then(({ config }) => config.retention === "interest", () => true);

@@ -3,10 +3,10 @@
 import { randomToken } from "./bytes.js";
 import { Client } from "./client.js";
 import { readCredentials } from "./credentials.js";
-import { action, choice, dialog, field, input } from "./dialog.js";
+import { action, choice, closeDialogs, dialog, field, input } from "./dialog.js";
 import { h, setText } from "./dom.js";
 import { DEFAULT_ACCOUNT, describeAccount } from "./names.js";
-import { address, request } from "./operator.js";
+import { request, socketAddress } from "./operator.js";
 
 // ended: why the last login is over; changed: called after each login and its end;
 // isOpen: the server has no users, so the page connects without asking when it needs to
@@ -32,9 +32,7 @@ const METHODS = {
 };
 
 function newClient(inboxPrefix) {
-  const url = address("login", { page: randomToken() });
-  url.protocol = url.protocol.replace("http", "ws");
-  const client = new Client(url, inboxPrefix, (ended) => {
+  const client = new Client(socketAddress("login", { page: randomToken() }), inboxPrefix, (ended) => {
     if (session.client !== client) return;
     Object.assign(session, { client: null, user: "", account: "", ended });
     session.changed();
@@ -42,11 +40,13 @@ function newClient(inboxPrefix) {
   return client;
 }
 
-async function connect(values) {
+// account: the only one that is accepted
+async function connect(values, account) {
   const credentials = await METHODS[values.method].read(values);
   const client = newClient(values.inbox || "_INBOX");
   try {
     await client.connect(credentials);
+    if (account !== undefined && (client.info.remote_account ?? "") !== account) throw new Error(`The open form needs a user of the ${describeAccount(account)}`);
   } catch (error) {
     client.close(error.message);
     throw client.info ? error : new Error("The WebSocket to the server could not be opened");
@@ -55,11 +55,7 @@ async function connect(values) {
   session.changed();
 }
 
-async function needsCredentials() {
-  const answer = await request("login");
-  if (!answer.ok) throw new Error((await answer.text()).trim());
-  return (await answer.json()).auth_required;
-}
+const needsCredentials = async () => JSON.parse(await request("login")).auth_required;
 
 async function connectIfOpen() {
   if (!await needsCredentials()) return connect({ method: "No credentials" });
@@ -75,7 +71,7 @@ export async function connectOpenly() {
   if (!session.client) await (connecting ??= connectIfOpen().finally(() => { connecting = null; }));
 }
 
-export async function logIn() {
+export async function logIn(account) {
   // before the user types a secret
   const first = await needsCredentials() ? "Password" : "No credentials";
   const method = choice("method", Object.keys(METHODS), first);
@@ -85,13 +81,16 @@ export async function logIn() {
     isSecureContext ? null : h("p", { class: "problem" }, "This connection is not encrypted."),
     field("With", method), fields,
     h("details", {}, h("summary", {}, "Inbox prefix"), field("For a user who may not subscribe to _INBOX.>", input("inbox", { placeholder: "_INBOX" }))),
-  ], { verb: "Log in", run: connect });
+  ], { verb: "Log in", run: (values) => connect(values, account) });
 }
 
 // Whether the page can read the contents of an account without another login.
 export const mayRead = (account) => (session.client ? session.account === account : session.isOpen && account === DEFAULT_ACCOUNT);
 
-export const logOut = () => session.client?.close("You have logged out");
+export function logOut() {
+  closeDialogs();
+  session.client?.close("You have logged out");
+}
 
 // Takes the place of a section that needs a login, or one to another account.
 export class LoginNeeded {

@@ -6,7 +6,7 @@ import { Catalog } from "./catalog.js";
 import { ClosedConnections, Connections } from "./connections.js";
 import { ConnectionView } from "./connectionview.js";
 import { ConsumerView } from "./consumerview.js";
-import { action, notify } from "./dialog.js";
+import { action, closeDialogs, notify } from "./dialog.js";
 import { h, setText } from "./dom.js";
 import { clock, duration } from "./format.js";
 import { Keys } from "./keys.js";
@@ -57,13 +57,12 @@ const stream = new Stream({
   },
   table: (data) => shares || shown?.table?.(data),
   health: (own) => {
-    Object.assign(health, { own, isLost: false });
+    Object.assign(health, { own, isLost: false, reason: "" });
     document.getElementById("withheld").hidden = !own.is_public;
     showHealth();
   },
-  state: (text) => {
-    if (text === "live") return;
-    Object.assign(health, { own: null, isLost: true });
+  lost: (reason) => {
+    Object.assign(health, { own: null, isLost: true, reason });
     setText(uptime, "");
     showHealth();
   },
@@ -82,7 +81,7 @@ function showHealth() {
 function showScope() {
   if (health.isLost) {
     const last = stream.samples.at(-1);
-    setText(scope, `Disconnected${last ? `: the figures are from ${clock(last.time)}` : ""}. Retrying…`);
+    setText(scope, `${health.reason && `${health.reason}. `}Disconnected${last ? `: the figures are from ${clock(last.time)}` : ""}. Retrying…`);
     scope.classList.add("alarm");
     return;
   }
@@ -111,6 +110,8 @@ function show() {
   const [wanted, query] = location.hash.slice(1).split("?", 2);
   const next = Object.hasOwn(SECTIONS, wanted) ? wanted : "overview";
   const parameters = Object.fromEntries(new URLSearchParams(query));
+  // A link from a chat may end with the full stop of its sentence.
+  for (const key of ["offset", "ascending"]) parameters[key] &&= parameters[key].match(/^\d{1,9}/)?.[0] ?? "0";
   const { needsLogin, isShared, table } = SECTIONS[next];
   if (next !== name || needsLogin) {
     name = next;
@@ -140,7 +141,8 @@ function show() {
   else if (stream.query?.table !== "log") stream.show("log", {});
 }
 
-// Builds the page again, so that nothing of an earlier user remains.
+// Builds the page again, so that nothing of an earlier user remains. Only an open form outlives a
+// lost connection.
 function showUser() {
   const { client, user, account, ended, isOpen } = session;
   const isOffered = ([hash]) => client || isOpen || !SECTIONS[hash].needsLogin || (operator && hash === "messages");
@@ -150,7 +152,6 @@ function showUser() {
   if (document.documentElement.dataset.login && !isOpen) {
     document.getElementById("user").replaceChildren(h("p", { title: label }, label), client ? action("Log out", logOut) : action("Log in", logIn));
   }
-  if (!client) for (const open of document.querySelectorAll("dialog")) open.close();
   notify(ended);
   name = "";
   watchServers();
@@ -161,7 +162,11 @@ function pressed(event) {
   if (document.querySelector("dialog")) return;
   const typing = event.target instanceof HTMLInputElement;
   if (event.ctrlKey || event.metaKey || event.altKey || typing) {
-    if (typing && event.key === "Escape") event.target.blur();
+    if (typing && event.key === "Escape") {
+      // the browser would empty a search field, but not its filter
+      event.preventDefault();
+      event.target.blur();
+    }
     return;
   }
   const link = menu.children[Number(event.key) - 1];
@@ -174,7 +179,12 @@ function pressed(event) {
 const menu = document.getElementById("sections");
 session.changed = showUser;
 health.changed = () => health.own && showHealth();
-addEventListener("hashchange", show);
+addEventListener("hashchange", () => {
+  const before = shown;
+  show();
+  // a form belongs to the view that has opened it
+  if (shown !== before) closeDialogs();
+});
 addEventListener("keydown", pressed);
 addEventListener("pagehide", logOut);
 showUser();

@@ -17,31 +17,30 @@ export class Messages {
   constructor() {
     this.number = 0;
     this.subject = input("subject", { placeholder: "Subject, such as orders.>", "aria-label": "Subject", required: true });
-    this.button = h("button", { class: "button main" }, "Subscribe");
+    this.stop = action("Stop", () => this.close());
+    this.stop.hidden = true;
     this.note = h("span", { class: "note", role: "status" });
     this.problem = h("p", { class: "problem", role: "alert" });
     this.list = h("ol", { class: "messages" });
     this.element = h("section", { class: "panel" },
-      h("header", { class: "tools" }, h("form", { onsubmit: (event) => this.submit(event) }, this.subject, this.button), this.note,
+      h("header", { class: "tools" }, h("form", { onsubmit: (event) => this.subscribe(event) }, this.subject, h("button", { class: "button main" }, "Subscribe"), this.stop), this.note,
         h("span", { class: "buttons" }, action("Publish", publish), action("Request", sendRequest))),
       this.problem, this.list);
   }
 
-  submit(event) {
+  // It replaces the current subscription, whose last messages may still be on their way.
+  subscribe(event) {
     event.preventDefault();
-    if (this.running) this.close();
-    else this.subscribe();
-  }
-
-  subscribe() {
-    this.list.replaceChildren();
     this.number = 0;
-    setText(this.button, "Stop");
+    this.close();
+    this.list.replaceChildren();
+    this.stop.hidden = false;
     setText(this.problem, "");
-    this.running = client().subscribe(this.subject.value.trim(), (message) => this.message(message), MOST).then((unsubscribe) => {
-      if (this.running && !this.number) setText(this.note, `Waiting for messages, ${exact(MOST)} at most`);
+    const running = this.running = client().subscribe(this.subject.value.trim(), (message) => running === this.running && this.message(message), MOST).then((unsubscribe) => {
+      if (running === this.running && !this.number) setText(this.note, `Waiting for messages, ${exact(MOST)} at most`);
       return unsubscribe;
     }, (error) => {
+      if (running !== this.running) return;
       setText(this.problem, error.message);
       this.close();
     });
@@ -58,7 +57,7 @@ export class Messages {
   close() {
     this.running?.then((unsubscribe) => unsubscribe?.());
     this.running = null;
-    setText(this.button, "Subscribe");
+    this.stop.hidden = true;
     setText(this.note, this.number ? `Stopped after ${several(this.number, "message")}` : "");
   }
 }

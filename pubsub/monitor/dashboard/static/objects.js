@@ -1,8 +1,9 @@
 // The objects of a store, the last changed first. Each is a description and a subject with chunks.
 
+import { ask } from "./actions.js";
 import { api, checkName, store } from "./api.js";
 import { decode, encode, randomToken, toBase64Url } from "./bytes.js";
-import { action, confirmLoss, notify } from "./dialog.js";
+import { action, notify } from "./dialog.js";
 import { h } from "./dom.js";
 import { bytes, moment } from "./format.js";
 import { headerBlock } from "./headers.js";
@@ -59,17 +60,16 @@ async function save(ownConfig, listed) {
   download(listed.name, [blob]);
 }
 
-const remove = (bucket, message, object) => confirmLoss(`Delete ${object.name}?`,
-  `This removes the object ${object.name} (${bytes(object.size)}) from ${bucket}.`, "Delete", async () => {
-    const purge = (filter) => api("STREAM.PURGE", [`OBJ_${bucket}`], { filter });
-    const chunks = chunkSubject(bucket, object.nuid);
-    // This removes nothing. If purges are refused, the deletion fails here and not halfway.
-    await purge(chunkSubject(bucket, randomToken()));
-    await store(message.subject, encode(stringify({ ...object, deleted: true, size: 0, chunks: 0, digest: "" })),
-      headerBlock(["Nats-Rollup: sub", `Nats-Expected-Last-Subject-Sequence: ${message.seq}`]));
-    await purge(chunks);
-    return `Deleted ${object.name}`;
-  });
+async function remove(bucket, message, object) {
+  const purge = (filter) => api("STREAM.PURGE", [`OBJ_${bucket}`], { filter });
+  const chunks = chunkSubject(bucket, object.nuid);
+  // This removes nothing. If purges are refused, the deletion fails here and not halfway.
+  await purge(chunkSubject(bucket, randomToken()));
+  await store(message.subject, encode(stringify({ ...object, deleted: true, size: 0, chunks: 0, digest: "" })),
+    headerBlock(["Nats-Rollup: sub", `Nats-Expected-Last-Subject-Sequence: ${message.seq}`]));
+  await purge(chunks);
+  return `Deleted ${object.name}`;
+}
 
 export class Objects extends View {
   constructor(_, parameters) {
@@ -97,6 +97,14 @@ export class Objects extends View {
     return h("li", {}, h("header", {}, h("b", {}, object.name), h("time", { title: message.time }, moment(message.time)),
       h("span", {}, object.options?.link ? "link" : bytes(object.size)), h("span", {}, object.description),
       h("span", { class: "buttons" }, action("Download", () => save(this.reader.config, object)),
-        this.action("Delete", () => remove(this.parameters.bucket, message, object), "danger"))));
+        this.action("Delete", () => this.remove(message, object), "danger"))));
+  }
+
+  remove(message, object) {
+    const { bucket } = this.parameters;
+    return ask("Delete", object.name, async () => {
+      await this.reader.checkStored(message, object.name);
+      return { text: `This removes the object ${object.name} (${bytes(object.size)}) from ${bucket}.`, send: () => remove(bucket, message, object) };
+    });
   }
 }

@@ -41,7 +41,9 @@ export class PagedTable {
     let timer = 0;
     const typed = () => {
       clearTimeout(timer);
-      timer = setTimeout(() => this.change({ search: this.field.value }), TYPING);
+      const { hash } = location;
+      // a click may lead elsewhere meanwhile
+      timer = setTimeout(() => location.hash === hash && this.change({ search: this.field.value }), TYPING);
     };
     return h("input", {
       type: "search", placeholder: label, "aria-label": label, oninput: typed, spellcheck: "false",

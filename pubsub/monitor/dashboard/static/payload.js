@@ -1,7 +1,7 @@
 // Shows a message exactly as it was sent, and reads one from a form.
 
 import { decode, encode, fromHex, readable, toBinary, toHex } from "./bytes.js";
-import { action, area, choice, field } from "./dialog.js";
+import { action, area, choice, field, input } from "./dialog.js";
 import { h, setText } from "./dom.js";
 import { bytes, exact, moment } from "./format.js";
 import { headerLines } from "./headers.js";
@@ -67,10 +67,33 @@ export function messageItem(message, { title = message.subject, remark = null, a
     remark && h("p", { class: "remark" }, remark), headers ? h("pre", { class: "headers" }, headers) : null, body);
 }
 
+// The fields for a payload. Another format shows the same bytes.
 export function payloadFields(label, data = new Uint8Array()) {
-  // a text area would change carriage returns
-  const text = data.includes(13) ? null : readable(data);
-  return [field(label, area("payload", 6, text ?? toHex(data))), field("Written as", choice("format", ["Text", "Hex"], text === null ? "Hex" : "Text"))];
+  const [payload, format, ending] = [area("payload", 6), choice("format", ["Text", "Hex"]), input("ending", { type: "hidden" })];
+  const note = h("p", { class: "note", role: "status" });
+  let shown = "";
+
+  function show(all, wanted) {
+    // A text area has only line feeds, so the other line ends are kept beside it.
+    ending.value = all.includes(13) ? "CRLF" : "";
+    const text = readable(all)?.replace(/\r\n?/g, "\n");
+    const isText = text !== undefined && String(readPayload({ payload: text, ending: ending.value })) === String(all);
+    shown = format.value = isText ? wanted : "Hex";
+    payload.value = shown === "Hex" ? toHex(all) : text;
+    setText(note, shown !== wanted ? "These bytes cannot be edited as text" : shown === "Text" && ending.value ? "Lines end with CRLF" : "");
+  }
+
+  format.addEventListener("change", () => {
+    try {
+      show(readPayload({ payload: payload.value, format: shown, ending: ending.value }), format.value);
+    } catch (error) {
+      format.value = shown;
+      setText(note, error.message);
+    }
+  });
+  show(data, "Text");
+  return [field("Written as", format), field(label, payload), ending, note];
 }
 
-export const readPayload = ({ payload, format }) => (format === "Hex" ? fromHex(payload) : encode(payload));
+export const readPayload = ({ payload, format, ending }) =>
+  (format === "Hex" ? fromHex(payload) : encode(ending ? payload.replaceAll("\n", "\r\n") : payload));

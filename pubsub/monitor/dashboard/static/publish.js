@@ -1,8 +1,9 @@
 // The forms that send a message.
 
-import { client, describeAck, store } from "./api.js";
+import { form } from "./actions.js";
+import { api, client, describeAck, store } from "./api.js";
 import { checkSubject } from "./client.js";
-import { area, dialog, field, input } from "./dialog.js";
+import { area, field, input } from "./dialog.js";
 import { h } from "./dom.js";
 import { milliseconds } from "./format.js";
 import { headerBlock } from "./headers.js";
@@ -18,23 +19,32 @@ const read = (values) => [
   headerBlock(values.headers.split("\n").filter((line) => line.trim())),
 ];
 
-export const publish = (subject) => dialog("Publish", fields(subject), {
-  verb: "Publish",
-  async run(values) {
-    await client().publish(...read(values));
-    return `Published to ${values.subject}`;
-  },
-});
+const send = (message) => client().publish(...message).then(() => `Published to ${message[0]}`);
 
-export function publishToStream({ name, subjects = [], no_ack: silent }) {
+export const publish = () => form("Publish", fields(), { verb: "Publish", run: (values) => send(read(values)) });
+
+function matches(subject, pattern) {
+  const [tokens, wanted] = [subject.split("."), pattern.split(".")];
+  const fits = wanted.at(-1) === ">" ? tokens.length >= wanted.length : tokens.length === wanted.length;
+  return fits && wanted.every((token, index) => [tokens[index], "*", ">"].includes(token));
+}
+
+export function publishToStream({ name, subjects = [] }) {
   const subject = subjects[0]?.replace(/[*>].*/, "");
-  if (silent) return publish(subject);
-  return dialog(`Publish to ${name}`, fields(subject), { verb: "Publish", run: async (values) => describeAck(await store(...read(values))) });
+  return form(`Publish to ${name}`, fields(subject), {
+    verb: "Publish",
+    async run(values) {
+      const message = read(values);
+      const { config } = await api("STREAM.INFO", [name]);
+      if (!config.subjects?.some((pattern) => matches(message[0], pattern))) throw new Error(`${name} does not store ${message[0]}`);
+      return config.no_ack ? send(message) : describeAck(await store(...message));
+    },
+  });
 }
 
 export function sendRequest() {
   const answers = h("ol", { class: "messages" });
-  return dialog("Request", [...fields(), answers], {
+  return form("Request", [...fields(), answers], {
     verb: "Send",
     async run(values) {
       answers.replaceChildren();

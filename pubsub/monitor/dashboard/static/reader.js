@@ -50,6 +50,11 @@ export class Reader {
     };
   }
 
+  // Fails unless the stream still has this message: a new stream uses the sequences again.
+  async checkStored({ seq, time }, name = `Message ${seq}`) {
+    if (Date.parse((await this.get({ seq }))?.time) !== Date.parse(time)) throw new Error(`${name} was removed or replaced meanwhile. Nothing was done.`);
+  }
+
   last(subject) {
     return this.get({ last_by_subj: subject });
   }

@@ -11,10 +11,17 @@ const failure = (error) => ({
   error: { description: error.message, err_code: error.code, kind: isDenied(error) ? "denied" : error.isUnanswered ? "unanswered" : "" },
 });
 
+// It stands for a payload, which the server only compares with another: the length and FNV-1a.
+function checksum(payload) {
+  let sum = 0x811c9dc5;
+  for (const byte of payload) sum = Math.imul(sum ^ byte, 0x01000193);
+  return btoa(`${payload.length}.${sum}`);
+}
+
 export class Replay {
   // order: { holder, filter, selection, sends, removes }; changed: called with each report of progress
   constructor(order, changed = () => {}) {
-    Object.assign(this, { changed, login: client(), isStopping: false, input: "", output: Promise.resolve(), published: Promise.resolve() });
+    Object.assign(this, { changed, login: client(), order, readers: new Map(), done: 0, isStopping: false, input: "", output: Promise.resolve(), published: Promise.resolve() });
     const url = new URL(this.login.socket.url);
     url.searchParams.set("replay", "1");
     this.socket = Object.assign(new WebSocket(url), { binaryType: "arraybuffer" });
@@ -24,7 +31,10 @@ export class Replay {
       this.input = lines.pop();
       for (const line of lines.map(parse)) this.send(line.stage ? this.report(line) : this.perform(line).catch(failure));
     };
-    this.socket.onclose = () => this.report({ ...this.last, stage: "ended", error: "The server has closed or refused the connection for dead letters" });
+    // Reports are rare, and the answers to the last requests may be lost.
+    this.socket.onclose = () => this.report({
+      ...this.last, stage: "ended", done: Math.max(this.done, this.last?.done ?? 0), isLost: true, error: "The connection for dead letters was lost or refused",
+    });
     // Both resolve to a report, which has an `error` after a failure.
     this.ended = new Promise((resolve) => { this.onEnded = resolve; });
     this.surveyed = Promise.race([this.ended, new Promise((resolve) => { this.onSurveyed = resolve; })]);
@@ -63,26 +73,29 @@ export class Replay {
     if (client() !== this.login) throw new Error("Another user has logged in");
     if (!verb) return this.publish(job);
     if (verb === "STREAM.MSG.GET") {
-      const { seq, time, headers, payload } = await this.get(body);
-      return { message: { seq, time, hdrs: btoa(toBinary(headers)), size: payload.length } };
+      const { seq, subject, time, headers, payload } = await this.get(stream, body);
+      return { message: { seq, subject, time, hdrs: btoa(toBinary(headers)), size: payload.length, data: checksum(payload) } };
     }
     const answer = await api(verb, [stream], body);
-    // The first request is for the info of the stream with the letters.
-    this.reader ??= new Reader(answer.config);
+    // The info of a stream is requested before its messages.
+    if (answer.config && !this.readers.has(stream)) this.readers.set(stream, new Reader(answer.config));
+    if (body?.seq && stream === this.order.holder && !this.order.sends) this.done += 1;
     const brief = ({ name, config }) => ({ name, config: { filter_subject: config.filter_subject, filter_subjects: config.filter_subjects } });
     return { ...answer, consumers: answer.consumers?.map(brief) ?? [], sources: undefined };
   }
 
-  async get(request) {
-    const message = await this.reader.get(request);
+  async get(stream, request) {
+    const message = await this.readers.get(stream).get(request);
     if (!message) throw Object.assign(new Error("the letter has been removed"), { code: NO_MESSAGE });
     return message;
   }
 
   // The payloads are read at the same time, but the jobs are published in their order.
   async publish({ seq, subject, hdrs }) {
-    const letter = this.get({ seq });
+    const letter = this.get(this.order.holder, { seq });
     await (this.published = Promise.allSettled([this.published, letter]).then(() => {}));
-    return store(subject, (await letter).payload, fromBase64(hdrs));
+    const ack = await store(subject, (await letter).payload, fromBase64(hdrs));
+    if (!ack.duplicate) this.done += 1;
+    return ack;
   }
 }

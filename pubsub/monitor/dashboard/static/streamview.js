@@ -1,10 +1,10 @@
 // One stream: its messages, its consumers and its details.
 
+import { ask } from "./actions.js";
 import { api, place } from "./api.js";
 import { checkSubject, isDenied } from "./client.js";
 import { ReasonPanel } from "./deadletters.js";
 import { Details } from "./details.js";
-import { confirmLoss } from "./dialog.js";
 import { h } from "./dom.js";
 import { createConsumer, editStream, filtersOf } from "./editor.js";
 import { bytes, exact, moment, several } from "./format.js";
@@ -22,8 +22,8 @@ const TABS = { messages: "Messages", consumers: "Consumers", sources: "Sources",
 // The messages of a wildcard are counted only among so many subjects, since the answer names each.
 const COUNTED = 10000;
 
-async function purge(stream, filter) {
-  let { state, config } = await api("STREAM.INFO", [stream]);
+const purge = (stream, filter) => ask("Purge", stream, async () => {
+  let { state, config, created } = await api("STREAM.INFO", [stream]);
   if (!state.messages) throw new Error(`${stream} has no messages`);
   let loss = `${several(state.messages, "message")} (${bytes(state.bytes)})`;
   if (filter && /[*>]/.test(checkSubject(filter, { wildcards: true })) && state.num_subjects > COUNTED) {
@@ -32,24 +32,31 @@ async function purge(stream, filter) {
     ({ state } = await api("STREAM.INFO", [stream], { subjects_filter: filter }));
     loss = `${several(Object.values(state.subjects ?? {}).reduce((sum, each) => sum + each, 0), "message")} on ${filter}`;
   }
-  return confirmLoss(`Purge ${stream}?`, `This removes ${loss} from ${stream}. Messages after sequence ${state.last_seq} stay.`, "Purge", async () => {
-    // One new message would turn this into a partial purge, which a protected stream accepts.
-    const isWhole = config.metadata?.["pubsub.protected"] === "true" && (!filter || filter === ">" || config.subjects?.every((each) => each === filter));
-    if (isWhole) throw new Error(`${stream} is protected: first set its metadata pubsub.protected to "false"`);
-    const { purged } = await api("STREAM.PURGE", [stream], { filter, seq: BigInt(state.last_seq) + 1n });
-    return `Purged ${several(purged, "message")}`;
-  });
-}
+  // One new message would turn this into a partial purge, which a protected stream accepts.
+  const isProtected = config.metadata?.["pubsub.protected"] === "true" && (!filter || filter === ">" || config.subjects?.every((each) => each === filter));
+  return {
+    text: `This removes ${loss} from ${stream}. Messages after sequence ${state.last_seq} stay.`,
+    basis: [created, isProtected],
+    async send() {
+      if (isProtected) throw new Error(`${stream} is protected: first set its metadata pubsub.protected to "false"`);
+      const { purged } = await api("STREAM.PURGE", [stream], { filter, seq: BigInt(state.last_seq) + 1n });
+      return `Purged ${several(purged, "message")}`;
+    },
+  };
+});
 
-export async function deleteStream(stream, kind = "streams") {
-  const { state } = await api("STREAM.INFO", [stream]);
-  const loss = `This removes the stream ${stream} with ${several(state.messages, "message")} (${bytes(state.bytes)}) and ${several(state.consumer_count, "consumer")}.`;
-  return confirmLoss(`Delete ${stream}?`, loss, "Delete", async () => {
-    await api("STREAM.DELETE", [stream]);
-    location.hash = kind === "streams" ? lastList() : place("data", { kind });
-    return `Deleted ${stream}`;
-  });
-}
+export const deleteStream = (stream, kind = "streams") => ask("Delete", stream, async () => {
+  const { state, created } = await api("STREAM.INFO", [stream]);
+  return {
+    text: `This removes the stream ${stream} with ${several(state.messages, "message")} (${bytes(state.bytes)}) and ${several(state.consumer_count, "consumer")}, and all that is added meanwhile.`,
+    basis: created,
+    async send() {
+      await api("STREAM.DELETE", [stream]);
+      location.hash = kind === "streams" ? lastList() : place("data", { kind });
+      return `Deleted ${stream}`;
+    },
+  };
+});
 
 const consumerColumns = (stream) => [
   { title: "Consumer", class: "name", show: twoLines((row) => row.name,

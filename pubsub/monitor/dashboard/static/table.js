@@ -1,6 +1,10 @@
 // A table whose cells are updated in place, with a page of rows from the server.
 
 import { h, setText } from "./dom.js";
+import { isAimedAt } from "./pointer.js";
+
+// what tells the rows of a table apart
+const identity = (row) => JSON.stringify([row.server, row.account, row.stream, row.cid, row.name, row.token, row.reason]);
 
 export class Table {
   // columns: [{ title, text: (row) => string, sort, numeric, minor, tip, class }]
@@ -13,8 +17,11 @@ export class Table {
     this.empty = h("p", { class: "empty", hidden: "" }, empty);
     this.titles = columns.map((column) => this.title(column, choose));
     this.body = h("tbody");
+    this.shown = [];
+    this.paused = h("p", { class: "paused", hidden: true }, "The rows keep their order while you point at them");
+    this.body.addEventListener("pointerleave", () => this.paused.hidden || this.update(this.latest));
     this.element = h("div", { class: "rows" },
-      h("table", {}, h("thead", {}, h("tr", {}, ...this.titles)), this.body), this.empty);
+      h("table", {}, h("thead", {}, h("tr", {}, ...this.titles)), this.body), this.empty, this.paused);
   }
 
   title(column, choose) {
@@ -28,8 +35,9 @@ export class Table {
     return cell;
   }
 
-  // Marks the column that the server has sorted by.
+  // Marks the column that the server has sorted by. The user has asked for other rows, so none is held.
   order(sort, ascending) {
+    this.shown = [];
     this.sorted = { sort, ascending };
     this.columns.forEach((column, index) => {
       const order = column.sort && column.sort === sort ? (ascending ? "ascending" : "descending") : "none";
@@ -41,7 +49,21 @@ export class Table {
     return [column.numeric && "number", column.minor && "minor", column.class].filter(Boolean).join(" ");
   }
 
-  update(rows) {
+  // The rows on display in their places, with their new figures; then as many others as fit.
+  held(latest) {
+    const others = new Map(latest.map((row) => [identity(row), row]));
+    const kept = this.shown.map((row) => {
+      const now = others.get(identity(row));
+      others.delete(identity(row));
+      return now ?? { ...row, isGone: true };
+    });
+    return [...kept, ...others.values()].slice(0, Math.max(kept.length, latest.length));
+  }
+
+  update(latest) {
+    const rows = isAimedAt(this.body) && this.body.querySelector("a, button") ? this.held(latest) : latest;
+    Object.assign(this, { latest, shown: rows });
+    this.paused.hidden = rows.every((row, index) => row === latest[index]);
     while (this.rows.length > rows.length) this.rows.pop().element.remove();
     while (this.rows.length < rows.length) {
       const cells = this.columns.map((column) => h("td", { class: this.classes(column) }));
@@ -54,7 +76,7 @@ export class Table {
   }
 
   fill({ element, cells }, row) {
-    element.className = row.alarm ? "alarm" : row.warning ? "warning" : "";
+    element.className = row.isGone ? "gone" : row.alarm ? "alarm" : row.warning ? "warning" : "";
     this.columns.forEach((column, index) => {
       const cell = cells[index];
       if (column.show) column.show(cell, row);

@@ -1,10 +1,11 @@
 // A drawing of this server and its neighbours: the members of its cluster on the left, other
 // clusters, hubs and leaf nodes on the right.
 
+import { action } from "./dialog.js";
 import { h, setText, svg } from "./dom.js";
 import { bytes, exact, milliseconds, perSecond } from "./format.js";
-import { button, operate, operator } from "./operator.js";
-import { servers } from "./servers.js";
+import { operate, operator } from "./operator.js";
+import { health, servers } from "./servers.js";
 
 const WIDTH = 1160;
 const BOX = { width: 200, height: 54 };
@@ -16,14 +17,21 @@ const INDENT = 56;
 const PHONE = matchMedia("(max-width: 720px)");
 const COLUMNS = { members: 24, own: 440, others: WIDTH - BOX.width - 24 };
 
+function leave() {
+  if (!health.own) throw new Error("The server cannot be reached");
+  const name = document.querySelector("h1").textContent;
+  return operate("lame-duck", { server: health.own.id }, {
+    title: `Stop ${name}?`, loss: `This moves all clients to other servers, and then stops ${name}.`, verb: "Stop", result: `${name} is in lame duck mode`,
+  });
+}
+
 export class Topology {
   static table = "topology";
 
   constructor() {
     this.drawing = svg("svg", { class: "topology", role: "img", "aria-label": "This server and its neighbours" });
     this.note = h("span", { class: "note" });
-    const leave = () => confirm("Move all clients to other servers, and then stop this server?") && operate("lame-duck");
-    const actions = operator ? h("span", { class: "buttons" }, button("Lame duck mode", leave)) : null;
+    const actions = operator ? h("span", { class: "buttons" }, action("Lame duck mode", leave, "danger")) : null;
     this.element = h("section", { class: "panel" },
       h("header", {}, h("h2", {}, "Topology"), this.note, actions), h("div", { class: "rows" }, this.drawing));
   }

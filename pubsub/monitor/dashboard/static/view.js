@@ -4,17 +4,20 @@ import { place } from "./api.js";
 import { isDenied } from "./client.js";
 import { action } from "./dialog.js";
 import { h, setText } from "./dom.js";
+import { isPointedAt } from "./pointer.js";
 
 // milliseconds between two updates
 const INTERVAL = 1000;
 // An update that takes long is repeated less often: the pause is so many times longer.
 const RESTING = 4;
 
+let current = null;
+
 export const link = (text, section, parameters) => h("a", { href: place(section, parameters) }, text);
 
 // entries: [[title, address, is current]]
 export const tabs = (entries) => h("span", { class: "switch" },
-  ...entries.map(([title, href, current]) => h("a", { href, "aria-current": current && "page" }, title)));
+  ...entries.map(([title, href, isCurrent]) => h("a", { href, "aria-current": isCurrent && "page" }, title)));
 
 export const panel = (title, ...content) => h("section", { class: "panel" }, h("header", {}, h("h2", {}, title)), ...content);
 
@@ -23,6 +26,7 @@ export class View {
   static needsLogin = true;
 
   constructor(parameters, path) {
+    current = this;
     this.parameters = parameters;
     this.live = false;
     this.closed = false;
@@ -57,16 +61,19 @@ export class View {
   }
 
   later(pause) {
-    if (!this.closed) this.timer = setTimeout(() => (document.hidden ? this.later(pause) : this.refresh()), pause);
+    // a new message would move the buttons of the others
+    const isHeld = () => document.hidden || [...this.element.querySelectorAll(".messages header")].some(isPointedAt);
+    if (!this.closed) this.timer = setTimeout(() => (isHeld() ? this.later(pause) : this.refresh()), pause);
   }
 
   // A button for an action that resolves to whether it has changed something.
   action(text, run, kind) {
     return action(text, async () => {
       if (!await run()) return;
-      this.pages?.forget();
-      this.reasons?.forget();
-      this.refresh();
+      // after another login, another view shows the same address
+      current.pages?.forget();
+      current.reasons?.forget();
+      current.refresh();
     }, kind);
   }
 
