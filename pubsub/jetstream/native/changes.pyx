@@ -18,9 +18,21 @@ from pubsub.jetstream.native.log_tail cimport LogTail, MemoryTail
 from pubsub.jetstream.native.named_pairs cimport named_pair
 from pubsub.jetstream.native.reader cimport RecordReader, give_back, take_reader
 from pubsub.jetstream.native.records cimport (
-    UNCOUNTED, Record, read_record, record_size, write_record,
+    FIXED, UNCOUNTED, Record, checksum, read_record, record_size, write_record,
 )
 from pubsub.router.native.large_dicts cimport RangeParts, put_seq, take_seq
+
+cdef enum:
+    # as in ``store/files/records.py``
+    GROUP = 12
+
+
+cdef inline bint is_group(const unsigned char* data, size_t size, uint32_t salt) noexcept:
+    """Whether the next record is the undamaged start of an atomic batch, without any text."""
+    if size < FIXED or data[8] != GROUP or data[9]:
+        return False
+    cdef uint64_t expected = checksum(salt, <const char*>data + 8, FIXED - 8)
+    return number_at(data, 0) == FIXED + (expected << 32)
 
 
 def append_messages(
@@ -62,6 +74,9 @@ def append_messages(
                 break
             # the payload is the end of the record
             at = record.headers + record.hlen + record.plen - start
+            # An entry is applied as a whole anyway, so short batches need not end the run.
+            if is_group(<const unsigned char*>start + at, size - at, salt):
+                at += FIXED
     finally:
         index.end()
         log.end()

@@ -382,6 +382,9 @@ def test_number_of_python_calls_does_not_depend_on_the_messages(group: Group) ->
         kept.acknowledged(range(first, first + count, 2), (0, 0))
         stream.remove_all(range(first + 1, first + count))
         stream.remove_before(first + count + 10)
+        for _ in range(count // 10):
+            with stream.together():
+                publish(stream, 2)
         sys.setprofile(lambda frame, event, _: event == "call" and calls.append(frame))
         try:
             stream.commit()
@@ -395,6 +398,22 @@ def test_number_of_python_calls_does_not_depend_on_the_messages(group: Group) ->
     calls_for(20)
     assert calls_for(1000) < calls_for(20) + 50
     assert state_of(group.members[1].stream) == state_of(group.stream)
+
+
+@pytest.mark.parametrize("damaged", [None, *range(0, records.FIXED, 4)])
+def test_the_start_of_a_batch_between_messages_is_checked(
+    group: Group, damaged: int | None
+) -> None:
+    follower, start = group.members[1].stream, bytearray(record(records.GROUP))
+    if damaged is not None:
+        start[damaged] ^= 1
+    piece = record(records.MESSAGE, 1, b"a") + start + record(records.MESSAGE, 2, b"a")
+    if damaged is None:
+        follower.apply_piece(piece, 9)
+    else:
+        with pytest.raises(Diverged, match="malformed"):
+            follower.apply_piece(piece, 9)
+    assert follower.messages == (2 if damaged is None else 1)
 
 
 # pieces
