@@ -348,9 +348,14 @@ class StreamLog:
         """The number of synced bytes that the log does not record as synced yet."""
         return self.synced - self._marked
 
-    def mark(self, last_seq: int, after: int = _MARK_AFTER) -> None:
-        """Record how much is on disk, if that is at least ``after`` bytes more than last time."""
-        if self.synced - self._marked >= after:
+    def mark_if_due(self, last_seq: int) -> None:
+        """Add a mark to the entries in the buffer, if much was synced since the last one."""
+        if self.synced - self._marked >= _MARK_AFTER and self._buffer:
+            self.mark(last_seq)
+
+    def mark(self, last_seq: int) -> None:
+        """Record how much is on disk, if that is more than last time."""
+        if self.synced > self._marked:
             self._marked = self.synced
             segment, offset = segment_of(self.synced), offset_of(self.synced)
             payload = records.pack_number(last_seq)

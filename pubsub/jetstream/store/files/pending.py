@@ -244,7 +244,8 @@ class PendingWrites:
         else:
             flight.parts = [*map(itemgetter(3, 4), writes)]
         is_small = size <= SMALL and self.uncommitted is None and segment is self._log.active
-        self._small_flights = self._small_flights + 1 if is_small else 0
+        # zeros are of no use while the journal is synced instead
+        self._small_flights = self._small_flights + 1 if is_small and not self.delayed else 0
         # the zeros are renewed while they still suffice for another flight like this one
         if self.must_shorten or (self._small_flights >= _OFTEN and start + 2 * size > self._zeroed):
             self._pad(flight, start + size)

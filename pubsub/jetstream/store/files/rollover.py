@@ -67,7 +67,7 @@ def is_rollover_due(
     if segment.size > HUGE_SEGMENT:
         return True
     smallest = SMALLEST_SEGMENT * (_QUEUE if log.is_queue else 1)
-    if free >= ROOMY and 0 <= age() < _YOUNG:
+    if segment.size > size and free >= ROOMY and 0 <= age() < _YOUNG:
         smallest = _YOUNG_SEGMENT
     largest = min(max(size, smallest), largest_segment(size, free, memory))
     largest = max(largest, _STATES * segment.state)

@@ -439,7 +439,7 @@ class FileStream(ReadableStream):
         """Record how much is on disk, unless there are changes; return whether that succeeded."""
         if self.has_changes:
             return False
-        self.log.mark(self.last_seq, 1)
+        self.log.mark(self.last_seq)
         self._write_more()
         return True
 
@@ -478,16 +478,17 @@ class FileStream(ReadableStream):
         if held.uncommitted is not None or len(held.writes) == held.delayed:
             self._keep_all()
             return
-        undo = self._undo.copy()
-        self._undo.clear()
-        for consumer in self._written.values():
-            undo.append(partial(consumer.take_back, *consumer.written()))
-        self._written.clear()
+        undo: list[Callable[[], object]] = []
+        if self._undo or self._written:
+            undo += self._undo
+            self._undo.clear()
+            for consumer in self._written.values():
+                undo.append(partial(consumer.take_back, *consumer.written()))
+            self._written.clear()
         frees = frees or index.can_revert
-        fields = (
-            *(held.target, self.log.before_write, index.hand_over(), (self.config, self.last_time)),
-            *(undo, self._deleted, index.last_seq > self._no_messages_until, frees),
-        )
+        end, before, kept = held.target, self.log.before_write, (self.config, self.last_time)
+        has_messages = index.last_seq > self._no_messages_until
+        fields = end, before, index.hand_over(), kept, undo, self._deleted, has_messages, frees
         # the constructor of a named tuple is Python code
         self._revertible.append(tuple.__new__(_Revertible, fields))
         self._deleted, self._no_messages_until = [], index.last_seq
@@ -545,8 +546,7 @@ class FileStream(ReadableStream):
                     consumer.write()
             self._written.update(self._changed)
             self._changed.clear()
-        if self.log.has_entries:
-            self.log.mark(self._index.last_seq)
+        self.log.mark_if_due(self._index.last_seq)
 
     def _add_removed(self) -> None:
         first = self._index.first_seq
