@@ -65,7 +65,7 @@ class RevocableIndex(MessageIndex):
     @property
     def can_revert(self) -> bool:
         """Whether there are removals that are neither permanent nor handed over."""
-        return len(self._removed) > max(self._handed_over - self._kept.removals, 0)
+        return bool(self._removed) and len(self._removed) > self._handed_over - self._kept.removals
 
     def hand_over(self) -> Mark:
         """Note that a write has all changes so far; return the position to keep if it succeeds."""

@@ -114,8 +114,10 @@ class Duplicates:
         if self.expired > now:
             # the window was changed while the clock was ahead
             self.expired = -1
-        oldest = max(now - self.window, self.expired)
-        most = _MOST + max(0, len(table) - self._length)
+        # each commit comes here, and ``min`` and ``max`` would take longer than the rest
+        oldest, added = now - self.window, len(table) - self._length
+        oldest = oldest if oldest > self.expired else self.expired
+        most = _MOST + added if added > 0 else _MOST
         if timeline and timeline.setbacks:
             doubted = max(each.high for each in timeline.setbacks)
             while most and (first := table.first()) is not None:
@@ -125,7 +127,7 @@ class Duplicates:
                 table.expire(_END, 1)
                 most -= 1
         elif oldest >= 0:
-            table.expire(min(oldest, _END), most)
+            table.expire(oldest if oldest < _END else _END, most)
         self._length = len(table)
 
     def clear(self) -> Steps[None]:

@@ -109,7 +109,7 @@ def test_a_commit_of_each_of_many_streams_takes_few_calls() -> None:
     finally:
         sys.setprofile(None)
     calls = sum(each.co_filename.startswith(pubsub.__path__[0]) for each in called)
-    assert 30 < calls / 600 <= 69
+    assert 30 < calls / 600 <= 67
     assert writes == ["/store/journal/00000001.journal"] * 20
     world.close()
 
