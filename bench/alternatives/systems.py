@@ -114,6 +114,15 @@ def _kafka(libraries: str, more: str) -> Callable[[Path], Program]:
     return start
 
 
+def _rabbitmq_script() -> Path:
+    """Return RabbitMQ's own start script.
+
+    Debian links the name to a wrapper beside it, which changes to the user of the system's service.
+    That user could not read the configuration of a run.
+    """
+    return Path(shutil.which("rabbitmq-server") or "").resolve().with_name("rabbitmq-server")
+
+
 def _rabbitmq(client: str) -> Callable[[Path], Program]:
     def start(directory: Path) -> Program:
         port, stream, names, distribution = free_ports(4)
@@ -139,7 +148,7 @@ def _rabbitmq(client: str) -> Callable[[Path], Program]:
             "RABBITMQ_ENABLED_PLUGINS_FILE": f"{directory}/plugins",
         }
         # Erlang's name server would go on after the end
-        argv = ("sh", "-c", "epmd & exec rabbitmq-server")
+        argv = ("sh", "-c", f"epmd & exec {shlex.quote(str(_rabbitmq_script()))}")
         return Program(argv, stream if client == "stream" else port, env)
 
     return start
@@ -163,7 +172,7 @@ def _kafka_version(libraries: str) -> str:
 
 def _rabbitmq_version() -> str:
     # rabbitmqctl would leave Erlang's name server behind, which listens on all interfaces
-    home = Path(shutil.which("rabbitmq-server") or "").resolve().parent.parent
+    home = _rabbitmq_script().parent.parent
     found = [*home.glob("plugins/rabbit-[0-9]*"), *home.glob("lib/*/plugins/rabbit-[0-9]*")]
     return f"RabbitMQ {parse_version(found[0].name if found else '')}"
 

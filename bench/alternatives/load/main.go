@@ -44,6 +44,10 @@ type result struct {
 }
 
 func publish(target system, publishers, size int, length time.Duration) (result, error) {
+	// not timed: Kafka's client looks up the topic and a producer id with its first message
+	if err := target.publish(make([]byte, size)); err != nil {
+		return result{}, err
+	}
 	waits := make([][]float64, publishers)
 	failures := make(chan error, publishers)
 	var all sync.WaitGroup
