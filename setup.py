@@ -639,8 +639,6 @@ TEST = [
     "wheel",
 ]
 DOCS = ["sphinx>=7", "furo"]
-# the pictures
-BENCH = ["matplotlib"]
 
 # Installers ask for the metadata before they build the dependencies.
 if "dist_info" in sys.argv and (sys.platform, platform.machine()) == ("darwin", "x86_64"):
@@ -718,7 +716,6 @@ setup(
         "compile": COMPILE,
         "quick": QUICK,
         "test": TEST,
-        "bench": BENCH,
         "docs": DOCS,
         "dev": [
             *TEST,

@@ -12,7 +12,7 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from bench import compare, generator, plots, published, report, selftest, summary
+from bench import compare, generator, published, report, selftest, summary
 from bench.machine import describe, one_line
 from bench.progress import Progress
 from bench.results import Results, load, save
@@ -86,7 +86,6 @@ def arguments(argv: Sequence[str] | None = None) -> argparse.Namespace:
         action="store_true",
         help="keep the saved results of --name: measure only incomplete rows, or those of --rows",
     )
-    add("--no-plots", action="store_true", help="no pictures")
     options = parser.parse_args(argv)
     if options.rounds is not None and options.rounds < 1:
         parser.error("--rounds must be at least 1")
@@ -197,14 +196,12 @@ def _path(options: argparse.Namespace) -> Path | None:
 
 
 def _keep(results: Results, options: argparse.Namespace, path: Path) -> None:
-    """Write JSON, pictures and Markdown; for the manual, only the runs."""
+    """Write JSON and Markdown; for the manual, only the runs."""
     if options.publish:
         save(results, path, {})
         return
     save(results, path, _derived(results))
-    pictures = [] if options.no_plots else plots.draw(results, path.parent, path.stem)
-    text = report.full_report(results, [picture.name for picture in pictures])
-    path.with_suffix(".md").write_text(text)
+    path.with_suffix(".md").write_text(report.full_report(results))
 
 
 def exit_status(results: Results, regressions: int) -> int:

@@ -9,6 +9,8 @@ import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 
 from bench import headlines, published, publishing, results
+from bench.alternatives import report as alternatives
+from bench.alternatives.systems import all_systems
 from bench.cloud.__main__ import COLD, WRITES
 from bench.headlines import Line
 from bench.old import report as old
@@ -19,15 +21,12 @@ from bench.rounds import Benchmark, Rounds
 __all__ = ["PERFORMANCE", "RESULTS", "main", "rendered"]
 
 PERFORMANCE, RESULTS = "docs/topics/performance.rst", "bench/RESULTS.rst"
-_PROGRAMS = (
-    *("everyday", "replicas", "mqtt", "hub", "fleet", "links", "streams", "growth"),
-    *("bystanders", "alternatives"),
-)
+_PROGRAMS = ("everyday", "replicas", "mqtt", "hub", "bystanders", "alternatives")
 Saved = Mapping[str, Rounds]
 
 
 def _benchmarks() -> Iterator[Benchmark]:
-    for name in (*(f"{each}.__main__" for each in _PROGRAMS), "move", "grants", "surge", "replay"):
+    for name in (*(f"{each}.__main__" for each in _PROGRAMS), "move", "grants", "surge"):
         yield importlib.import_module(f"bench.{name}").BENCHMARK
     yield from (WRITES, COLD)
 
@@ -105,6 +104,19 @@ def _old_servers() -> str:
     return "\n\n".join([*parts, textwrap.fill(verdict, 110), f"| ``{command}``"])
 
 
+def _alternatives(found: Rounds | None) -> str:
+    """Return the comparison with other systems; without saved runs, how to make it."""
+    if found is None:
+        return "``python -m bench.alternatives`` compares all five systems on your machine."
+    text = (
+        f"One node of each system stores messages of {alternatives.SIZE} bytes from a Go client,"
+        " which then reads them. The client can be the bottleneck, so compare these rates only"
+        " with each other. The `method <../../bench/README.rst#alternatives>`__ has the details."
+    )
+    short = _csv_table(alternatives.short_table(found, all_systems("", "")))
+    return "\n\n".join([textwrap.fill(text, 110), short, found.caption("``")])
+
+
 def _filled(page: str, parts: Mapping[str, str]) -> str:
     """Return a page with new text between the marks of each part."""
     text = publishing.path(page).read_text(encoding="utf-8")
@@ -143,9 +155,10 @@ def rendered() -> dict[str, str]:
     }
     shown = [line for lines in headlines.SECTIONS.values() for line in lines]
     readme = _short_table(saved, headlines.README, "`"), _conditions(saved, headlines.README)
+    sections |= {"old": _old_servers(), "alternatives": _alternatives(saved.get("alternatives"))}
     parts = {
         "README.md": {"benchmarks": "\n\n".join(readme)},
-        PERFORMANCE: {"conditions": _conditions(saved, shown), **sections, "old": _old_servers()},
+        PERFORMANCE: {"conditions": _conditions(saved, shown), **sections},
         RESULTS: {"tables": full},
     }
     return {page: _filled(page, own) for page, own in parts.items()}

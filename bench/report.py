@@ -228,8 +228,8 @@ def _ratio_lines(results: Results) -> str:
     return table(["", "ratio of", "medians", "min", "max", "target"], lines)
 
 
-def full_report(results: Results, pictures: Sequence[str] = ()) -> str:
-    """Return the complete report: the short table, targets, pictures, and all values."""
+def full_report(results: Results) -> str:
+    """Return the complete report: the short table, targets, and all values."""
     settings = results.settings
     parts = [
         "# Benchmark",
@@ -245,8 +245,6 @@ def full_report(results: Results, pictures: Sequence[str] = ()) -> str:
         "## Targets",
         "",
         _verdict_table(results),
-        "",
-        *[f"![{name}]({name})" for name in pictures],
         "",
         "## Ratios",
         "",

@@ -11,7 +11,7 @@ import sys
 from importlib.metadata import requires
 
 #: They have tools, which the server does not import.
-_TOOLS = re.compile(r'extra == "(bench|compile|dev|docs|quick|test)"')
+_TOOLS = re.compile(r'extra == "(compile|dev|docs|quick|test)"')
 
 
 def pins() -> list[str]:

@@ -7,11 +7,11 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from bench import plots, publishing
+from bench import publishing
 from bench.alternatives.measure import build, measure
-from bench.alternatives.report import ROW, picture, tables
+from bench.alternatives.report import PUBLISHERS, ROW, SIZE, tables
 from bench.alternatives.systems import System, all_systems
-from bench.rounds import Benchmark, Plan, Rounds, add_round_options
+from bench.rounds import Benchmark, Plan, add_round_options
 
 __all__ = ["BENCHMARK", "main"]
 
@@ -27,12 +27,14 @@ def _arguments(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--kafka", metavar="DIR", default="", help="the directory with Kafka's libraries")
     add("--only", metavar="KEY", action="append", help="measure only this system; can be repeated")
     add("--seconds", type=float, default=2.0, help="how long to store messages (%(default)s)")
-    add("--publishers", type=int, default=256, help="messages in flight (%(default)s)")
-    add("--size", type=int, default=512, help="bytes of a message (%(default)s)")
+    add("--publishers", type=int, default=PUBLISHERS, help="messages in flight (%(default)s)")
+    add("--size", type=int, default=SIZE, help="bytes of a message (%(default)s)")
     add("--list", action="store_true", help="list the systems and exit")
     add("--load", metavar="FILE", type=Path, help="the clients, if they are built already")
-    add("--picture", metavar="STEM", type=Path, help="draw a picture, STEM.png")
-    return parser.parse_args(argv)
+    options = parser.parse_args(argv)
+    if options.publish and (options.publishers, options.size) != (PUBLISHERS, SIZE):
+        parser.error("--publish needs the default --publishers and --size, which the manual names")
+    return options
 
 
 def _systems(options: argparse.Namespace) -> list[System]:
@@ -60,19 +62,7 @@ def _plan(options: argparse.Namespace) -> Plan:
     )
 
 
-def _draw(found: Rounds, options: argparse.Namespace) -> None:
-    stem = options.picture
-    if stem and (drawn := picture(found, all_systems("", ""))).lines:
-        for file in plots.save({stem: drawn}):
-            print(f"saved as {file}", file=sys.stderr)
-
-
-BENCHMARK = Benchmark(
-    "alternatives",
-    _plan,
-    lambda found: tables(found, all_systems("", "")),
-    _draw,
-)
+BENCHMARK = Benchmark("alternatives", _plan, lambda found: tables(found, all_systems("", "")))
 
 
 def main(argv: Sequence[str] | None = None) -> int:

@@ -1,33 +1,35 @@
-"""The table and the picture of the comparison."""
+"""The tables of the comparison."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
 from bench.alternatives.measure import METRICS
 from bench.alternatives.systems import System
-from bench.plots import Bar, Line, Picture
+from bench.metrics import format_value
+from bench.publishing import MIN_ROUNDS
 from bench.report import table
 from bench.rounds import Rounds
-from bench.stats import quotient, spread
+from bench.stats import spread
 
-__all__ = ["ROW", "TITLES", "picture", "tables"]
+__all__ = ["PUBLISHERS", "ROW", "SIZE", "TITLES", "short_table", "tables"]
 
 #: The only row: one run measures all metrics.
 ROW = "storing and reading"
 #: The title of each table, by ``System.durable``.
 TITLES = {True: "Confirmed when on disk", False: "Confirmed before that"}
+#: The messages in flight, and the bytes of each, in a published run.
+PUBLISHERS, SIZE = 256, 512
 
-#: the metrics in the picture
-_DRAWN = {
-    "stored together": "together",
-    "stored one at a time": "alone",
-    "read": "read",
-}
-_SERIES = {"nats": "nats-server", "redis": "Redis", "kafka": "Kafka", "rabbitmq": "RabbitMQ"}
-#: the keys of this server, with confirmed messages on disk and without
-_OURS = ("pubsub", "pubsub-later")
-_PLACES = {"quorum": "rabbitmq", "stream": "rabbitmq"}
+_RATE = partial(format_value, "rate")
+#: The columns of the short table: the title, the metric and its format.
+_COLUMNS = (
+    ("Store, one at a time", "alone", _RATE),
+    (f"Store, {PUBLISHERS} in flight", "together", _RATE),
+    ("Read", "read", _RATE),
+    ("Memory", "memory", "{:,.0f} MB".format),
+)
 
 
 def _number(value: float) -> str:
@@ -57,24 +59,18 @@ def tables(found: Rounds, systems: Sequence[System]) -> dict[str, str]:
     return by_title
 
 
-def picture(found: Rounds, systems: Sequence[System]) -> Picture:
-    """Return the ratios of this server's speed to those of the others."""
-    others = [one for one in systems if one.key not in _OURS and found.is_complete(ROW, one.key)]
-    present = {_PLACES.get(each.client, each.client) for each in others}
-    names = [name for name in _SERIES if name in present]
-    lines = []
-    for label, metric in _DRAWN.items():
-        for durable, ours, text in zip(
-            (True, False), _OURS, ("on disk", "on disk later"), strict=True
-        ):
-            bars = []
-            for each in others:
-                ratio = quotient(*(found.values(ROW, key, metric) for key in (ours, each.key)))
-                if each.durable is durable and ratio:
-                    series = names.index(_PLACES.get(each.client, each.client))
-                    bars.append(Bar(series, ratio))
-            if bars:
-                lines.append(Line(f"{label}, {text}", tuple(bars), None, 0))
-    series_titles = tuple((f"pubsub / {_SERIES[name]}", name == "nats") for name in names)
-    title = "Messages per second: pubsub compared with other systems"
-    return Picture("alternatives", title, True, series_titles, tuple(lines))
+def short_table(found: Rounds, systems: Sequence[System]) -> str:
+    """Return the table of the manual, with a line for each system.
+
+    :raises ValueError: a system was not measured, or too few times.
+    """
+    if absent := [
+        one.label for one in systems if len(found.values(ROW, one.key, "alone")) < MIN_ROUNDS
+    ]:
+        raise ValueError(f"alternatives.json lacks {MIN_ROUNDS} rounds of {'; '.join(absent)}")
+    lines = [
+        [found.labels[one.key], "yes" if one.durable else "no"]
+        + [found.figure(ROW, one.key, metric, form) for _, metric, form in _COLUMNS]
+        for one in systems
+    ]
+    return table(["", "Waits for fsync", *(title for title, _, _ in _COLUMNS)], lines)

@@ -7,9 +7,8 @@ import random
 from collections.abc import Callable, Iterator
 
 from bench.clients import wait_for
-from bench.growth.site import expect
 from bench.old.site import PATIENCE, STREAM, Site
-from bench.old.workload import BATCH, VALUE, Size, Workload, frame
+from bench.old.workload import BATCH, VALUE, Size, Workload, expect, frame
 
 __all__ = ["BUCKET", "Even", "Expiring", "HotAndCold", "Log", "Ring"]
 

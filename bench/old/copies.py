@@ -11,10 +11,9 @@ import time
 from collections.abc import Callable, Iterator
 
 from bench.clients import wait_for
-from bench.growth.site import HOUR, expect
 from bench.old.buckets import BUCKET
 from bench.old.site import PATIENCE, STREAM
-from bench.old.workload import Workload
+from bench.old.workload import HOUR, Workload, expect
 from pubsub.jetstream.backups.archive import END, MAGIC, ArchiveEntry, pack_entry
 from pubsub.wire.s2 import frames
 

@@ -8,9 +8,8 @@ import struct
 from collections.abc import Callable, Iterator
 
 from bench.generator import Failure
-from bench.growth.site import expect
 from bench.old.site import PATIENCE
-from bench.old.workload import BATCH, VALUE, Workload
+from bench.old.workload import BATCH, VALUE, Workload, expect
 
 __all__ = ["Mqtt"]
 

@@ -6,9 +6,8 @@ import itertools
 from collections.abc import Callable, Iterator
 
 from bench.clients import Client, wait_for
-from bench.growth.site import HOUR
 from bench.old.site import PATIENCE, STREAM, Site
-from bench.old.workload import BATCH, Size, Workload, frame
+from bench.old.workload import BATCH, HOUR, Size, Workload, frame
 
 __all__ = ["OrderPerKey", "Queue", "SubjectPerJob"]
 

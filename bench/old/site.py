@@ -16,8 +16,8 @@ from bench.databases import Database
 from bench.generator import Failure
 from bench.procfs import cpu_time, is_waiting, sample
 from bench.replicas.cluster import running_cluster
+from bench.requester import Requester
 from bench.servers import RunningServer, Server, free_ports
-from bench.streams.costs import Requester
 
 __all__ = ["MIB", "PATIENCE", "STREAM", "Site", "open_site"]
 

@@ -5,14 +5,26 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
+from bench.generator import Failure
 from bench.old.site import Site
 
-__all__ = ["BATCH", "VALUE", "Size", "Workload", "frame"]
+__all__ = ["BATCH", "HOUR", "VALUE", "Size", "Workload", "expect", "frame"]
 
 #: Messages that a measured operation sends before it waits.
 BATCH = 100
+#: In nanoseconds. Nothing may expire during a run.
+HOUR = 3600 * 10**9
 #: Small, so that the cost of the index is not hidden by that of the payloads.
 VALUE = b"0123456789abcdef"
+
+
+def expect(found: object, wanted: object, what: str) -> None:
+    """Check that work was done.
+
+    :raises Failure: the values differ.
+    """
+    if found != wanted:
+        raise Failure(f"{what}: {found} instead of {wanted}")
 
 
 def frame(subject: bytes, payload: bytes = VALUE) -> bytes:

@@ -15,7 +15,7 @@ from typing import Any
 from bench.generator import Failure, build, converse
 from bench.replicas.cluster import Cluster, acknowledged
 from bench.replicas.restart import publish_through_restart
-from bench.streams.costs import Requester
+from bench.requester import Requester
 
 __all__ = ["ROWS", "Row", "Work"]
 

@@ -10,7 +10,7 @@ import pytest
 
 from bench.alternatives import __main__ as command
 from bench.alternatives.measure import METRICS
-from bench.alternatives.report import ROW, picture, tables
+from bench.alternatives.report import ROW, tables
 from bench.alternatives.systems import Program, System, all_systems, running
 from bench.servers import ServerFailed
 from pubsub.testing.child import OWN_COMMAND
@@ -41,11 +41,13 @@ def test_table_has_medians_and_ranges_of_systems_that_were_measured() -> None:
     assert "RabbitMQ" not in text
 
 
-def test_picture_has_ratios_of_the_rounds() -> None:
-    drawn = picture(FOUND, SYSTEMS)
-    assert drawn.series == (("pubsub / Redis", False),)
-    first = drawn.lines[0]
-    assert (first.label, first.bars[0].ratio.value) == ("stored together, on disk", 2.5)
+@pytest.mark.parametrize("other", ["--publishers", "--size"])
+def test_only_the_load_that_the_manual_names_is_published(
+    other: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with pytest.raises(SystemExit):
+        command.main(["--publish", other, "7", "--list"])
+    assert "--publish needs the default" in capsys.readouterr().err
 
 
 def test_system_that_ends_at_its_start_is_reported(tmp_path: Path) -> None:

@@ -38,14 +38,8 @@ def test_json_option_prints_only_json(saved: Path, capsys: pytest.CaptureFixture
 def test_replay_with_a_name_writes_new_files(saved: Path, tmp_path: Path) -> None:
     command.main(["--replay", str(saved), "--name", "again", "--output", str(tmp_path / "out")])
     written = {path.name for path in (tmp_path / "out").iterdir()}
-    assert {name for name in written if not name.endswith(".png")} == {"again.json", "again.md"}
+    assert written == {"again.json", "again.md"}
     assert "## Targets" in (tmp_path / "out" / "again.md").read_text()
-
-
-def test_no_plots_writes_no_pictures(saved: Path, tmp_path: Path) -> None:
-    where = ["--name", "again", "--output", str(tmp_path / "out"), "--no-plots"]
-    command.main(["--replay", str(saved), *where])
-    assert len(list((tmp_path / "out").iterdir())) == 2
 
 
 def test_regression_exits_with_4(saved: Path, tmp_path: Path) -> None:

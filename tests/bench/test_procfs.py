@@ -1,9 +1,10 @@
 from __future__ import annotations
 
 import os
+import time
 from pathlib import Path
 
-from bench.procfs import ProcessStat, Sample, parse_stat, parse_status, sample, total
+from bench.procfs import ProcessStat, Sample, cpu_time, parse_stat, parse_status, sample, total
 
 STAT = (
     "42 (nats (server) 2) S 7 42 42 0 -1 4194560 1 2 3 4 100 20 3 1 20 0 9 0 5 6 7 "
@@ -61,3 +62,7 @@ def test_own_process_is_sampled() -> None:
 def test_samples_are_added() -> None:
     assert total([Sample(1.0, 2, 3), Sample(0.5, 20, 30)]) == Sample(1.5, 22, 33)
     assert total([]) == Sample(0, 0, 0)
+
+
+def test_cpu_time_of_a_process_is_what_the_process_itself_sees() -> None:
+    assert time.process_time() <= cpu_time(os.getpid()) <= time.process_time()

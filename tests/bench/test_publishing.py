@@ -62,7 +62,7 @@ def bench(fake: str, runs: Runs) -> Callable[..., int]:
     """``python -m bench --publish`` with further arguments."""
     program = Path(fake.split()[-1])
     program.write_text(program.read_text().replace("v1.2.3", "v2.15.0"))
-    given = ["--publish", "--no-plots", "--server", fake, "--peer", fake]
+    given = ["--publish", "--server", fake, "--peer", fake]
     return lambda *more: command.main([*given, *more])
 
 

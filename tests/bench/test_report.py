@@ -42,12 +42,11 @@ def test_failure_is_shown_in_capitals(results: Results) -> None:
     assert "- **flow-1-1-128** failed on nats-server-2.9.10: round 2: subscriber 0 got 7" in report
 
 
-def test_report_has_machine_servers_skipped_rows_and_pictures(results: Results) -> None:
+def test_report_has_machine_servers_and_skipped_rows(results: Results) -> None:
     results.skipped["tls-1-1"] = "No module named 'cryptography'"
-    report = full_report(results, ["latest-cpu.png"])
+    report = full_report(results)
     assert "Z80, 2 cores, 16 GiB, Linux 6.1, CPython 3.11.7." in report
     assert "- tls-1-1 was not measured: No module named 'cryptography'" in report
-    assert "![latest-cpu.png](latest-cpu.png)" in report
     assert "- nats-server 2.9.10: `nats-server`, version 2.9.10" in report
     assert "| pubsub python / nats-server 2.9.10 |" in report
 

@@ -63,7 +63,7 @@ def test_parser_accepts_a_command_line(
     (options,) = parsed.value.args
     if name == "bench":
         assert select(options.rows)
-    elif name in ("bench.streams", "bench.bystanders"):
+    elif name == "bench.bystanders":
         monkeypatch.setattr(argparse.ArgumentParser, "parse_args", parse)
         assert module.main([*arguments, "--list"]) == 0
         assert capsys.readouterr().out.strip(), "the pattern matches nothing"

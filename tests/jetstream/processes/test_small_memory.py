@@ -15,8 +15,8 @@ import pytest
 
 from bench.procfs import sample
 from bench.replicas.cluster import running_cluster
+from bench.requester import Requester
 from bench.servers import RunningServer, our_servers
-from bench.streams.costs import Requester
 from pubsub.testing.child import OWN_COMMAND
 from tests.consensus.kit import needs_engine
 from tests.router.recording import native_backend

@@ -1,1 +1,0 @@
-"""Measures a fleet of devices that connect at once."""

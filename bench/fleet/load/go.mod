@@ -1,3 +1,0 @@
-module fleet
-
-go 1.26.0

@@ -1,1 +1,0 @@
-"""Measures a leaf node whose connection to the hub is slow."""

@@ -1,1 +1,0 @@
-"""Measures the costs of stored messages and idle streams: ``python -m bench.streams``."""
