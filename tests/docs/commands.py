@@ -53,6 +53,7 @@ OWN_TEST: dict[str, dict[Part, str]] = {
         ".venv/bin/tox run -e py312-native -- tests/router": "test_contributor_runs_a_subset",
         4: "test_npm_has_the_committed_plotting_library",
     },
+    "docs/index.rst": {0: _INSTALL},
     "docs/howto/install.rst": {
         **dict.fromkeys((0, 3, 4, 5), _INSTALL),
         **dict.fromkeys((6, 7), "test_reader_installs_a_compiled_wheel"),
