@@ -1,4 +1,4 @@
-"""The output and the question of the commands."""
+"""The output, the exit codes and the question of the commands."""
 
 from __future__ import annotations
 
@@ -7,8 +7,26 @@ from contextlib import suppress
 
 from pubsub.errors import UsageError
 
-__all__ = ["QUESTION", "complain", "is_confirmed", "print_line", "printable"]
+__all__ = [
+    "AT_RISK",
+    "DAMAGED",
+    "FAILED",
+    "WRONG",
+    "QUESTION",
+    "complain",
+    "is_confirmed",
+    "print_line",
+    "printable",
+]
 
+#: exit codes besides 0
+FAILED, WRONG, DAMAGED = 1, 2, 3
+#: what ``choose`` and ``force`` can lose
+AT_RISK = """\
+Data that exists only on other servers is lost, even if it was acknowledged: later messages,
+acknowledgements, consumers and stream updates. The sequence numbers of lost messages are reused.
+Servers that rejoin move their copies of the forced streams to lost+found.
+"""
 QUESTION = "Continue? [y/N] "
 
 

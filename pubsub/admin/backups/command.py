@@ -9,6 +9,7 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
+from time import sleep
 from typing import TYPE_CHECKING
 
 from pubsub.admin.backups.checking import PieceChecker
@@ -20,7 +21,7 @@ from pubsub.admin.backups.runs import NewerFormat, RunHistory, is_chosen
 from pubsub.admin.backups.saving import BackupJob
 from pubsub.admin.backups.session import RunConnection
 from pubsub.admin.move.login import find_endpoint
-from pubsub.admin.terminal import complain, print_line
+from pubsub.admin.terminal import DAMAGED, FAILED, complain, print_line
 from pubsub.admin.times import parse_time
 from pubsub.config.durations import parse_with_days
 from pubsub.errors import PubSubError, UsageError
@@ -34,8 +35,6 @@ if TYPE_CHECKING:
 
 __all__ = ["back_up", "list_runs", "restore"]
 
-#: exit codes besides 0
-_FAILED, _DAMAGED = 1, 3
 #: Seconds until a failed run is repeated, at most.
 _RETRY = 60.0
 #: Seconds between two searches for expired chains, which list the whole place, at most.
@@ -103,7 +102,7 @@ class _Schedule:
                 except (PubSubError, OSError) as error:
                     complain(f"the run has failed, and will be repeated: {error}")
                     following = min(following, time.monotonic() + _RETRY)
-                time.sleep(max(following - time.monotonic(), 0))
+                sleep(max(following - time.monotonic(), 0))
 
     def _run_once(self, job: BackupJob) -> None:
         run, history, failure = asyncio.run(self._save(job))
@@ -141,7 +140,7 @@ def _history(text: str) -> RunHistory:
 def list_runs(options: Namespace) -> int:
     """Print the runs, the oldest first; return the exit code."""
     with _running():
-        history, faults = _history(options.place), {}
+        history, faults = _history(options.place), dict[str, None]()
         checker = PieceChecker(history)
         print_line(f"{'run':>6}  {'time':24}  {'streams':>7}  {'messages':>13}  {'size':>12}")
         for run in history.runs:
@@ -163,7 +162,7 @@ def list_runs(options: Namespace) -> int:
             complain(checker.advice(()))
         elif options.verify:
             print_line("All runs are whole.")
-        return _DAMAGED if faults else 0
+        return DAMAGED if faults else 0
 
 
 def _restore_point(
@@ -203,7 +202,7 @@ def restore(options: Namespace, changes: Fields) -> int:
             job = RestoreJob(history.place, point, changes)
         except DamagedPiece as error:
             complain(f"{error}, so nothing was restored; {checker.advice(options.streams, at)}")
-            return _DAMAGED
+            return DAMAGED
         asyncio.run(send(job))
     print_line(f"Restored streams: {len(point) - len(job.faults)}. Others: {len(job.faults)}.")
-    return _FAILED if job.faults else 0
+    return FAILED if job.faults else 0

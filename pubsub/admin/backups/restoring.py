@@ -23,9 +23,7 @@ from pubsub.admin.move.side import MoveFailed
 from pubsub.admin.move.streams import DescribedStream, describe
 from pubsub.admin.move.way_back import StagedRestore
 from pubsub.admin.terminal import print_line
-from pubsub.declared.changes import stream_loss
 from pubsub.jetstream import errors
-from pubsub.jetstream.fields import render_moment
 
 if TYPE_CHECKING:
     from pubsub.admin.backups.places import BackupPlace
@@ -34,6 +32,8 @@ if TYPE_CHECKING:
     from pubsub.admin.move.side import Fields, Side
 
 __all__ = ["RestoreJob"]
+
+_REQUIRED_LEVEL = "_nats.req.level"
 
 
 async def _read_ahead(chunks: Iterator[bytes]) -> AsyncIterator[bytes]:
@@ -83,8 +83,8 @@ class RestoreJob:
             chain = Chain.load(place, saved.last, with_messages=False)
             chain.index.close()
             assert chain.head is not None
-            info = {"ts": render_moment(run.ended)} | chain.head.info
-            self._steps[name] = _Step(run, chain, DescribedStream(info, chain.head.consumers))
+            stream = DescribedStream(chain.head.info, chain.head.consumers)
+            self._steps[name] = _Step(run, chain, stream)
 
     async def run(self, session: RunConnection) -> None:
         """Restore what the server does not refuse."""
@@ -103,14 +103,16 @@ class RestoreJob:
                     await session.side()
 
     def _config(self, step: _Step, existing: DescribedStream | None) -> Fields:
-        return step.stream.config_for(existing, self._changes)
+        config = step.stream.config_for(existing, self._changes)
+        # without this, nats-server rejects an application that creates its stream at each start
+        if level := (step.stream.config.get("metadata") or {}).get(_REQUIRED_LEVEL):
+            config["metadata"] |= {_REQUIRED_LEVEL: level}
+        return config
 
     async def _check_unused(self, step: _Step, existing: DescribedStream) -> None:
         if not existing.is_unused:
             text = "the server has a stream of this name that has had messages"
-        elif existing.is_declared and (
-            key := stream_loss(step.stream.info | {"sources": []}, self._config(step, existing))
-        ):
+        elif key := step.stream.declared_loss(existing, self._changes):
             text = f"its declared {key} may remove messages"
         else:
             return
@@ -122,7 +124,12 @@ class RestoreJob:
         await delete_unused(side, existing, partial(self._check_unused, step))
 
     async def _prepare(self, step: _Step, side: Side) -> None:
-        if (existing := await describe(side, step.stream.name)) is not None and existing.origins:
+        existing = await describe(side, step.stream.name)
+        if self._config(step, existing)["num_replicas"] > 1 and not side.is_clustered:
+            # a single nats-server would notice only after the transfer
+            text = "it has replicas, and the server is in no cluster"
+            raise MoveFailed(text, errors.STREAM_REPLICAS_NOT_SUPPORTED.number)
+        if existing is not None and existing.origins:
             await self._make_room(step, side, existing)
 
     async def _restore(self, step: _Step, side: Side) -> None:

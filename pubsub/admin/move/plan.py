@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
@@ -14,9 +13,7 @@ from pubsub.admin.move.comparison import StreamPair
 from pubsub.admin.move.consumers import DescribedConsumer, unsaved_consumers
 from pubsub.admin.move.side import MoveFailed
 from pubsub.admin.move.streams import DescribedStream, describe, origins_of
-from pubsub.declared.changes import stream_loss
 from pubsub.errors import UsageError
-from pubsub.jetstream.fields import render_moment
 from pubsub.values.mqtt_streams import STATE_STREAM
 
 if TYPE_CHECKING:
@@ -164,8 +161,7 @@ async def _step(source: Side, target: Side, name: str, changes: Fields) -> MoveS
         if use := await pair.use():
             note = "to move it anyway, back up the target's stream and delete it there"
             return MoveStep(name, REFUSE, stream, use, [note])
-        info = {"ts": render_moment(time.time_ns())} | stream.info
-        if copy.is_declared and (key := stream_loss(info, stream.config_for(copy, changes))):
+        if key := stream.declared_loss(copy, changes):
             return MoveStep(name, REFUSE, stream, f"its declared {key} may remove messages")
         if copy.mark is None or copy.mark.created != stream.info["created"]:
             return MoveStep(name, COPY, stream, copy=copy)

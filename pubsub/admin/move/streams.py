@@ -12,7 +12,7 @@ from urllib.parse import unquote
 from pubsub.admin.move.marks import CopyMark, load_mark, read_mark
 from pubsub.admin.move.side import MoveFailed
 from pubsub.jetstream import errors
-from pubsub.jetstream.fields import parse_moment
+from pubsub.jetstream.fields import parse_moment, render_moment
 from pubsub.jetstream.streams import headers as h
 from pubsub.values.digests import short_hash
 from pubsub.values.marks import DECLARED_MARKS, MOVE_MARK, with_marks_of
@@ -221,6 +221,16 @@ class DescribedStream:
     def config_for(self, copy: DescribedStream | None, changes: Fields) -> Fields:
         """The configuration that its copy should have."""
         return as_declared(self.config, copy.config if copy else {}) | changes
+
+    def declared_loss(self, copy: DescribedStream, changes: Fields) -> str:
+        """A field that a copy's server declares, and that may remove messages; ``""`` if none."""
+        if not copy.is_declared:
+            return ""
+        # this imports much of the server
+        from pubsub.declared.changes import stream_loss
+
+        info = {"ts": render_moment(time.time_ns())} | self.info
+        return stream_loss(info, self.config_for(copy, changes))
 
     def other_settings(self, copy: DescribedStream, changes: Fields) -> str:
         """How the configurations of a copy differ; ``""`` if they do not."""
