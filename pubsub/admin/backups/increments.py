@@ -45,12 +45,13 @@ __all__ = ["Increment", "NeedsSnapshot", "has_diverged", "most_gets", "replaces_
 _FEW_GETS, _MESSAGES_PER_GET = 20_000, 10
 #: The subjects and the removals that a run keeps in memory, each with 100 to 200 bytes.
 _MOST_HELD = 250_000
-#: The rounds until a run gives up. The last ones take a millisecond each.
+#: The rounds until a run gives up. The last ones take a few round trips each, and all have a gap if
+#: one key is written faster than that.
 _ROUNDS = 200
 #: The subjects that one info lists.
 _MOST_SUBJECTS = 100_000
 #: The messages to read one by one if no round is without a gap.
-_WALK = 2000
+_WALK = 500
 _CHUNK = 512 * 1024
 
 
@@ -103,6 +104,9 @@ class Increment:
     :ivar is_whole: whether the chain has each subject that the stream had throughout.
     """
 
+    _writer: PieceWriter
+    _progress: Progress
+
     def __init__(
         self, side: Side, stream: DescribedStream, chain: Chain, late: int | None = None
     ) -> None:
@@ -118,7 +122,7 @@ class Increment:
         self._touched: dict[bytes, int] = {}
         self._removed: list[int] = []
         self._data = bytearray()
-        self.added, self.is_whole = 0, False
+        self.added, self.is_whole = 0, True
 
     async def write(self, head: StreamHead | None, fingerprint: str, progress: Progress) -> None:
         """Write the link, unless it would add nothing to a snapshot.
@@ -148,9 +152,6 @@ class Increment:
             )
             await asyncio.to_thread(chain.append, link, sorted(self._removed))
 
-    _writer: PieceWriter
-    _progress: Progress
-
     async def _write_head(self, head: StreamHead | None) -> None:
         consumers, records = head or ((), ())
         start = pack_start(parse_moment(self._stream.info["created"]))
@@ -178,28 +179,32 @@ class Increment:
         if self._surplus(replaced):
             raise NeedsSnapshot("messages were removed")
         await self._remove_replaced(replaced)
-        self.is_whole = True
 
     async def _complete(self) -> None:
-        """Add the values that have replaced others during a snapshot. nats-server has neither."""
+        """Deal with the values that have replaced others during a snapshot. pubsub may have sent
+        both, and nats-server neither."""
         assert self._late is not None
-        if not self._index.has_subjects:
-            self.is_whole = True
-            return
+        if self._index.has_subjects and self._side.is_nats_server:
+            self.is_whole = False
+            with suppress(NeedsSnapshot):
+                await self._read_rounds()
+                self.is_whole = True
+            with suppress(NeedsSnapshot):
+                self.is_whole = self.is_whole or await self._walk()
         with suppress(NeedsSnapshot):
-            if self._limit and self._late < self._index.total:
+            if self._index.has_subjects and self._limit and self._late < self._index.total:
                 await asyncio.to_thread(self._touch_from, self._late)
-            await self._read_rounds()
-            self.is_whole = True
             await self._remove_replaced(await asyncio.to_thread(self._find_replaced))
-        self.is_whole |= not self._side.is_nats_server
-        with suppress(NeedsSnapshot):
-            for _ in range(0 if self.is_whole else _WALK):
-                message = await next_message(self._side, self._stream.name, self._last + 1)
-                if message is None:
-                    self.is_whole = True
-                    break
-                await self._add(message)
+
+    async def _walk(self) -> bool:
+        """Return whether nothing is newer. Unlike a round, this finds even the busiest key."""
+        for _ in range(_WALK):
+            if (
+                message := await next_message(self._side, self._stream.name, self._last + 1)
+            ) is None:
+                return True
+            await self._add(message)
+        return False
 
     def _touch_from(self, position: int) -> None:
         for each in takewhile(lambda it: it.position >= position, self._index.select(bool)):

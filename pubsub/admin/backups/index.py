@@ -36,7 +36,7 @@ _HEAD = struct.Struct("<QQQ")
 #: The messages, and the bytes of their subjects, after which a block ends.
 _BLOCK, _BLOCK_BYTES = 8192, 2**20
 #: The bytes of blocks from which on they are in a temporary file.
-_IN_MEMORY = 256 * 1024
+_IN_MEMORY = 64 * 1024
 _PAGE = 4096
 
 

@@ -214,8 +214,12 @@ class RunHistory:
         A run that began before that time and is still under way can lose its chain. It notices.
         """
         needed = {run for run, _ in self.restore_point((), cutoff, is_strict=False).values()}
-        # a later run has no entry for a stream that was deleted, and an earlier one would revive it
-        needed |= {*{run.selection: run for run in self.runs if run.ended <= cutoff}.values()}
+        # these show that a stream was deleted, which an earlier run would revive
+        selections: set[str] = set()
+        for run in reversed(self.runs):
+            if run.ended <= cutoff and selections.isdisjoint((run.selection, _selection(()))):
+                selections.add(run.selection)
+                needed.add(run)
         expired = {run for run in self.runs if run.ended <= cutoff} - needed - {*self.runs[-1:]}
         self.runs = [run for run in self.runs if run not in expired]
         unused = self._unused_chains(cutoff)

@@ -210,7 +210,8 @@ class BackupJob:
         with showing_progress(name, stream.state["bytes"]) as progress:
             late = await take_snapshot(side, stream, chain, fingerprint, progress)
             assert chain.head is not None
-            if not chain.head.is_tar and (head or chain.head.has_subjects):
+            may_be_inexact = side.is_nats_server or late < chain.index.total
+            if not chain.head.is_tar and (head or (chain.head.has_subjects and may_be_inexact)):
                 increment = Increment(side, stream, chain, late)
                 await increment.write(head, fingerprint, progress)
                 if not increment.is_whole:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from pubsub.admin.backups.chains import ChainLink
@@ -24,9 +24,22 @@ if TYPE_CHECKING:
 
 __all__ = ["take_snapshot"]
 
+_JOINED = 256 * 1024
+
 
 def _messages_of(run: MessageRun) -> list[ArchiveEntry]:
     return [*ArchiveReader().feed(MAGIC + run.entries)]
+
+
+def _joined(parts: Iterable[bytes]) -> Iterator[bytes]:
+    """Fewer and larger parts: each ends within a message, which is then parsed in Python."""
+    joined = bytearray()
+    for part in parts:
+        joined += part
+        if len(joined) >= _JOINED:
+            yield bytes(joined)
+            joined.clear()
+    yield bytes(joined)
 
 
 class _Indexer:
@@ -65,7 +78,7 @@ class _Indexer:
                 pass
             self._progress(len(chunk))
             return
-        for part in self._frames.feed(chunk):
+        for part in _joined(self._frames.feed(chunk)):
             self._progress(len(part))
             for each in self._archive.feed_runs(part, joined=True):
                 if isinstance(each, MessageRun):

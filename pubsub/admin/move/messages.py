@@ -28,6 +28,8 @@ __all__ = ["has_only_markers", "messages_at", "next_message", "sequences_of", "w
 _MOST_DELETED = 2_000_000
 #: The requests in flight, and the bytes of their messages: in base64, below ``max_pending``.
 _WINDOW, _WINDOW_BYTES = 256, 40 * 2**20
+#: Those bytes if the next messages are as large as the last ones. Decoding triples them.
+_USUAL_BYTES = 4 * 2**20
 
 
 def _entry(message: Fields) -> ArchiveEntry:
@@ -58,7 +60,8 @@ async def messages_at(side: Side, name: str, seqs: Iterable[int]) -> AsyncIterat
         )
         for answer in sorted(answers, key=lambda each: each["message"]["seq"]):
             yield _entry(answer["message"])
-        window = most
+        largest = max((len(each["message"].get("data") or "") for each in answers), default=0)
+        window = min(most, _USUAL_BYTES // (largest + 1) + 1)
 
 
 def within(seqs: SequenceRanges, first: int, last: int) -> SequenceRanges:
