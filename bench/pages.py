@@ -26,7 +26,7 @@ Saved = Mapping[str, Rounds]
 
 
 def _benchmarks() -> Iterator[Benchmark]:
-    for name in (*(f"{each}.__main__" for each in _PROGRAMS), "move", "grants", "surge"):
+    for name in (*(f"{each}.__main__" for each in _PROGRAMS), "move", "backups", "grants", "surge"):
         yield importlib.import_module(f"bench.{name}").BENCHMARK
     yield from (WRITES, COLD)
 

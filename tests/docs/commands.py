@@ -33,6 +33,9 @@ NOT_RUN: dict[str, dict[Part, str]] = {
         "pip install -r requirements.txt": "needs the registry; the extra test has these libraries",
     },
     "docs/howto/deploy.rst": {1: _CONTAINERS},
+    "docs/howto/continuous-backups.rst": dict.fromkeys(
+        (2, 3), "needs S3 and a cluster; tests/admin/backups/test_guide.py runs it with both"
+    ),
     "docs/howto/containers.rst": dict.fromkeys(range(4), _CONTAINERS),
     "docs/howto/kubernetes.rst": dict.fromkeys(range(17), _CONTAINERS),
     "docs/howto/install.rst": {

@@ -363,6 +363,24 @@ def back_up_streams(blocks: list[str], start: Start) -> None:
         terminal.see("Jobs for ORDERS: 1")
 
 
+@session("docs/howto/continuous-backups.rst", slow=True)
+def continuous_backups(blocks: list[str], start: Start) -> None:
+    save, restore, go_back = blocks
+    with start() as terminal:
+        terminal.type("pubsub-server -js -sd ./streams &")
+        terminal.see(READY)
+        terminal.run("nats stream add ORDERS --subjects 'orders.>' --defaults")
+        terminal.run("nats pub --jetstream orders.new 'one tea'")
+        terminal.run(save)
+        terminal.see("All runs are whole.")
+        terminal.run("nats stream rm ORDERS --force")
+        terminal.run(restore)
+        terminal.run("nats stream purge ORDERS --force")
+        terminal.run(go_back.replace("2h", "0s"))
+        terminal.run("nats stream get ORDERS 1")
+        terminal.see("one tea")
+
+
 @session("docs/howto/failed-jobs.rst")
 def failed_jobs(blocks: list[str], start: Start) -> None:
     """test_queue_incident.py runs the same commands with real workers."""

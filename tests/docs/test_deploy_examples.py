@@ -35,7 +35,7 @@ def test_systemd_accepts_the_units(tmp_path: Path) -> None:
     need("systemd-analyze", "apt-get install systemd")
     for unit in DEPLOY.glob("pubsub*.*"):
         # the path of an installation that this machine need not have
-        text = unit.read_text().replace("/opt/pubsub/bin/pubsub-server", sys.executable)
+        text = re.sub(r"/opt/pubsub/bin/[\w-]+", sys.executable, unit.read_text())
         (tmp_path / unit.name).write_text(text)
     done = subprocess.run(
         ["systemd-analyze", "verify", "--man=no", *tmp_path.iterdir()],

@@ -71,13 +71,13 @@ def emptied(client):
     return client
 
 
-def start_cluster(site, name, kind="native", options=""):
+def start_cluster(site, name, kind="native", top=""):
     """Start three servers; return their names."""
     ports, names = [free_port() for _ in range(3)], [f"{name}{number}" for number in range(3)]
     routes = json.dumps([f"nats://127.0.0.1:{port}" for port in ports])
     for each, port in zip(names, ports, strict=True):
         block = f"cluster {{ name: {name}, listen: 127.0.0.1:{port}, routes: {routes} }}\n"
-        site.start(each, kind, site.jetstream(each, options) + block)
+        site.start(each, kind, site.jetstream(each) + block + top)
     wait_for(lambda: not any(map(site.health, names)), "the cluster")
     return names
 
