@@ -114,7 +114,7 @@ class Backup:
         while len(self._buffer) < self._size:
             if self._stream.closed:
                 # its remaining messages would be missing in an archive that looks complete
-                self._end(500, "stream was deleted or has stopped")
+                self._end(500, "stream was deleted, has stopped or has a new leader")
                 return
             try:
                 part = next(self._parts, None)

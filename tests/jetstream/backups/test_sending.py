@@ -89,4 +89,4 @@ def test_stream_that_is_deleted_meanwhile_gives_no_archive(world: World) -> None
     world.request("STREAM.DELETE.S")
     while got[-1].reply:
         world.send(got[-1].reply)
-    assert got[-1].headers == ["NATS/1.0 500 stream was deleted or has stopped"]
+    assert got[-1].headers == ["NATS/1.0 500 stream was deleted, has stopped or has a new leader"]

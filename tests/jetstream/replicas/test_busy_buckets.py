@@ -73,7 +73,9 @@ def test_a_backup_fails_when_its_leader_steps_down(monkeypatch: pytest.MonkeyPat
         put(cluster, _SHUFFLED)
         while got[-1].payload:
             read_chunk(cluster, got)
-        assert got[-1].headers == ["NATS/1.0 500 stream was deleted or has stopped"]
+        assert got[-1].headers == [
+            "NATS/1.0 500 stream was deleted, has stopped or has a new leader"
+        ]
 
 
 @pytest.mark.parametrize("storage", ["file", "memory"])
