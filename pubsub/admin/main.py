@@ -46,7 +46,7 @@ _FILES = {
 _ORPHANS = {
     "--remove": "remove them; the server may be running",
     "--unknown-streams": "with --remove: also those of streams that this store does not have; "
-    "unsafe if another server uses the same prefix or directory",
+    "refused if another store has uploaded to the archive, unless you add --take-over",
     "--take-over": "declare that no other copy of this store is in use, as after a restore",
 }
 

@@ -2,7 +2,8 @@
 
 A server may run meanwhile. It notes each upload before it begins, and drops that note only when a
 file refers to the object. So this looks at the archive, then at the notes, then at the files: an
-object in use is always among one of the last two.
+object in use is always among one of the last two. Release 0.6 notes nothing, so the uploads of a
+segment that is still local also stay.
 """
 
 from __future__ import annotations
@@ -14,7 +15,13 @@ from pubsub.admin.places import StorePlace, check_owner
 from pubsub.errors import ConfigError, PubSubError
 from pubsub.jetstream.store.archive_interfaces import EARLIER, IListedArchive
 from pubsub.jetstream.store.files.disk import Disk
-from pubsub.jetstream.store.files.ownership import COPY_MARK, NAME, ArchiveOwnership, UsedCopies
+from pubsub.jetstream.store.files.ownership import (
+    COPY_MARK,
+    NAME,
+    STORE_MARK,
+    ArchiveOwnership,
+    UsedCopies,
+)
 from pubsub.parts.stores import open_archive
 
 __all__ = ["handle_orphans"]
@@ -26,6 +33,10 @@ class _Found(NamedTuple):
     unknown: dict[str, int]
     #: the objects with which copies of a store have announced themselves
     marks: list[str]
+    #: those of other stores
+    neighbours: list[str]
+    #: orphans of segments that this store has not reached
+    ahead: list[str]
     total: int
 
 
@@ -36,22 +47,34 @@ def _find(archive: IListedArchive, ownership: ArchiveOwnership, root: str) -> _F
     # after a crash, a reference that was removed meanwhile may return
     busy = {each.partition(".")[0] for each in (*begun, *ownership.begun())}
     segments = sorted(name for name in sizes if NAME.fullmatch(name.partition(EARLIER)[0]))
-    marks = sorted(name for name in sizes if name.startswith(COPY_MARK) and "/" not in name)
-    found = _Found({}, {}, marks, len(segments))
+    own = {name for name in ownership.marks() if name.startswith(STORE_MARK)}
+    others = sorted({name for name in sizes if "/" not in name} - own)
+    marks, neighbours = (
+        [name for name in others if name.startswith(kind) and EARLIER not in name]
+        for kind in (COPY_MARK, STORE_MARK)
+    )
+    found = _Found({}, {}, marks, neighbours, [], len(segments))
     for name in segments:
+        stream, number = name.split("-")[:2]
+        is_needed = name in used or name in busy or f"{stream}-{number}" in used.local
         # Release 0.6 used a name again after erasing a message, which the earlier version has.
-        if EARLIER in name or (name not in used and name not in busy):
-            is_known = name.partition("-")[0] in used.streams
-            (found.orphans if is_known else found.unknown)[name] = sizes[name]
+        if EARLIER in name or not is_needed:
+            (found.orphans if stream in used.streams else found.unknown)[name] = sizes[name]
+            if stream in used.streams and int(number, 16) > used.streams[stream]:
+                found.ahead.append(name)
     return found
 
 
-def _doubt(ownership: ArchiveOwnership, found: _Found) -> str:
-    """Why another store may need the orphans."""
+def _doubt(ownership: ArchiveOwnership, found: _Found, unknown_streams: bool) -> str:
+    """Why another store may need the objects."""
     if ownership.inherited is not None:
         return "this store is a copy, and its original may use these objects"
     if found.marks:
         return f"a copy of a store has uploaded to this archive ({', '.join(found.marks)})"
+    if found.ahead:
+        return f"{found.ahead[0]} is newer than this store, which may be a copy"
+    if found.neighbours and unknown_streams:
+        return f"another store has uploaded to this archive ({', '.join(found.neighbours)})"
     return ""
 
 
@@ -61,7 +84,8 @@ def handle_orphans(
     """Yield the lines of the report, while removing the objects if that is wanted.
 
     :param unknown_streams: also remove objects of streams that the store does not have.
-    :param take_over: first declare that no other copy of this store is in use.
+    :param take_over: first declare that no other copy of this store is in use; with
+        ``unknown_streams``, that no other store uses the archive.
     :raises PubSubError: the archive cannot be listed, or a removal is not safe.
     """
     place.check_existing()
@@ -78,10 +102,10 @@ def handle_orphans(
     if take_over:
         check_owner(place.directory)
         ownership.take_over()
-        while found.marks:
-            archive.remove(found.marks.pop())
+        for mark in found.marks + found.neighbours * unknown_streams:
+            archive.remove(mark)
         yield f"{root} is now the only owner of its archived segments"
-    if doubt := _doubt(ownership, found):
+    if doubt := "" if take_over else _doubt(ownership, found, unknown_streams):
         doubt += "; if this is the only one in use, add --take-over"
         if remove:
             raise PubSubError(f"nothing was removed: {doubt}")
@@ -97,7 +121,9 @@ def handle_orphans(
     )
     if doubt:
         yield doubt
-    if found.unknown and not unknown_streams:
+    if found.unknown and found.neighbours and not unknown_streams:
+        yield "Another store has uploaded to this archive, and may need the unknown streams."
+    elif found.unknown and not unknown_streams:
         yield (
             "An unknown stream was deleted, or belongs to another server. If no other server uses "
             "this prefix or directory, remove its objects with --remove --unknown-streams."

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 from pathlib import Path
 
@@ -14,7 +15,7 @@ from pubsub.jetstream.store.archive_interfaces import EARLIER
 from pubsub.jetstream.store.directory_archive import DirectoryArchive
 from pubsub.jetstream.store.files import ownership, rollover
 from pubsub.jetstream.store.files.disk import Disk
-from pubsub.jetstream.store.files.ownership import NAME, ArchiveOwnership
+from pubsub.jetstream.store.files.ownership import NAME, STORE_MARK, ArchiveOwnership
 from tests.jetstream.store.files.damaged import Directory
 
 COUNT = 60
@@ -30,6 +31,11 @@ def start(store: Directory) -> Directory:
 
 def objects(store: Directory) -> set[str]:
     return {each.name for each in (store.root / "archive").iterdir() if NAME.match(each.name)}
+
+
+def unmarked(store: Directory) -> set[str]:
+    names = (each.name for each in (store.root / "archive").iterdir())
+    return {name for name in names if not name.startswith(STORE_MARK)}
 
 
 def grow(store: Directory, name: str = "S") -> set[str]:
@@ -71,6 +77,9 @@ def store(request, tmp_path: Path, monkeypatch):
     monkeypatch.setattr(rollover, "LARGEST_SEGMENT", 1000)
     (tmp_path / "machine-id").write_text("one")
     monkeypatch.setattr(ownership, "_MACHINE_ID", str(tmp_path / "machine-id"))
+    monkeypatch.setattr(ownership, "_CONTAINER_FILES", (str(tmp_path / ".dockerenv"),))
+    for name in ownership._CONTAINER_VARIABLES:
+        monkeypatch.delenv(name, raising=False)
     store = start(Directory(tmp_path, encrypted=getattr(request, "param", False), archive=True))
     store.create("S")
     grow(store)
@@ -86,7 +95,7 @@ def test_copy_removes_only_its_own_objects(store, is_control) -> None:
     copy, original = beside(store), objects(store)
     shutil.copytree(store.path, copy.path)
     if is_control:
-        shutil.rmtree(copy.path / "archiving")
+        _downgrade(copy)
     grow(start(copy))
     copy.restart()
     assert copy.read() == [*range(1, 2 * COUNT + 1)]
@@ -116,6 +125,18 @@ def test_copy_leaves_the_upload_that_the_original_had_begun(store) -> None:
     assert name not in objects(store)
 
 
+def _downgrade(store: Directory) -> None:
+    """Make it a store that only release 0.6 has opened, and that was never copied."""
+    shutil.rmtree(store.path / "archiving")
+    os.utime(store.path / "streams")
+
+
+def _copy_old(store: Directory) -> None:
+    """As ``cp -a`` leaves a store of release 0.6."""
+    _downgrade(store)
+    os.utime(store.path / "streams", (1e9, 1e9))
+
+
 def _move(store: Directory) -> None:
     store.path = store.path.rename(store.root / "moved")
 
@@ -136,7 +157,12 @@ def _restore(store: Directory) -> None:
 CHANGES = {
     "restart": (lambda store: None, True),
     "move": (_move, True),
-    "upgrade": (lambda store: shutil.rmtree(store.path / "archiving"), True),
+    "upgrade": (_downgrade, True),
+    "upgrade of a copy": (_copy_old, False),
+    "upgrade of a pod": (
+        lambda store: (_copy_old(store), (store.root / ".dockerenv").touch()),
+        True,
+    ),
     "restore": (_restore, False),
     "snapshot": (_snapshot, False),
     "other machine": (lambda store: (store.root / "machine-id").write_text("two"), False),
@@ -157,11 +183,24 @@ def test_store_works_anywhere_and_removes_once_it_is_the_only_one(store, change)
     assert objects(store) == (set() if is_original else before)
     assert run(store, "--take-over") == 0
     store.clock.advance(30)
-    assert ([*(store.root / "archive").iterdir()], store.problems()) == ([], [])
+    assert (unmarked(store), store.problems()) == (set(), [])
     store.restart()
     store.create("S")
     grow(store)
     assert run(store, "--remove") == 0
+
+
+@pytest.mark.parametrize("kind", ["docker", "kubernetes"])
+def test_container_with_another_machine_id_keeps_its_objects(store, monkeypatch, kind) -> None:
+    if kind == "docker":
+        (store.root / ".dockerenv").touch()
+    else:
+        monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
+    assert run(store, "--take-over") == 0
+    (store.root / "machine-id").write_text("two")
+    store.restart()
+    delete(store)
+    assert (objects(store), store.problems()) == (set(), [])
 
 
 # the command
@@ -182,7 +221,7 @@ def test_orphans_are_listed_and_removed_beside_a_running_server(store, capsys) -
     assert objects(store) == used | {UNKNOWN}
     assert run(store, "--unknown-streams") == 2
     assert run(store, "--remove", "--unknown-streams") == 0
-    assert {each.name for each in (store.root / "archive").iterdir()} == used | others - {UNKNOWN}
+    assert unmarked(store) == used | others - {UNKNOWN}
     assert store.read() == [*range(1, COUNT + 1)]
 
 
@@ -193,8 +232,8 @@ def test_earlier_version_of_a_used_object_is_an_orphan(store, monkeypatch) -> No
     assert (run(store, "--remove"), removed) == (0, [f"{used}{EARLIER}7"])
 
 
-@pytest.mark.parametrize("is_control", [False, True], ids=["", "control"])
-def test_upload_in_progress_is_no_orphan(store, monkeypatch, is_control) -> None:
+@pytest.mark.parametrize("kind", ["noted", "of release 0.6", "control"])
+def test_upload_in_progress_is_no_orphan(store, monkeypatch, kind) -> None:
     add, survived = DirectoryArchive.add, []
 
     def add_and_clean(self, name: str, path: str) -> None:
@@ -203,11 +242,16 @@ def test_upload_in_progress_is_no_orphan(store, monkeypatch, is_control) -> None
             survived.append((run(store, "--remove"), name in objects(store)))
 
     monkeypatch.setattr(DirectoryArchive, "add", add_and_clean)
-    if is_control:
+    if kind != "noted":
         monkeypatch.setattr(ArchiveOwnership, "begun", lambda self: [])
+    if kind != "of release 0.6":
+        search = orphans.UsedCopies
+        monkeypatch.setattr(
+            orphans, "UsedCopies", lambda *given: (used := search(*given), used.local.clear())[0]
+        )
     store.publish(COUNT, "S")
     store.work()
-    assert survived == [(0, not is_control)]
+    assert survived == [(0, kind != "control")]
 
 
 def test_upload_during_the_search_is_no_orphan(store, monkeypatch) -> None:
@@ -248,6 +292,31 @@ def test_nothing_is_removed_while_a_store_and_its_copy_share_the_archive(store, 
     assert run(store, "--take-over", "--remove") == 0
     assert objects(store) < before
     assert store.read() == [*range(1, 2 * COUNT + 1)]
+
+
+def test_nothing_is_removed_for_an_unnoticed_copy_that_is_behind(store, capsys) -> None:
+    copy = beside(store)
+    shutil.copytree(store.path, copy.path)
+    _downgrade(copy)
+    start(copy).stop()
+    grow(store)
+    before = objects(store)
+    assert (run(copy, "--remove"), objects(store)) == (1, before)
+    assert "is newer than this store" in capsys.readouterr().err
+
+
+def test_unknown_streams_stay_while_another_server_shares_the_archive(store, capsys) -> None:
+    own, other = objects(store), beside(store, "other")
+    other.path.mkdir()
+    start(other).create("S")
+    both = own | grow(other)
+    other.stop()
+    # this is about copies only
+    assert run(store, "--take-over") == 0
+    assert (run(store, "--remove", "--unknown-streams"), objects(store)) == (1, both)
+    assert "another store has uploaded" in capsys.readouterr().err
+    assert (run(store, "--remove", "--unknown-streams", "--take-over"), objects(store)) == (0, own)
+    assert run(store, "--remove", "--unknown-streams") == 0
 
 
 def test_nothing_is_removed_from_an_archive_that_the_store_has_not_used(store, capsys) -> None:

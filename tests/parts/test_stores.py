@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
 from threading import Event
@@ -15,6 +16,7 @@ import pytest_twisted
 
 from pubsub.errors import ConfigError, ReloadRefused
 from pubsub.jetstream.store.files.directories import StreamDirectories
+from pubsub.jetstream.store.files.ownership import STORE_MARK
 from pubsub.jetstream.store.files.references import make_reference
 from tests.jetstream.store.s3 import KEYS, names, s3_server
 from tests.jetstream.store.test_s3_faults import DENIED, RIGHT, STORED, service  # noqa: F401
@@ -152,6 +154,10 @@ def test_key_can_come_from_a_file(tmp_path: Path) -> Any:
     yield again.close()
 
 
+def segments(names: Iterable[str]) -> list[str]:
+    return [name for name in names if not name.startswith(STORE_MARK)]
+
+
 @pytest_twisted.inlineCallbacks
 def check_archive(directory: Path, options: str, count: Callable[[], int]) -> Any:
     """Let a server move messages to an archive, and read them after a restart.
@@ -195,7 +201,7 @@ def check_archive(directory: Path, options: str, count: Callable[[], int]) -> An
 def test_older_messages_are_read_from_a_directory(tmp_path: Path) -> Any:
     (tmp_path / "cold").mkdir()
     options = f'options {{ path: "{tmp_path}/cold" }}'
-    yield check_archive(tmp_path, options, lambda: len([*(tmp_path / "cold").iterdir()]))
+    yield check_archive(tmp_path, options, lambda: len(segments(os.listdir(tmp_path / "cold"))))
 
 
 @pytest_twisted.inlineCallbacks
@@ -203,7 +209,7 @@ def test_older_messages_are_read_from_s3(tmp_path: Path) -> Any:
     with s3_server() as address:
         given = {"bucket": "streams", "endpoint": address, **KEYS}
         options = f"plugin: s3, options {json.dumps(given)}"
-        yield check_archive(tmp_path, options, lambda: len(names(address)))
+        yield check_archive(tmp_path, options, lambda: len(segments(names(address))))
 
 
 def with_s3(directory: Path, options: dict[str, str]) -> str:

@@ -158,8 +158,9 @@ class ArchiveLedger:
         with self._saving:
             ownership.save()
             ownership.refresh()
-        if ownership.inherited is not None and not self._is_marked:
-            self._archive.add(ownership.mark, f"{ownership.directory}/owner")
+        if not self._is_marked:
+            for mark in ownership.marks():
+                self._archive.add(mark, f"{ownership.directory}/owner")
             self._is_marked = True
         name = f"{segment}-{secrets.token_hex(4)}"
         self._create(name)

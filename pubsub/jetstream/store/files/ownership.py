@@ -5,17 +5,18 @@ in use. So it removes only what it has uploaded itself, until an operator lets i
 
     owner      what a copy of the files does not preserve: inodes, the machine, and the path
     copy       only in a copy: the names that it has inherited
-    location   the archive with which a server has last opened the store
+    location   the archive with which a server has last opened the store, and the store's random ID
     NAME       empty: an upload or a removal has begun, see ``ledger``
 
-The first three are lines between ``pubsub archiving 1`` and their CRC-32. A store without ``owner``
-is an original, as earlier releases wrote none. They ignore this directory.
+The first three are lines between ``pubsub archiving 1`` and their CRC-32. Earlier releases ignore
+this directory, so only the times of its files can show that a store without ``owner`` is a copy.
 """
 
 from __future__ import annotations
 
 import os
 import re
+import secrets
 from collections.abc import Container, Iterable, Iterator
 from contextlib import suppress
 from hashlib import sha256
@@ -25,14 +26,19 @@ from zlib import crc32
 from pubsub.jetstream.store.files import frames, records, references
 from pubsub.jetstream.store.files.disk import Disk
 
-__all__ = ["COPY_MARK", "NAME", "ArchiveOwnership", "UsedCopies"]
+__all__ = ["COPY_MARK", "NAME", "STORE_MARK", "ArchiveOwnership", "UsedCopies"]
 
 #: the name of a copy in the archive: the IDs of its stream and segment, and a random number
 NAME = re.compile(r"[0-9a-f]{16}-[0-9a-f]{8,}-[0-9a-f]{8}")
 #: In the archive, this says that a copy of a store uploads segments with the original's IDs.
 COPY_MARK = "pubsub-copy-"
+#: This says that a store uploads segments, which others with the same archive take for unknown.
+STORE_MARK = "pubsub-store-"
 _HEAD = b"pubsub archiving 1\n"
 _MACHINE_ID = "/etc/machine-id"
+#: what Docker and Podman put into a container, and what Kubernetes and systemd tell it
+_CONTAINER_FILES = ("/.dockerenv", "/run/.containerenv")
+_CONTAINER_VARIABLES = ("KUBERNETES_SERVICE_HOST", "container")
 #: in the order in which streams move, so that a search beside a running server misses none
 _PARENTS = ("building", "streams", "lost+found", "deleted")
 _STREAM = re.compile(r"[0-9a-f]{16}$")
@@ -43,20 +49,23 @@ class UsedCopies:
     """The copies to which the files of a store refer, with those of streams that were put aside.
 
     :param only: the IDs of the streams to look at; by default all.
-    :ivar streams: the IDs of all streams that have a directory.
+    :ivar streams: the IDs of all streams that have a directory, with their last segment's number.
+    :ivar local: the beginnings of the names that segments would get if they were uploaded now.
     :raises OSError: a directory cannot be listed.
     """
 
     def __init__(self, disk: Disk, root: str, only: Container[str] | None = None) -> None:
         self._disk = disk
-        self.streams: set[str] = set()
+        self.streams: dict[str, int] = {}
+        self.local: set[str] = set()
         #: names, and for a file that cannot be read the beginning of any name that it may have
         self.names: set[str] = set()
         for parent in _PARENTS:
             for stream, directory in self._directories(f"{root}/{parent}"):
-                self.streams.add(stream)
+                self.streams.setdefault(stream, 0)
                 for name in self._list(directory) if only is None or stream in only else ():
                     if segment := _SEGMENT.fullmatch(name):
+                        self.streams[stream] = max(self.streams[stream], int(segment[1], 16))
                         self._read(f"{directory}/{name}", f"{stream}-{segment[1]}")
 
     def __contains__(self, name: str) -> bool:
@@ -91,6 +100,8 @@ class UsedCopies:
             self.names.add(name)
         elif references.is_reference(start) or not start.startswith((records.MAGIC, frames.MAGIC)):
             self.names.add(segment)
+        else:
+            self.local.add(segment)
 
 
 def _is_among(name: str, names: Container[str]) -> bool:
@@ -101,6 +112,19 @@ def _digest(text: str) -> str:
     return sha256(os.fsencode(text)).hexdigest()[:16]
 
 
+def _is_in_container() -> bool:
+    return any(map(os.path.exists, _CONTAINER_FILES)) or any(map(os.getenv, _CONTAINER_VARIABLES))
+
+
+def _has_copied_times(root: str) -> bool:
+    """Whether a program such as ``cp -a``, rsync or tar has set the time of a directory back."""
+    with suppress(FileNotFoundError):
+        status = os.stat(f"{root}/streams")
+        # A change of its owner looks the same, and Kubernetes may make one at each mount.
+        return status.st_ctime > status.st_mtime + 1 and not _is_in_container()
+    return False
+
+
 def _identity(root: str) -> list[str]:
     """A device number is no part of it, since that may change with each boot."""
     inodes, machine = [], ""
@@ -108,8 +132,10 @@ def _identity(root: str) -> list[str]:
         # the disks of simulations have none
         with suppress(FileNotFoundError):
             inodes.append(str(os.stat(f"{root}/{name}").st_ino))
-    with suppress(OSError):
-        machine = Path(_MACHINE_ID).read_text("latin-1").strip()
+    # that of a container comes with its image or its node, and changes while its volume stays
+    if not _is_in_container():
+        with suppress(OSError):
+            machine = Path(_MACHINE_ID).read_text("latin-1").strip()
     return [" ".join(inodes), _digest(machine), os.path.realpath(root).replace("\n", " ")]
 
 
@@ -162,6 +188,8 @@ class ArchiveOwnership:
         self._identity = _identity(self._root)
         owner, copy = self._read("owner"), self._read("copy")
         is_new = copy == [] or (owner is not None and not self._is_same(owner))
+        if owner is None and copy is None and _has_copied_times(self._root):
+            is_new = self._has_archived()
         if is_new:
             self.inherited = UsedCopies(self._disk, self._root).names
             self.inherited.update(name.partition(".")[0] for name in self.begun())
@@ -169,6 +197,9 @@ class ArchiveOwnership:
             self.inherited = None if copy is None else {*copy[1:]}
         self._is_saved = owner == self._identity and not is_new
         return is_new
+
+    def _has_archived(self) -> bool:
+        return any(map(NAME.fullmatch, UsedCopies(self._disk, self._root).names))
 
     def _is_same(self, owner: list[str]) -> bool:
         if len(owner) != len(self._identity) or owner[:-1] != self._identity[:-1]:
@@ -189,10 +220,12 @@ class ArchiveOwnership:
         """Whether the original may need a copy. This does not wait."""
         return _is_among(name, self.inherited or ())
 
-    @property
-    def mark(self) -> str:
-        """The name with which this store says in the archive that it is a copy."""
-        return f"{COPY_MARK}{_digest(' '.join(self._identity))}.txt"
+    def marks(self) -> list[str]:
+        """The names with which this store says in the archive that it uploads, and is a copy."""
+        marks = [f"{STORE_MARK}{each}.txt" for each in (self._read("location") or [])[1:]]
+        if self.inherited is not None:
+            marks.append(f"{COPY_MARK}{_digest(' '.join(self._identity))}.txt")
+        return marks
 
     def take_over(self) -> None:
         """Make this store the original, also while a server uses it."""
@@ -213,15 +246,13 @@ class ArchiveOwnership:
 
     def is_location(self, location: str) -> bool:
         """Whether a server has last opened the store with this archive."""
-        return self._read("location") == [_digest(location)]
+        return (self._read("location") or [])[:1] == [_digest(location)]
 
     def has_used(self, location: str) -> bool:
         """The same; if an earlier release has written the store, whether it has used any."""
-        if self._read("location"):
-            return self.is_location(location)
-        return any(map(NAME.fullmatch, UsedCopies(self._disk, self._root).names))
+        return self.is_location(location) if self._read("location") else self._has_archived()
 
     def set_location(self, location: str) -> None:
         """Record the archive. A URL may contain a password, so the file has only a digest."""
         if not self.is_location(location):
-            self._write("location", [_digest(location)])
+            self._write("location", [_digest(location), secrets.token_hex(8)])
