@@ -341,6 +341,27 @@ def test_a_copy_is_kept_if_the_source_has_lost_messages(site, move, tmp_path):
         site.client("a", "old").request("S", "2")
 
 
+def test_a_mirror_that_was_ahead_of_its_origin_is_copied_again(site, move):
+    source, target = start(site, old="native", new="native")
+    assert not source.create()
+    assert not source.create("MIRROR", mirror={"name": "S"})
+    source.request("S", "1")
+    assert move("old", "new", "--yes", "S")[0] == 0
+    source.request("S", "2")
+    wait_for(lambda: source.stored("MIRROR") == 2, "the mirror")
+    move("old", "new", "--yes", "MIRROR")
+
+    def error():
+        return target.api("STREAM.INFO.MIRROR")["mirror"].get("error")
+
+    wait_for(lambda: "has diverged" in str(error()), "the divergence")
+    status, output = move("old", "new", "--yes")
+    assert (status, [*lines_with(output, "copy again")]) == (0, ["MIRROR"])
+    target.request("S", "3")
+    wait_for(lambda: target.stored("MIRROR") == 3, "the copy of the mirror")
+    assert error() is None
+
+
 def test_mqtt_sessions_are_replaced_until_devices_use_the_target(site, move):
     ports = {name: free_port() for name in ("old", "new")}
     for name, port in ports.items():

@@ -111,6 +111,8 @@ class StreamPair:
             return "" if copy.mark.last_seq == last else "its sessions have changed"
         if copy.mark.fault:
             return copy.mark.fault
+        if copy.has_diverged_unlike(stream):
+            return "its copy has been ahead of the copy of its origin"
         if not await has_only_markers(self.source, stream, copy.copied):
             return f"its last sequence is {last}, not {copy.copied}"
         if not await has_only_markers(self.target, copy, copy.copied):

@@ -178,6 +178,7 @@ def _takes_update(source: Side, stream: DescribedStream, copy: DescribedStream) 
         copy.takes_updates
         and copy.state["last_seq"] == copy.copied <= stream.state["last_seq"]
         and not (copy.mark is None or copy.mark.fault or stream.other_structure(copy))
+        and not copy.has_diverged_unlike(stream)
         # earlier versions do not show the positions in sources
         and (source.has_archives or not stream.config.get("sources"))
         and stream.name != STATE_STREAM

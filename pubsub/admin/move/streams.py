@@ -139,6 +139,15 @@ class DescribedStream:
         """Its mirror or its sources."""
         return origins_of(self.config)
 
+    def has_diverged_unlike(self, original: DescribedStream) -> bool:
+        """Whether this copy of a mirror was ahead of its origin's copy, as that of a busy stream is
+        when it is taken later. It then answers no gets, and no update changes that."""
+        own, theirs = (
+            "has diverged" in str((each.info.get("mirror") or {}).get("error"))
+            for each in (self, original)
+        )
+        return own and not theirs
+
     @property
     def source_positions(self) -> list[int]:
         """For each source, the last sequence that it has got from there; 0 if unknown."""
