@@ -28,7 +28,6 @@ const act = { title: "", class: "act", show: (cell, row) => {
   cell.firstChild ?? cell.append(action("Close", () => close(cell.row), "danger"));
   // an operator of this server has no say on others
   cell.firstChild.hidden = row.isOwn === false;
-  cell.firstChild.disabled = Boolean(row.isGone);
 } };
 
 function close(row) {
