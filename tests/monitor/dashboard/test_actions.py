@@ -301,7 +301,7 @@ def test_text_typed_before_a_click_stays_in_its_section(page):
 def test_escape_leaves_the_search_field_and_keeps_its_text(page):
     page.go("connections")
     page.type("/ann", "Escape")
-    page.browser.wait("location.hash.endsWith('search=ann') && document.activeElement.name !== ''")
+    page.browser.wait("location.hash.endsWith('search=ann') && !document.querySelector(':focus')")
     assert page.browser.run("document.querySelector('[type=search]').value") == "ann"
 
 

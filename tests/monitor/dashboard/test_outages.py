@@ -106,7 +106,7 @@ def test_close_hits_the_row_under_the_pointer_and_names_it(page, server):
         page.begin("Close", "tbody tr:nth-child(2)")
         assert f"Close twin {ids[1]}?" in page.text("dialog")
         assert "from 127.0.0.1:" in page.text("dialog")
-        page.finish("Close")
+        page.finish("Disconnect")
         page.browser.point(0, 0)
         page.lists(IDS, ids[2:])
         page.go("closed", search="twin")
@@ -121,7 +121,7 @@ def test_ten_streams_of_events_leave_room_for_an_action(page, server):
         page.browser.run(NINE_MORE)
         page.browser.wait("live.size === 9")
         page.begin("Close")
-        page.finish("Close")
+        page.finish("Disconnect")
         assert "victim" not in connections(server)
 
 
@@ -141,14 +141,14 @@ def test_restart_keeps_a_form_and_voids_the_question_of_an_operator(page, server
         Page(browser, f"{page.url}/#connections?search=before").begin("Close")
         cid = int(page.text(IDS).lstrip("#"))
         server.stop()
-        page.click("Close")
+        page.click("Disconnect")
         page.shows(
             "dialog .problem", "502" if server.http_url[7:] not in page.url else "be reached"
         )
         server.start()
         clients(stack, server, *["heir"] * cid)
         wait_for(lambda: f'"cid": {cid},' in connections(server))
-        page.fails("Close", "This connection has already ended")
+        page.fails("Disconnect", "This connection has already ended")
         assert f'"cid": {cid},' in connections(server)
     page.click("Create")
     page.fill(user="bob", **{"pass": PASSWORD})

@@ -33,7 +33,7 @@ const act = { title: "", class: "act", show: (cell, row) => {
 function close(row) {
   const which = [row.name, `#${row.cid}`].filter(Boolean).join(" ");
   return operate("kick", { cid: row.cid, start: row.start }, {
-    title: `Close ${which}?`, verb: "Close", result: `Closed ${which}`,
+    title: `Close ${which}?`, verb: "Disconnect", result: `Closed ${which}`,
     loss: `This closes the connection of ${account(row)} from ${row.address}, which has been open for ${duration(row.age)}. The client may connect again.`,
   });
 }

@@ -92,6 +92,7 @@ export function payloadFields(label, data = new Uint8Array()) {
     }
   });
   show(data, "Text");
+  payload.autofocus = data.length > 0;
   return [field("Written as", format), field(label, payload), ending, note];
 }
 
