@@ -48,6 +48,7 @@ const scope = document.getElementById("scope");
 let shown = null;
 let shares = null;
 let name = "";
+let shownHash = "";
 
 const stream = new Stream({
   samples: (samples) => {
@@ -107,6 +108,7 @@ function change(parameters) {
 }
 
 function show() {
+  shownHash = location.hash;
   const [wanted, query] = location.hash.slice(1).split("?", 2);
   const next = Object.hasOwn(SECTIONS, wanted) ? wanted : "overview";
   const parameters = Object.fromEntries(new URLSearchParams(query));
@@ -139,6 +141,13 @@ function show() {
   if (table && !shares) stream.show(table, parameters);
   // the header needs the stream, which sends little with this table
   else if (stream.query?.table !== "log") stream.show("log", {});
+}
+
+function navigated() {
+  const before = shown;
+  show();
+  // a form belongs to the view that has opened it
+  if (shown !== before) closeDialogs();
 }
 
 // Builds the page again, so that nothing of an earlier user remains. Only an open form outlives a
@@ -179,12 +188,9 @@ function pressed(event) {
 const menu = document.getElementById("sections");
 session.changed = showUser;
 health.changed = () => health.own && showHealth();
-addEventListener("hashchange", () => {
-  const before = shown;
-  show();
-  // a form belongs to the view that has opened it
-  if (shown !== before) closeDialogs();
-});
+addEventListener("hashchange", navigated);
+// With a password in the address, Firefox sends only this event when a script first changes the hash.
+addEventListener("popstate", () => setTimeout(() => location.hash !== shownHash && navigated(), 100), { once: true });
 addEventListener("keydown", pressed);
 addEventListener("pagehide", logOut);
 showUser();
