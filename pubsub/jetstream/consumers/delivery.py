@@ -379,7 +379,8 @@ class Sender:
                 self._retention.acknowledged_all(seqs)
             if self._config.is_stored or self._stream.replication is not None:
                 self._stream.commits.touched(1 if seqs[-1] - seqs[0] < len(seqs) else len(seqs))
-            self._deliveries.add(seqs, run.targets, now)
+            if self.push is None:
+                self._deliveries.add(seqs, run.targets, now)
             target.ran(len(seqs), size)
         return len(seqs)
 
@@ -406,7 +407,8 @@ class Sender:
             self.last_delivered = now = self._stream.now()
             progress.redelivered(done, now, self._deadline)
             self._stream.commits.touched(len(done))
-            self._deliveries.add(done, run.targets, now)
+            if self.push is None:
+                self._deliveries.add(done, run.targets, now)
             target.ran(len(done), size)
         return len(done)
 
@@ -426,7 +428,8 @@ class Sender:
             self.last_delivered = now = self._stream.now()
             keys.delivered_all(chosen[: len(seqs)], now, self._deadline(1))
             self._stream.commits.touched(1 if isinstance(seqs, range) else len(seqs))
-            self._deliveries.add(chosen[: len(seqs)], targets, now)
+            if self.push is None:
+                self._deliveries.add(chosen[: len(seqs)], targets, now)
             (self.push or self.pulls).ran(len(seqs), size)
         return len(seqs)
 
@@ -553,7 +556,8 @@ class Sender:
         self._delivered(message, again, count)
         if is_sent:
             self._sent += size
-            self._deliveries.add((message.seq,), (target,), self.last_delivered)
+            if self.push is None:
+                self._deliveries.add((message.seq,), (target,), self.last_delivered)
             (self.push or self.pulls).sent(size)
         else:
             self.withheld(message.seq, count)

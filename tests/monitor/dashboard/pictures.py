@@ -273,6 +273,20 @@ def fill_shop(app: Application) -> None:
     app(app(app.js.create_object_store("invoices")).put("march.pdf", bytes(200_000)))
 
 
+def hold_jobs(stack: ExitStack, server: ChildServer) -> None:
+    """Connect three workers, of which the first acknowledges nothing."""
+    for number in 1, 2, 3:
+        login = {"name": f"printer-{number}", "user": "clerk", "password": "p"}
+        app = stack.enter_context(closing(Application(server.url, **login)))
+        if number == 1:
+            app.stream("JOBS", *["label"] * 20)
+            app(app.js.add_consumer("JOBS", durable_name="labels", ack_wait=600))
+        for job in app(app(app.js.pull_subscribe_bind("labels", "JOBS")).fetch(2)):
+            if number > 1:
+                app(job.ack_sync())
+        time.sleep(20 if number == 1 else 0)
+
+
 def contents() -> None:
     """Make the pictures of the sections with a login."""
     with ExitStack() as stack:
@@ -311,6 +325,12 @@ def contents() -> None:
         picture("consumer-dark", "dark", 1180, 620)
         page.go("consumers", account="SHOP", stream="ORDERS")
         picture("consumers-light", "light", 1180, 300)
+        page.go("search", stream="ORDERS", text="1234567890123456712")
+        picture("search-light", "light", 1180, 450)
+        hold_jobs(stack, server)
+        page.go("consumer", stream="JOBS", consumer="labels")
+        page.shows(".receivers", "printer-3")
+        picture("receivers-light", "light", 1180, 450)
 
 
 if __name__ == "__main__":

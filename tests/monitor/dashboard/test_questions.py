@@ -218,6 +218,7 @@ def test_where_is_the_order(chromium, shop: Shop) -> None:
     page.shows(STATE, "Stopped: 25 matches")
     # The second click stops the search before any answer.
     chromium.run("for (const _ of '12') document.querySelector('.searched button').click()")
+    page.shows(STATE, "Stopped: 25 matches")
     for number in (50, 75, 100):
         page.click("Continue")
         page.shows(STATE, f"Stopped: {number} matches" if number < 100 else "100 matches")

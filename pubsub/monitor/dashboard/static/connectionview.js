@@ -2,7 +2,7 @@
 
 import { client } from "./api.js";
 import { decode, encode } from "./bytes.js";
-import { ALL, CONNZ, addressOf, between, connectionName, isLeaf, library } from "./connz.js";
+import { ALL, CONNZ, addressOf, between, connectionName, isLeaf, library, serverName } from "./connz.js";
 import { h, setText } from "./dom.js";
 import { bytes, duration, exact, moment, several } from "./format.js";
 import { Table } from "./table.js";
@@ -70,7 +70,7 @@ export class ConnectionView extends View {
     const listed = (found.subscriptions_list_detail ?? []).slice(0, SHOWN);
     setText(this.name, connectionName(found));
     setText(this.note, found.subscriptions > listed.length ? `${exact(listed.length)} of ${exact(found.subscriptions)}` : "");
-    this.facts.update(facts(found, this.parameters.server, now));
+    this.facts.update(facts(found, serverName({ name: this.parameters.server, id: this.parameters.id }), now));
     this.subscriptions.update(listed);
     this.columns.hidden = false;
   }

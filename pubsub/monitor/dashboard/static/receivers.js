@@ -3,7 +3,7 @@
 
 import { api, client } from "./api.js";
 import { isDenied } from "./client.js";
-import { ALL, CONNZ, addressOf, askServers, between, connectionName, isLeaf, library } from "./connz.js";
+import { ALL, CONNZ, addressOf, askServers, between, connectionName, isLeaf, library, serverName } from "./connz.js";
 import { h, setText } from "./dom.js";
 import { duration, exact, several } from "./format.js";
 import { headerBlock } from "./headers.js";
@@ -165,7 +165,7 @@ export class ReceiverPanel {
   item({ server, connection }) {
     const [stream, consumer] = this.names;
     const title = connection ? link(connectionName(connection), "connection", { server: server.name, id: server.id, cid: connection.cid, stream, consumer }) : "Cannot be named";
-    const facts = connection ? [`on ${server.name}`, connection.authorized_user && `user ${connection.authorized_user}`, addressOf(connection), isLeaf(connection) ? "leaf node" : library(connection)] : [];
+    const facts = connection ? [`on ${serverName(server)}`, connection.authorized_user && `user ${connection.authorized_user}`, addressOf(connection), isLeaf(connection) ? "leaf node" : library(connection)] : [];
     return h("li", {}, h("header", {}, h("b", {}, title), ...facts.filter(Boolean).map((each) => h("span", {}, each))), h("p", { class: "attempt" }), h("p", { class: "activity" }));
   }
 
@@ -173,7 +173,7 @@ export class ReceiverPanel {
     if (!receivers) return ["The server that leads this consumer does not record its receivers. It is an earlier release, or nats-server."];
     const answers = [...this.answers.values()];
     const isUnable = ({ data }) => data?.connections?.some((each) => !each.subscription_digests);
-    const names = (some) => some.map(({ server }) => server.name).sort().join(", ");
+    const names = (some) => some.map(({ server }) => serverName(server)).sort().join(", ");
     const [unable, able] = [answers.filter(isUnable), answers.filter((each) => each.data && !isUnable(each))];
     const isAbsent = rows.some((row) => row.reason === "absent");
     const { list, total, num_unknown: unknown } = receivers;
@@ -183,10 +183,10 @@ export class ReceiverPanel {
       unknown && `The receiver of ${several(unknown, "unacknowledged message")} is not known. A consumer remembers those of its oldest 1,024, until its server restarts or its leader changes.`,
       total > list.length && `${several(total - list.length, "further inbox subscription")} left out.`,
       this.isHidden && `To see names, the user has to be allowed to publish to ${CONNZ}.`,
-      isAbsent && (able.length ? `Answers came from ${names(able)}.` : "No server has looked it up."),
+      isAbsent && able.length && `Answers came from ${names(able)}.`,
       isAbsent && unable.length && `An earlier release or nats-server cannot look it up: ${names(unable)}.`,
-      ...answers.map(({ server, data, error }) => (error ? `${server ? `${server.name}: ` : ""}${error.description}.`
-        : data.total > LIMIT && !isUnable({ data }) && `${server.name} has ${exact(data.total - LIMIT)} more.`)),
+      ...answers.map(({ server, data, error }) => (error ? `${server ? `${serverName(server)}: ` : ""}${error.description}.`
+        : data.total > LIMIT && !isUnable({ data }) && `${serverName(server)} has ${exact(data.total - LIMIT)} more.`)),
     ];
   }
 }

@@ -15,6 +15,8 @@ import { View, link } from "./view.js";
 // A search pauses after so many further matches, and the page keeps so many: each has its payload.
 const MATCHES = 25;
 const KEPT = 200;
+// matches that are requested at once; large ones must not make the page a slow consumer
+const TOGETHER = 5;
 // bytes of the text, as in text_search.py
 const LONGEST = 256;
 // characters before and after a match
@@ -131,11 +133,9 @@ export class SearchView extends View {
       while (this.running === run && !this.closed && !this.isDone && this.found < goal) {
         if (!unread.length) unread.push(...await search.part());
         else {
-          const message = await search.reader.get({ seq: unread[0] });
-          const item = message && await this.item(message, search);
-          unread.shift();
-          // it may have been removed meanwhile
-          if (item && search === this.search) this.add(item);
+          const items = await Promise.all(unread.slice(0, TOGETHER).map((seq) => this.item(seq, search)));
+          unread.splice(0, items.length);
+          if (search === this.search) items.filter(Boolean).forEach((item) => this.add(item));
         }
         this.report();
       }
@@ -152,7 +152,10 @@ export class SearchView extends View {
     if (this.list.children.length > KEPT) this.list.firstChild.remove();
   }
 
-  async item(message, { reader, text }) {
+  // null if the message was removed meanwhile
+  async item(seq, { reader, text }) {
+    const message = await reader.get({ seq });
+    if (!message) return null;
     const { bucket } = this.parameters;
     const key = message.subject.split(".").slice(2).join(".");
     const isOld = bucket && (await reader.last(message.subject))?.seq > message.seq;
