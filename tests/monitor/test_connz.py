@@ -13,6 +13,7 @@ from pubsub.interfaces import LinkCounters
 from pubsub.monitor.connz import SORT_KEYS, ConnzOptions, connz
 from pubsub.monitor.query import Query
 from pubsub.steps import complete
+from pubsub.values.subscription_digests import subscription_digest
 from pubsub.wire.json_pieces import go_json_pieces
 from tests.finished import finished
 from tests.monitor.fakes import START, FakeServer, fields, sub
@@ -337,3 +338,15 @@ def test_bad_parameter_is_refused_with_the_text_of_nats_server(query: bytes, tex
     with pytest.raises(BadMonitorQuery) as caught:
         ConnzOptions.from_query(Query(query))
     assert str(caught.value) == text
+
+
+def test_digests_select_connections_by_their_subscriptions(server: FakeServer) -> None:
+    server.connect(1, sub(1, b"1", b"in.*"), sub(1, b"2", b"other"))
+    server.connect(2, sub(2, b"1", b">"), sub(2, b"2", b"in.*", b"group"))
+    server.connect(3, sub(3, b"1", b"in.*", account="B"), account="B")
+    digests = [subscription_digest(b"in.*"), subscription_digest(b"absent")]
+    found = decoded(finished(connz(server, ConnzOptions(account="$G", digests=digests))))
+    rows = [(row["cid"], row["subscription_digests"]) for row in found["connections"]]
+    assert rows == [(1, digests[:1])]
+    with pytest.raises(BadMonitorQuery, match="more than 1024"):
+        ConnzOptions(digests=digests * 513).check()

@@ -7,6 +7,7 @@ import { ALL, CONNZ, addressOf, askServers, between, connectionName, isLeaf, lib
 import { h, setText } from "./dom.js";
 import { duration, exact, several } from "./format.js";
 import { headerBlock } from "./headers.js";
+import { isAimedAt } from "./pointer.js";
 import { link } from "./view.js";
 
 // milliseconds between two updates, and after which a server counts as silent
@@ -145,11 +146,13 @@ export class ReceiverPanel {
     const isPush = Boolean(info.config.deliver_subject);
     const otherwise = this.isHidden ? "hidden" : this.isLooking ? "looking" : "absent";
     const rows = info.receivers ? rowsOf(info.receivers, answers.values(), isPush, otherwise) : [];
-    for (const [key, item] of this.items) {
-      if (!rows.some((row) => row.key === key) && this.items.delete(key)) item.remove();
-    }
     // Under the pointer, new rows go to the end, and the others hold still.
-    const isHeld = this.list.matches(":hover, :focus-within");
+    const isHeld = isAimedAt(this.list);
+    for (const [key, item] of this.items) {
+      if (rows.some((row) => row.key === key)) continue;
+      if (isHeld) setText(item.children[1], "This row no longer applies");
+      else if (this.items.delete(key)) item.remove();
+    }
     for (const [index, row] of rows.entries()) {
       if (!this.items.has(row.key)) this.items.set(row.key, this.list.appendChild(this.item(row)));
       const item = this.items.get(row.key);
