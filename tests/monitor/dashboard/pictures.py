@@ -2,8 +2,8 @@
 
     python -m tests.monitor.dashboard.pictures
 
-It takes five minutes: servers of two clusters and two leaf nodes run, with clients that publish,
-subscribe and read slowly.
+It takes about seven minutes, best on an idle machine: servers of two clusters and two leaf nodes
+run, with clients that publish, subscribe and read slowly.
 """
 
 from __future__ import annotations
@@ -184,8 +184,8 @@ def main() -> None:
         time.sleep(HISTORY)
         PLACE.mkdir(exist_ok=True)
         for section, scheme, width, height in (
-            ("overview", "dark", 1180, 850),
-            ("overview", "light", 1180, 850),
+            ("overview", "dark", 1180, 1250),
+            ("overview", "light", 1180, 1250),
             ("connections?sort=pending", "light", 1180, 560),
             ("streams", "light", 1180, 330),
             ("topology", "light", 1180, 470),
@@ -247,7 +247,7 @@ def replicas() -> None:
             browser.picture(PLACE / f"{name}-light.png")
 
         picture("replicas", "streams", 400, ".replica.offline", "paris-3")
-        picture("servers", "overview", 500, "#health h2", "is missing")
+        picture("servers", "overview", 570, "#health h2", "is missing")
         servers[0 if leader is servers[1] else 1].kill()
         picture("no-quorum", "overview", 590, ".reasons", "meta leader")
 
@@ -322,7 +322,7 @@ def contents() -> None:
             for job in done:
                 app(job.ack())
             time.sleep(1)
-        picture("consumer-dark", "dark", 1180, 620)
+        picture("consumer-dark", "dark", 1180, 760)
         page.go("consumers", account="SHOP", stream="ORDERS")
         picture("consumers-light", "light", 1180, 300)
         page.go("search", stream="ORDERS", text="1234567890123456712")

@@ -35,7 +35,7 @@ export class ConnectionView extends View {
   // parameters: the name and the id of the server, and the cid; maybe the consumer that has led here
   constructor(_, parameters) {
     const { stream, consumer, cid } = parameters;
-    const name = h("b", {}, `#${cid}`);
+    const name = h("b", {}, connectionName({ cid }));
     super(parameters, [stream && consumer ? link(consumer, "consumer", { stream, consumer }) : h("a", { href: "#connections" }, "Connections"), name]);
     this.name = name;
     this.live = true;

@@ -25,7 +25,7 @@ export async function askServers(options, receive) {
 }
 
 export const isLeaf = (connection) => connection.kind === "Leafnode";
-export const connectionName = ({ name, mqtt_client: device, cid }) => name || device || `#${cid}`;
+export const connectionName = ({ name, mqtt_client: device, cid }) => name || device || `Connection ${cid}`;
 // without server_name, the name is the id of 56 letters
 export const serverName = ({ name, id }) => (name === id ? `Server ${id.slice(0, 6)}` : name);
 export const library = ({ lang, version }) => [lang, version].filter(Boolean).join(" ");
