@@ -32,6 +32,8 @@ _UNFINISHED = ".unfinished"
 #: the answers of file systems without hard links, such as exFAT and some network drives
 _NO_LINKS = (errno.EPERM, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOSYS, errno.EINVAL)
 _BUFFER = 256 * 1024
+#: The bytes after which the kernel is told to write a file back.
+_WRITE_BACK = 8 * 2**20
 
 
 @contextmanager
@@ -51,6 +53,7 @@ class _File(io.FileIO):
     """Raises the errors of places, so that a caller can tell them from those of its sockets."""
 
     path: Path
+    _cached = 0
 
     def readinto(self, buffer: WriteableBuffer, /) -> int:
         with _converted(self.path):
@@ -62,7 +65,14 @@ class _File(io.FileIO):
 
     def write(self, data: ReadableBuffer, /) -> int:
         with _converted(self.path):
-            return super().write(data)
+            self._cached += (size := super().write(data))
+        if self._cached >= _WRITE_BACK and hasattr(os, "posix_fadvise"):
+            # The disk works meanwhile, so the sync at the end is short; and a backup does not push
+            # a server's streams out of the page cache.
+            self._cached = 0
+            with suppress(OSError):
+                os.posix_fadvise(self.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        return size
 
 
 def _open(path: Path, mode: str) -> _File:
