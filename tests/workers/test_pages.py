@@ -108,14 +108,15 @@ def test_dashboard_has_the_connections_of_all_workers(server: WorkerServer) -> N
     table = event(server, "table", "table=connections&sort=age&search=worker")
     assert table["total"] == 6
     cids = [row["cid"] for row in table["rows"]]
-    assert cids == sorted(cids)
+    starts = [row["start"] for row in table["rows"]]
+    assert starts == sorted(starts)
     assert {row["name"] for row in table["rows"]} == {"worker 0", "worker 1", "worker 2"}
     last = event(server, "table", "table=connections&sort=age&search=worker&offset=4")
     assert [row["cid"] for row in last["rows"]] == cids[4:]
     (sample,) = event(server, "samples", "")
     assert sample["connections"] == page(server, "varz")["connections"]
     accounts = event(server, "table", "table=accounts&search=a")
-    assert accounts["rows"][0]["connections"] == 6
+    assert {row["account"]: row["connections"] for row in accounts["rows"]}["A"] == 6
 
 
 def test_subscriptions_are_counted_once(server: WorkerServer) -> None:

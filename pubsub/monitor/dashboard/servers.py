@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from pubsub._release import VERSION
 from pubsub.health import (
     CATCHING_UP,
+    MEMBER_OFFLINE,
     NOT_LISTENING,
     NOT_RUNNING,
     STREAM_UNAVAILABLE,
@@ -112,7 +113,11 @@ def _for_strangers(finding: HealthFinding) -> HealthFinding:
 
 
 def _with_remedies(found: list[HealthFinding]) -> list[str]:
-    return [f"{each.text}. {each.condition.remedy}" for each in found[:_NAMED]]
+    # the text about offline members has its own remedy, with the commands
+    return [
+        each.text if each.condition is MEMBER_OFFLINE else f"{each.text}. {each.condition.remedy}"
+        for each in found[:_NAMED]
+    ]
 
 
 def _others(state: IServerState) -> dict[str, bool]:

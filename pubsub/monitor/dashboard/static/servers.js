@@ -38,7 +38,14 @@ const are = (number) => (number === 1 ? "is" : "are");
 
 // Each server names only its first few. An item is a text, and maybe a link before it.
 const group = (title, items, total = items.length) => ({ title, total, items: total > items.length ? [...items, [`and ${exact(total - items.length)} more`]] : items });
-const texts = (title, rows, name) => group(title, rows.flatMap((row) => (row[name] ?? []).map((text) => [rows.length > 1 ? `${row.name}: ${text}` : text])), sum(rows, `total_${name}`));
+
+// A text that several servers report stands once, behind their names.
+function texts(title, rows, name) {
+  const reports = rows.flatMap((row) => (row[name] ?? []).map((text) => [text, row.name]));
+  const items = [...new Set(reports.map(([text]) => text))].map((text) =>
+    [rows.length > 1 ? `${reports.filter(([each]) => each === text).map(([, server]) => server).join(", ")}: ${text}` : text]);
+  return group(title, items, sum(rows, `total_${name}`) - reports.length + items.length);
+}
 
 function offlineStreams(rows) {
   // the servers of a cluster report the same streams
