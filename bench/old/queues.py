@@ -9,7 +9,7 @@ from bench.clients import Client, wait_for
 from bench.old.site import PATIENCE, STREAM, Site
 from bench.old.workload import BATCH, HOUR, Size, Workload, frame
 
-__all__ = ["OrderPerKey", "Queue", "SubjectPerJob"]
+__all__ = ["OrderPerKey", "Priorities", "Queue", "SubjectPerJob", "Turns"]
 
 _STUCK = b"stuck"
 #: The most jobs that wait for the worker.
@@ -92,3 +92,24 @@ class OrderPerKey(Queue):
 
     def _stuck_subject(self, number: int) -> bytes:
         return b"S.stuck"
+
+
+class Turns(Queue):
+    """The keys take turns. The jobs that remain were delivered."""
+
+    _METADATA = {"pubsub.key_order": "turns"}
+
+    def _subject(self, number: int) -> bytes:
+        return b"S.%d" % (number % 100_000)
+
+
+class Priorities(Queue):
+    """The jobs that remain have the lowest priority, and the worker never gets to them."""
+
+    _METADATA = {"pubsub.priorities": "urgent,bulk", "pubsub.priority_token": "2"}
+
+    def _subject(self, number: int) -> bytes:
+        return b"S.urgent"
+
+    def _stuck_subject(self, number: int) -> bytes:
+        return b"S.bulk"

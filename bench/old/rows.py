@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from bench.old.buckets import Even, Expiring, HotAndCold, Log, Ring
 from bench.old.copies import CatchUp, Mirror, Restore
 from bench.old.mqtt import Mqtt
-from bench.old.queues import OrderPerKey, Queue, SubjectPerJob
+from bench.old.queues import OrderPerKey, Priorities, Queue, SubjectPerJob, Turns
 from bench.old.site import MIB, open_site
 from bench.old.workload import Size, Workload
 from bench.procfs import cpu_time
@@ -70,6 +70,8 @@ ROWS = (
     Row("subjects-replicas", SubjectPerJob, Size(250, 250 * 4000), "replicas"),
     Row("subjects-sqlite", SubjectPerJob, Size(250, 250 * 2000), "sqlite"),
     Row("order", OrderPerKey, _LEFT),
+    Row("turns", Turns, Size(250, 250 * 4000)),
+    Row("priorities", Priorities, _LEFT),
     Row("ring", Ring, _RING),
     Row("ring-memory", Ring, _RING, "memory"),
     Row("ring-postgresql", Ring, _RING, "postgresql"),

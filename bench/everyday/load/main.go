@@ -32,6 +32,8 @@ var (
 	seconds  = flag.Float64("t", 2, "seconds")
 	rate     = flag.Float64("rate", 0, "operations per second of all clients; 0 is as many as possible")
 	size     = flag.Int("size", 512, "bytes of a payload")
+	keys     = flag.Int("keys", 1000, "subjects of each stream")
+	metadata = flag.String("metadata", "null", "of the durable consumers, as JSON")
 	mark     = flag.Int("signal", 0, "the signal that the servers get before and after the operations")
 	ctx      = context.Background()
 	payload  []byte

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log"
@@ -42,8 +43,10 @@ func stream(js jetstream.JetStream, name string, retention jetstream.RetentionPo
 }
 
 func durable(s jetstream.Stream) jetstream.Consumer {
+	config := jetstream.ConsumerConfig{Durable: "w"}
+	must(0, json.Unmarshal([]byte(*metadata), &config.Metadata))
 	return retry(func(c context.Context) (jetstream.Consumer, error) {
-		return s.CreateOrUpdateConsumer(c, jetstream.ConsumerConfig{Durable: "w"})
+		return s.CreateOrUpdateConsumer(c, config)
 	})
 }
 
@@ -55,7 +58,7 @@ func bucket(js jetstream.JetStream) jetstream.KeyValue {
 
 // publish sends what a traced application sends: an id, a trace header, and a subject for each customer.
 func publish(js jetstream.JetStream, name string, i, n int) error {
-	message := &nats.Msg{Subject: fmt.Sprintf("%s.%d", name, rand.Intn(1000)), Data: payload,
+	message := &nats.Msg{Subject: fmt.Sprintf("%s.%d", name, rand.Intn(*keys)), Data: payload,
 		Header: nats.Header{"traceparent": {fmt.Sprintf("00-%032x-%016x-01", n+1, i+1)}}}
 	_, err := js.PublishMsg(ctx, message, jetstream.WithMsgID(fmt.Sprint(i, "-", n)))
 	return err

@@ -163,6 +163,15 @@ def order_per_key(site: Site) -> None:
     _queue(site, lambda number: b"S.%d" % number, b"S.stuck", metadata=metadata)
 
 
+def turns(site: Site) -> None:
+    _queue(site, lambda number: b"S.%d" % number, metadata={"pubsub.key_order": "turns"})
+
+
+def priorities(site: Site) -> None:
+    metadata = {"pubsub.priorities": "urgent", "pubsub.priority_token": "2"}
+    _queue(site, lambda number: b"S.urgent.%d" % number, b"S.bulk", metadata=metadata)
+
+
 def restore(site: Site) -> None:
     seqs = range(1, 1 + 4 * LIVE * (site.between + 1), site.between + 1)
     state = {"messages": len(seqs), "first_seq": 1, "last_seq": seqs[-1]}
@@ -294,7 +303,7 @@ def _only_streams_count(monkeypatch: pytest.MonkeyPatch) -> None:
     [
         *((hot_and_cold, kind) for kind in ("file", "memory", "replicas")),
         *((each, "file") for each in (even, expiring, ring, queue, order_per_key, mqtt, restore)),
-        (subject_per_job, "memory"),
+        *((each, "memory") for each in (subject_per_job, turns, priorities)),
         (mirror, "file"),
         (mirror, "memory"),
         (catch_up, "replicas"),
