@@ -37,10 +37,11 @@ from tests.simulation.model import Violation
 from tests.simulation.mqtt.controls import MQTT_CONTROLS
 from tests.simulation.mqtt.simulation import MqttSimulation
 from tests.simulation.simulation import Simulation
+from tests.simulation.turns import TURN_CONTROLS, TurnSimulation
 from tests.simulation.volumes import VOLUME_CONTROLS, VolumeSimulation
 
 _CONTROLS: dict[str, Any] = {**CONTROLS, **MQTT_CONTROLS, **FLEET_CONTROLS, **JOB_CONTROLS}
-_CONTROLS |= VOLUME_CONTROLS
+_CONTROLS |= VOLUME_CONTROLS | TURN_CONTROLS
 #: Seconds between two lines of progress.
 _PROGRESS = 30.0
 #: Seconds of CPU time after which a history counts as an endless loop.
@@ -71,6 +72,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--mqtt", action="store_true", help="the clients are MQTT devices")
     parser.add_argument("--fleet", action="store_true", help="a hub with leaf nodes as its sites")
     parser.add_argument("--retries", action="store_true", help="a work queue whose jobs fail")
+    parser.add_argument("--turns", action="store_true", help="the same with turns and priorities")
     parser.add_argument("--volumes", action="store_true", help="servers come back empty")
     parser.add_argument("--first", action="store_true", help="stop at the first finding")
     parser.add_argument("--log", type=int, default=0, metavar="LINES", help="print the last lines")
@@ -80,9 +82,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     options.mqtt |= options.control in MQTT_CONTROLS
     options.fleet |= options.control in FLEET_CONTROLS
     options.retries |= options.control in JOB_CONTROLS
+    options.turns |= options.control in TURN_CONTROLS
     options.volumes |= options.control in VOLUME_CONTROLS
-    if options.mqtt + options.fleet + options.retries + options.volumes > 1:
-        parser.error("choose one of --mqtt, --fleet, --retries and --volumes")
+    if options.mqtt + options.fleet + options.retries + options.turns + options.volumes > 1:
+        parser.error("choose one of --mqtt, --fleet, --retries, --turns and --volumes")
     globalLogBeginner.beginLoggingTo([], redirectStandardIO=False)
     first = random.randrange(10**9) if options.seed is None else options.seed
     totals: Counter[str] = Counter()
@@ -123,7 +126,7 @@ def _examine(
 ) -> None:
     """Run one history, and add its seed to the findings of its kind if it has one."""
     kinds = {"fleet": FleetSimulation, "mqtt": MqttSimulation, "retries": JobSimulation}
-    kinds["volumes"] = VolumeSimulation
+    kinds |= {"turns": TurnSimulation, "volumes": VolumeSimulation}
     create: Any = next((kinds[name] for name in kinds if getattr(options, name)), Simulation)
     simulation, text = create(seed, details=options.details), ""
     signal.signal(signal.SIGVTALRM, _interrupt)

@@ -12,12 +12,20 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
+from pubsub.jetstream.consumers.key_rule import is_mark, keys_of, mark_of, tokens_of
 from tests.jetstream.store.model import messages_of
 
 __all__ = ["TOKEN", "ConsumerModel", "Sent", "StreamModel", "Violation", "require"]
 
 #: Each payload begins with such a token, which no other one has.
 TOKEN = re.compile(rb"<token \d+>")
+
+
+def _follows_mark(seq: int, subject: bytes, pending: Any) -> bool:
+    """Whether a message waits in the line of its key."""
+    marks = [each.time for first, each in pending.items() if first < seq and is_mark(each.time)]
+    tokens = tokens_of(marks[0]) if marks else 0
+    return mark_of(keys_of([subject], tokens)[0], tokens) in marks
 
 
 class Violation(Exception):
@@ -148,7 +156,8 @@ class StreamModel:
             require(name in kept, 1, f"{what} has lost the consumer {name}")
             progress = kept[name][1].progress()
             for seq in filter(store.subject_of, range(store.first_seq, store.last_seq + 1)):
-                if seq <= progress.delivered[1] and seq not in progress.pending:
+                is_passed = seq <= progress.delivered[1] and seq not in progress.pending
+                if is_passed and not _follows_mark(seq, store.subject_of(seq), progress.pending):
                     text = f"{what}: {name} is done with {seq}, which nobody has acknowledged"
                     require(seq in consumer.acknowledged, 6, text)
                 else:

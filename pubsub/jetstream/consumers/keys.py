@@ -587,6 +587,11 @@ class KeyOrder:
         return bool(self._progress.marks)
 
     @property
+    def held_back(self) -> int:
+        """About the number of messages that wait because their keys have no room."""
+        return self.left
+
+    @property
     def num_lines(self) -> int:
         """The number of lines, loaded or not."""
         return len(self._progress.marks)

@@ -304,6 +304,11 @@ class SortedOrder(KeyOrder):
 
     # monitoring
 
+    @property
+    def held_back(self) -> int:
+        """All sorted messages if none of their keys has room; otherwise 0."""
+        return self.left if self._queues.first() is None else 0
+
     def info(self) -> dict[str, Any]:
         """Its fields in ``ConsumerInfo``."""
         rule, queues, info = self._rule, self._queues, dict[str, Any]()

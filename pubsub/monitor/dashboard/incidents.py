@@ -113,7 +113,8 @@ def stall(consumer: Consumer, ages: AgeReader) -> Steps[Row]:
     retrying = state.get("num_waiting_retry", 0)
     unacknowledged, lag = state["num_ack_pending"], state["num_pending"] + state["num_ack_pending"]
     # retries are meant to wait, and so are the later messages of their keys
-    behind = state.get("waiting_keys", {}).get("num_pending", 0) if retrying else 0
+    keys = consumer.sender.keys
+    behind = keys.held_back if retrying and keys is not None else 0
     if lag <= retrying + behind:
         return None
     limit = max(_STUCK, config.ack_wait / _SECOND if unacknowledged else 0)

@@ -32,6 +32,10 @@ func main() {
 		views(os.Args[2])
 		return
 	}
+	if os.Args[1] == "turns" {
+		turns(os.Args[2], os.Args[3], 5)
+		return
+	}
 	if os.Args[1] == "grants" {
 		grants(os.Args[2])
 		return

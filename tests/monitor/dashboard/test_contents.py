@@ -930,3 +930,17 @@ def test_refused_requests_are_repeated_and_counted(page: Page, tmp_path: Path) -
         app(app.client.flush())
         page.lists(".figure.alarm:last-child strong", ["3"])
         page.open(former)
+
+
+def test_consumer_shows_its_priorities_and_waiting_keys(page: Page, app: Application) -> None:
+    app.stream("FAIR", "<b>.bulk", "<b>.bulk", "bob.urgent", "bob.odd")
+    metadata = {"pubsub.key_order": "turns", "pubsub.key_tokens": "2"}
+    metadata |= {"pubsub.priorities": "urgent,bulk", "pubsub.priority_token": "3"}
+    app(app.js.add_consumer("FAIR", durable_name="fair", metadata=metadata))
+    app(app(app.js.pull_subscribe_bind("fair", "FAIR")).fetch(1, PATIENCE))
+    page.go("consumer", stream="FAIR", consumer="fair")
+    page.lists(".priorities td", ["urgent", "0", "bulk", "2", "(not listed)", "1"])
+    page.lists(".waiting-keys td", ["<b>", "2", "0", "1", "bob", "1", "1", "4"])
+    page.go("consumer", stream="FAIR", consumer="fair", tab="pending")
+    page.shows(".note", "3 messages to deliver after sequence 0. Up to sequence 3")
+    app(app.js.delete_stream("FAIR"))

@@ -2,6 +2,7 @@
 
 import { ask, form } from "./actions.js";
 import { api, place } from "./api.js";
+import { BacklogPanels } from "./backlog.js";
 import { ReasonPanel } from "./deadletters.js";
 import { Details } from "./details.js";
 import { field, input, notify } from "./dialog.js";
@@ -88,6 +89,7 @@ export class ConsumerView extends View {
     const keep = (message) => deadLetter(message, "Stream") === stream && deadLetter(message, "Consumer") === consumer;
     if (tab === "details") this.details = new Details(this, "CONSUMER", names, { pending: "lag", unacknowledged: "in", redelivered: "cpu" });
     else this.pages = new MessagePages(this, tab === "dead" ? { item, keep, empty: "No dead letters" } : { item, oldest: true, empty: "No messages" });
+    this.details?.element.firstChild.firstChild.after((this.backlog = new BacklogPanels()).element);
     if (tab === "dead") this.reasons = new ReasonPanel(this);
     if (tab === "details" || tab === "delivered") this.receivers = new ReceiverPanel(this, names);
     this.element.append(this.receivers?.element ?? "", this.note, this.reasons?.element ?? "", (this.details ?? this.pages).element);
@@ -101,11 +103,15 @@ export class ConsumerView extends View {
     const [floor, delivered] = [info.ack_floor, info.delivered].map((each) => BigInt(each.stream_seq));
     if (this.details) {
       this.details.update(info, facts(info));
+      this.backlog.update(info);
       this.details.sample(info.num_pending, info.num_ack_pending, info.num_redelivered);
     } else if (tab === "dead") await this.deadLetters(info.config.metadata?.[DEAD_LETTERS]);
     else if (tab === "pending") {
-      setText(this.note, `${several(info.num_pending, "message")} to deliver after sequence ${delivered}.`);
-      await this.list(stream, filtersOf(info.config), delivered + 1n);
+      // with these orders, messages before the last delivery can wait, too
+      const after = info.num_pending && (info.sorting || info.waiting_keys?.num_pending) ? floor : delivered;
+      const mixed = after < delivered ? ` Up to sequence ${delivered}, the list also has delivered ones.` : "";
+      setText(this.note, `${several(info.num_pending, "message")} to deliver after sequence ${after}.${mixed}`);
+      await this.list(stream, filtersOf(info.config), after + 1n);
     } else {
       setText(this.note, `The messages between the floor and the last delivery. Of these, ${exact(info.num_ack_pending)} are unacknowledged, and ${exact(info.num_redelivered)} were redelivered.`);
       await this.list(stream, filtersOf(info.config), floor + 1n, info.num_ack_pending ? delivered : floor);
