@@ -166,8 +166,7 @@ class KeyProgress:
         progress = self._progress
         progress.marks[seq] = mark
         heappush(self._early, seq)
-        most = len(progress.marks) + len(progress.pending)
-        self._early.prune(most, self._is_open, self._stream.account.slices)
+        self.prune()
         if seq < progress.next_seq:
             progress.store_mark(seq)
             if not progress.consumer_seq:
@@ -237,7 +236,10 @@ class KeyProgress:
         progress.next_seq = max(progress.next_seq, end)
         self.store_marks(progress.next_seq)
         progress.delivered_unordered(seqs, firsts, now, deadline)
-        most = len(progress.marks) + len(progress.pending)
+
+    def prune(self) -> None:
+        """Free the sequences that have ended behind an earlier one that has not."""
+        most = len(self._progress.marks) + len(self._progress.pending)
         self._early.prune(most, self._is_open, self._stream.account.slices)
 
     # acknowledgements

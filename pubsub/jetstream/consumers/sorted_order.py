@@ -145,7 +145,8 @@ class SortedOrder(KeyOrder):
         return has_room
 
     def step(self) -> bool:
-        """Also count the memory."""
+        """Also free and count memory."""
+        self._keys.prune()
         self._count_memory()
         return super().step()
 
@@ -272,7 +273,8 @@ class SortedOrder(KeyOrder):
         """Record the deliveries of the first messages of :meth:`offer`, also in the progress."""
         self._longest = max(2 * len(seqs), self._longest * 3 // 4)
         places = {seq: at for at, seq in enumerate(seqs)}
-        lasts = [(_last_place(line, places), line) for line in self._chosen if line.first in places]
+        chosen, self._chosen = self._chosen, []
+        lasts = [(_last_place(line, places), line) for line in chosen if line.first in places]
         lasts.sort(key=itemgetter(0))
         marks = {seq: line.mark for at, line in lasts if (seq := self._advance(line, seqs[at]))}
         self._keys.delivered_from_lines(seqs, marks, now, deadline)
