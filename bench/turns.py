@@ -28,10 +28,7 @@ _ORDERS: dict[str, dict[str, str]] = {
     "priorities": {"pubsub.priorities": "urgent,normal,bulk", "pubsub.priority_token": "3"},
 }
 _ORDERS["both"] = _ORDERS["turns"] | _ORDERS["priorities"]
-_ROWS = [
-    *("flood-turns", "flood-priorities"),
-    *(f"{kind}-{order}" for kind in ("jobs", "backlog") for order in _ORDERS),
-]
+_ROWS = ["flood-turns", "flood-priorities", "jobs", "backlog"]
 _KEYS, _SMALL, _PATIENCE = 100, 10, 60.0
 _PAYLOAD = b"x" * 128
 
@@ -126,14 +123,14 @@ def _jobs(server: Server, metadata: Mapping[str, str], seconds: float) -> dict[s
 
 def _plan(options: argparse.Namespace) -> Plan:
     def run(row: str, server: Server) -> dict[str, float]:
-        kind, order = row.split("-")
-        if kind == "flood":
-            return _flood(server, _ORDERS[order], options.jobs)
-        if order != "plain" and not server.ours:
-            return {}
-        if kind == "jobs":
-            return _jobs(server, _ORDERS[order], options.seconds)
-        return _backlog(server, _ORDERS[order], options.jobs)
+        if row.startswith("flood-"):
+            return _flood(server, _ORDERS[row.removeprefix("flood-")], options.jobs)
+        measure, size = (_jobs, options.seconds) if row == "jobs" else (_backlog, options.jobs)
+        return {
+            f"{order} {name}": value
+            for order in (_ORDERS if server.ours else ["plain"])
+            for name, value in measure(server, _ORDERS[order], size).items()
+        }
 
     return plan_for(options.rows, chosen_servers(options), run, options.seconds)
 
@@ -142,8 +139,8 @@ def _tables(found: Rounds) -> dict[str, str]:
     metrics = {
         "deliveries": ("deliveries", "{:,.0f}"),
         "wait": ("wait, ms", "{:,.1f}"),
-        "rate": ("jobs a second", "{:,.0f}"),
-        "cpu": ("µs of CPU for a job", "{:.1f}"),
+        **{f"{order} rate": (f"{order}, jobs a second", "{:,.0f}") for order in _ORDERS},
+        **{f"{order} cpu": (f"{order}, µs of CPU for a job", "{:.1f}") for order in _ORDERS},
     }
     return {"Turns and priorities": found.comparison(metrics)}
 

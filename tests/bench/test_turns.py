@@ -11,7 +11,6 @@ from bench.turns import main
 
 @pytest.mark.slow
 def test_small_tenant_overtakes_the_flood(capsys):
-    rows = ["flood-turns", "flood-priorities", "jobs-both", "backlog-both"]
     sizes = ["--rounds", "1", "--jobs", "500", "--seconds", "0.1"]
-    assert main(["--peer", "", *sizes, "--rows", *rows]) == 0
+    assert main(["--peer", "", *sizes]) == 0
     assert re.findall(r"deliveries\W+(\d+)", capsys.readouterr().out) == ["20", "10"]

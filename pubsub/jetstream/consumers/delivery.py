@@ -180,7 +180,8 @@ class Sender:
     @property
     def waits_for_acks(self) -> bool:
         """Whether an acknowledgement may give :meth:`deliver` work."""
-        return self.push is not None or self.keys is not None or self.is_busy or self._is_full()
+        has_limit = self.keys is not None and self.keys.waits_for_acks
+        return self.push is not None or has_limit or self.is_busy or self._is_full()
 
     @property
     def is_current(self) -> bool:

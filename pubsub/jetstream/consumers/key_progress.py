@@ -166,7 +166,7 @@ class KeyProgress:
         progress = self._progress
         progress.marks[seq] = mark
         heappush(self._early, seq)
-        self.prune()
+        self._prune()
         if seq < progress.next_seq:
             progress.store_mark(seq)
             if not progress.consumer_seq:
@@ -237,7 +237,7 @@ class KeyProgress:
         self.store_marks(progress.next_seq)
         progress.delivered_unordered(seqs, firsts, now, deadline)
 
-    def prune(self) -> None:
+    def _prune(self) -> None:
         """Free the sequences that have ended behind an earlier one that has not."""
         most = len(self._progress.marks) + len(self._progress.pending)
         self._early.prune(most, self._is_open, self._stream.account.slices)
@@ -254,6 +254,7 @@ class KeyProgress:
             release(self.held, keys)
         elif keys:
             self._release_later(keys)
+        self._prune()
         return self.floor()
 
     def _release_later(self, keys: list[bytes]) -> None:

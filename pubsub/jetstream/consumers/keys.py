@@ -438,6 +438,11 @@ class KeyOrder:
     # delivering
 
     @property
+    def waits_for_acks(self) -> bool:
+        """Whether an acknowledgement can make a message deliverable, or this order needless."""
+        return True
+
+    @property
     def is_expecting(self) -> bool:
         """Whether a line can go on as soon as a commit has ended."""
         return bool(self._lines) and self._keys.is_releasing(self._lines)

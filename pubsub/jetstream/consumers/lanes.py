@@ -172,6 +172,8 @@ class LaneQueues:
 
     def upcoming(self, most: int) -> tuple[list[int], list[LaneLine]]:
         """Up to so many of the next messages, all of one priority, and the lines they may be in."""
+        if most == 1 and (line := self.first()) is not None:
+            return [line.first], [line]
         lanes = next((queue.firsts(most) for queue in self._queues if queue.numbers), [])
         if not lanes:
             return [], []

@@ -86,6 +86,9 @@ class SortedOrder(KeyOrder):
         wake: Callable[[], object],
     ) -> None:
         self._rule = own = rule or KeyRule(UNLIMITED, tokens)
+        self._sorts = own.sorts
+        #: whether the rule needs this order, and these tokens
+        self._is_own = own.sorts and own.tokens == tokens
         self._ranks = {name: rank for rank, name in enumerate(own.priorities)}
         #: the places of the key and of the priority in the key of a line
         self._key_tokens = tokens_within(own.key_tokens, tokens)
@@ -111,8 +114,7 @@ class SortedOrder(KeyOrder):
     @property
     def is_needless(self) -> bool:
         """Whether the lines of an earlier rule are empty."""
-        is_own = self._rule.sorts and self._rule.tokens == self.tokens
-        return not (is_own or self.has_lines or self.may_revert)
+        return not (self._is_own or self.has_lines or self.may_revert)
 
     def close(self) -> None:
         """Also leave the memory budget."""
@@ -145,16 +147,16 @@ class SortedOrder(KeyOrder):
         return has_room
 
     def step(self) -> bool:
-        """Also free and count memory."""
-        self._keys.prune()
-        self._count_memory()
+        """Also count the memory."""
+        if self._loading is not None or self._short or (self._share and self._share.size):
+            self._count_memory()
         return super().step()
 
     # sorting
 
     def sort(self) -> bool:
         """Put a part of the backlog into lines; return whether there is more."""
-        return self._rule.sorts and self._sort()
+        return self._cursor.left > 0 and self._sorts and self._sort()
 
     def _sort(self) -> bool:
         cursor, changed = self._cursor, 0
@@ -223,6 +225,11 @@ class SortedOrder(KeyOrder):
     # delivering
 
     @property
+    def waits_for_acks(self) -> bool:
+        """Whether an acknowledgement can make a message deliverable, or this order needless."""
+        return self._limit != UNLIMITED or not self._is_own
+
+    @property
     def is_expecting(self) -> bool:
         """Whether a line can go on as soon as a commit has ended."""
         return bool(self._lines) and self._keys.is_releasing(self._queues.keys)
@@ -238,7 +245,7 @@ class SortedOrder(KeyOrder):
             cursor.is_searching = True
             return 0
         line, more = self._queues.first(), False
-        if line is None:
+        if line is None and cursor.left:
             more = self._sort()
             line = self._queues.first()
         # no other line may overtake one that needs a search
