@@ -89,7 +89,7 @@ class Lane(_Ranking[LaneLine]):
         return _merged(parts, most)
 
 
-def _merged(parts: list[tuple[Sequence[int], int, int]], most: int) -> list[int]:
+def _merged(parts: Sequence[tuple[Sequence[int], int, int]], most: int) -> list[int]:
     """The first messages of several sources, up to the first one that may precede an unknown one.
 
     :param parts: for each source its next messages, the number of all, and a sequence at or before
