@@ -16,6 +16,7 @@ This is one file because one loop weighs all that can delay the next message.
 
 from __future__ import annotations
 
+from array import array
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -430,7 +431,7 @@ class Sender:
             keys.delivered_all(chosen[: len(seqs)], now, self._deadline(1))
             self._stream.commits.touched(1 if isinstance(seqs, range) else len(seqs))
             if self.push is None:
-                self._deliveries.add(chosen[: len(seqs)], targets, now)
+                self._deliveries.add(array("q", chosen[: len(seqs)]), targets, now)
             (self.push or self.pulls).ran(len(seqs), size)
         return len(seqs)
 
