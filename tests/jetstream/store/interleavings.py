@@ -270,7 +270,7 @@ class Interleaving:
             raise OSError(errno.ENOSPC, "No space left on device")
         is_log = path.endswith((".log", ".journal")) and name == "write"
         # few flights have delayed writes, so more of those have to fail
-        streams = self.files.store._group._delayed.streams
+        streams = self.files.store._group._delayed
         share = 3 if any(path.startswith(each.log.directory) for each in streams) else 1
         if is_log and self.chance.random() < self.log_faults * share:
             return self.chance.randrange(100)
@@ -545,7 +545,7 @@ class Interleaving:
         disk = self.files.disk
         called, disk.on_call = disk.on_call, lambda name, path: None
         self._successor = self.files.copy()
-        self.totals["crashes with delayed writes"] += bool(self.files.store._group._delayed.streams)
+        self.totals["crashes with delayed writes"] += bool(self.files.store._group._delayed)
         self.files._ids, self._successor._ids = tee(self.files._ids)
         disk.on_call = called
         if self.chance.random() < 0.7:

@@ -8,7 +8,7 @@ from contextlib import nullcontext
 
 import pytest
 
-from pubsub.jetstream.store.files.delayed import DelayedWrites
+from pubsub.jetstream.store.files.commit import GroupCommit
 from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
 from tests.crash.server import erase_unowned, forget_copies
 from tests.jetstream.store.interleavings import STORES, Interleaving, use_small_segments
@@ -70,7 +70,7 @@ def test_copy_of_an_erased_message_is_noticed(monkeypatch: pytest.MonkeyPatch) -
 def test_delayed_writes_outlast_crashes_and_failed_writes(monkeypatch, is_control):
     """In the control, a journal is removed before its writes are in their segments."""
     if is_control:
-        monkeypatch.setattr(DelayedWrites, "flush", lambda self: (yield) or set())
+        monkeypatch.setattr(GroupCommit, "_write_delayed", lambda self: (yield) or set())
     totals: Counter[str] = Counter()
     with pytest.raises(AssertionError) if is_control else nullcontext():
         for seed in range(30 if is_control else rounds(3, 60)):

@@ -6,7 +6,7 @@ gets that in one of three kinds of ``jobs``, which begin at the end of a turn or
 round     The writes of all logs that have few, and one sync: of the only log's segment, or of the
           ``journal``. The commits that arrive meanwhile share the next round, so the number of
           messages acknowledged per second hardly depends on the duration of a sync. Busy logs write
-          only the journal, and their segments later: see ``delayed``.
+          only the journal, and their segments later: see ``pending``.
 own       The write and the syncs of one log with many bytes, or with a new file. Several run in
           parallel, beside the round. If all are busy, large writes go through the journal, too.
 writing   The writes that must not wait for a sync: those of replicas, those under a sync interval,
@@ -25,7 +25,14 @@ from itertools import islice
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
-from twisted.internet.defer import Deferred, DeferredLock, fail, inlineCallbacks, succeed
+from twisted.internet.defer import (
+    Deferred,
+    DeferredList,
+    DeferredLock,
+    fail,
+    inlineCallbacks,
+    succeed,
+)
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
@@ -34,7 +41,6 @@ from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.health import DISK_FULL, SYNC_FAILED, WRITE_FAILED, RecentProblems
 from pubsub.histogram import Histogram
 from pubsub.jetstream.store.files.backlog import WriteBacklog
-from pubsub.jetstream.store.files.delayed import DelayedWrites
 from pubsub.jetstream.store.files.disk import SyncFailed, is_shortage, store_failed, sync_paths
 from pubsub.jetstream.store.files.io import THREADS, DiskThreads
 from pubsub.jetstream.store.files.jobs import CommitJob, LogWork
@@ -66,6 +72,8 @@ _MOST_LOGS, _MOST_COPIED = 512, 4 * 1024 * 1024
 _PARALLEL = THREADS // 2
 #: A log with more pending bytes writes them at once, and not with its next sync.
 _MOST_JOINED = 1024 * 1024
+#: The part of the backlog up to which writes are delayed: they must not make publishers wait.
+_DELAYED_SHARE = 4
 #: Seconds without commits after which a stream is notified.
 SETTLED = 1.0
 #: Seconds after which streams look at their queues while the disk is behind.
@@ -110,7 +118,8 @@ class GroupCommit:
         self._journal = journal
         self.threads = DiskThreads(disk, clock, in_thread)
         self.backlog = WriteBacklog()
-        self._delayed = DelayedWrites(self)
+        #: the streams with writes that only a journal has
+        self._delayed: dict[Committed, None] = {}
         self._retiring = DeferredLock()
         #: the journals that have ended and are not being removed yet, with the files they cover
         self._ended_journals: dict[str, Sequence[str]] = {}
@@ -147,7 +156,7 @@ class GroupCommit:
         self._distrusted: set[str] = set()
         #: the last journal that has to stay until the next start, if any
         self._kept = ""
-        self.reserve = Reserve(disk, clock, in_thread, self.free_journal)
+        self.reserve = Reserve(disk, clock, in_thread, self._free_journal)
         self.note_ends: Callable[[Iterable[Committed]], object] = lambda streams: None
         #: what goes wrong outside commits, by whatever reports and withdraws it
         self.troubles: dict[object, StoreProblem] = {}
@@ -173,7 +182,12 @@ class GroupCommit:
 
     def forget(self, stream: Committed) -> None:
         """End the reports and the retries of a stream that is closed."""
-        self._delayed.forget(stream)
+        self.reserve.remove_replica(stream)
+        if stream in self._delayed:
+            # their journal stays for the next start
+            self.failed.add(stream.log.directory)
+            self.troubles.pop(stream.log.held, None)
+            self._end_delay(stream)
         self.troubles.pop(stream.log, None)
         self.troubles.pop(stream.log.directory, None)
         if stream in self._rereads:
@@ -183,7 +197,7 @@ class GroupCommit:
         """A value that changes whenever the disk has done some work; ``None`` while it has none."""
         return next((job.began for job in self._jobs), None)
 
-    def free_journal(self) -> None:
+    def _free_journal(self) -> None:
         """Begin to remove the journals; one that stays is logged."""
         if self._journal is not None:
             self.forget_journal().addErrback(lambda _: None)
@@ -364,7 +378,7 @@ class GroupCommit:
         journals = self._ended_journals
         if path:
             journals[path] = covered
-        lacking = yield from self._delayed.flush()
+        lacking = yield from self._write_delayed()
         for each in [*journals]:
             if lacking.isdisjoint(file.rpartition("/")[0] for file in journals[each]):
                 yield from self._remove_journal(each, journals.pop(each), erase)
@@ -372,6 +386,12 @@ class GroupCommit:
             raise StoreFailed(f"{min(journals)} has writes that their segments lack")
         if erase and self._kept:
             raise StoreFailed(f"{self._kept} is still needed")
+
+    def _write_delayed(self) -> Generator[Any, Any, set[str]]:
+        """Write all delayed writes; return the directories of the logs for which that fails."""
+        ends = {each.log: each.log.held.journaled for each in self._delayed}
+        yield DeferredList([*map(self.written, self._delayed)])
+        return {log.directory for log, end in ends.items() if log.held.end < end}
 
     def _remove_journal(
         self, path: str, covered: Sequence[str], erase: bool
@@ -425,7 +445,7 @@ class GroupCommit:
         shared: list[LogWork] = []
         journal, copied, copies = self._journal, 0, 0
         is_crowded = journal is not None and len(self._unsynced) >= MANY
-        room = self._delayed.room() if is_crowded or self._delayed.streams else 0
+        room = self._room() if is_crowded or self._delayed else 0
         for stream in [*islice(self._unsynced, _MOST_LOGS)]:
             del self._unsynced[stream]
             work, held = LogWork(), stream.log.held
@@ -462,6 +482,11 @@ class GroupCommit:
         if shared:
             self._round = CommitJob(self, shared, self._ended, journal if copies >= MANY else None)
             self._jobs[self._round] = []
+
+    def _room(self) -> int:
+        """The bytes that may be delayed in addition."""
+        backlog = self.backlog
+        return min(self.reserve.unpromised, backlog.limit // _DELAYED_SHARE - backlog.size)
 
     def _begin_writing(self) -> None:
         logs = []
@@ -519,9 +544,9 @@ class GroupCommit:
         held = log.held
         if work.is_copy:
             assert work.sync is not None
-            held.end_copy()
+            held.end_copy(len(work.sync[2] or ()))
             self.reserve.promised += work.sync[3]
-            self._delayed.streams[stream] = self._quiet[stream] = None
+            self._delayed[stream] = self._quiet[stream] = None
             stream.committer.written()
         elif not work.is_written:
             assert error is not None
@@ -534,13 +559,15 @@ class GroupCommit:
                 # settling repeats the flight
                 self._quiet[stream] = None
                 self._unsynced.pop(stream, None)
-                self._delayed.failed(stream, error)
+                failure = store_failed(f"write {log.directory}", error)
+                text = f"{failure}; the journal keeps its last changes until that succeeds"
+                self.report(held, WRITE_FAILED.problem(text))
             stream.committer.write_failed(work.flight, error, work.remains)
         else:
             if work.flight is not None:
                 if held.delayed:
                     self._quiet[stream] = None
-                    self._delayed.written(stream)
+                    self._end_delay(stream)
                 held.end_flight()
                 stream.committer.written()
             if work.sync is not None and (error or log.directory in self._distrusted):
@@ -558,6 +585,14 @@ class GroupCommit:
         is_behind = len(held.writes) > held.delayed or held.is_due
         if is_behind or held.commits or held.syncs or held.must_shorten:
             self.write(stream)
+
+    def _end_delay(self, stream: Committed) -> None:
+        """End the promise for a stream, before the end of the flight with its delayed writes."""
+        held = stream.log.held
+        del self._delayed[stream]
+        self.reserve.promised -= held.journaled - held.end
+        if self.troubles.pop(held, None):
+            self._free_journal()
 
     def _report(self, work: LogWork) -> None:
         """Call those that have waited for the work."""

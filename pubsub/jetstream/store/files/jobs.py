@@ -116,7 +116,7 @@ class CommitJob:
             # others are opened again for the next job
             is_wanted = len(self._held) + len(self._opened) < self._files.room / 4
             opened = self._opened.setdefault(path, []) if is_wanted else None
-            for each in work.stream.log.held.directories if flight.must_create else ():
+            for each in work.stream.log.directories if flight.must_create else ():
                 steps.append((io.MAKE_DIRECTORY, each, 0, None))
             steps.append((io.CREATE if flight.must_create else io.OPEN, path, 0, opened))
         work.steps = first, len(steps), len(steps) + len(flight.parts)

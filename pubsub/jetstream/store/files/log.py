@@ -149,6 +149,8 @@ class StreamLog:
     def __init__(self, files: OpenFiles, directory: str, stream_id: bytes) -> None:
         self.files = files
         self.directory = directory
+        #: those that have to be made for the first segment
+        self.directories: list[str] = []
         self.stream_id = stream_id
         self.salt = crc32(stream_id)
         self.segments: dict[int, Segment] = {}

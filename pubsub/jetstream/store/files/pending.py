@@ -3,7 +3,9 @@
 The stream treats a pending write like any other: its messages have their places, and reads find
 them here. A *flight* takes the oldest writes, all of one segment, to a thread. A log has one flight
 and one sync at a time, so a killed process leaves no gap. ``commit`` decides when they begin.
-A *copy* takes the place of both: it puts writes into the journal only, see ``delayed``.
+A *copy* takes the place of both: it puts writes into the journal only. They stay here, *delayed*,
+for at most two seconds or until something needs the file. They are never reverted: the reserve
+promises their space, a flight that fails all the same is repeated, and their journal stays.
 
 While small commits follow each other quickly, the active segment is longer than its entries: zeros
 are written ahead. A sync that does not have to change the size of a file takes a third of the time,
@@ -91,59 +93,22 @@ class PendingWrites:
     :ivar commits: the place that each commit needs, and its number; in their order.
     :ivar syncs: fire when the files are on disk up to a place.
     :ivar attempts: fire when they are written up to a place, or a write has failed.
-    :ivar directories: those that have to be made for the first segment.
     :ivar interval: the seconds for which a sync may be deferred; 0.0 to sync for each commit.
     :ivar is_deferring: whether commits end when they are written. Never without an interval.
     """
-
-    # CPython is much slower with over 30 attributes in a dictionary.
-    __slots__ = (
-        "_copied",
-        "_copy",
-        "_copying",
-        "_inherited",
-        "_log",
-        "_names",
-        "_padded",
-        "_required",
-        "_small_flights",
-        "_sync_end",
-        "_zeroed",
-        "attempts",
-        "backlog",
-        "commits",
-        "delayed",
-        "directories",
-        "end",
-        "flight",
-        "interval",
-        "is_deferring",
-        "is_due",
-        "is_stalled",
-        "is_syncing",
-        "journaled",
-        "must_shorten",
-        "size",
-        "syncs",
-        "target",
-        "uncommitted",
-        "unsynced",
-        "writes",
-    )
 
     def __init__(self, log: StreamLog) -> None:
         self._log = log
         self.backlog = WriteBacklog()
         self.writes: list[_Pending] = []
         self.end = self.target = self.size = 0
-        self.delayed = self.journaled = self._copying = 0
+        self.delayed = self.journaled = 0
         self.uncommitted: HeldWrites | None = None
         self.flight: Flight | None = None
         self.is_stalled = self.is_syncing = self.is_due = False
         self.commits: list[tuple[int, int]] = []
         self.syncs: list[tuple[int, Deferred[None]]] = []
         self.attempts: list[tuple[int, Deferred[None]]] = []
-        self.directories: list[str] = []
         #: the segment with zeros behind its entries, their end, and whether to remove them
         self._padded: Segment | None = None
         self._zeroed = self._small_flights = 0
@@ -204,17 +169,16 @@ class PendingWrites:
         if not (is_clean and 0 < size <= most) or self.interval or self.uncommitted is not None:
             return None
         assert log.synced == self.end
-        self.flight, self.is_syncing = _COPY, True
-        self._copying, self._sync_end = len(writes), self.target
+        self.flight, self.is_syncing, self._sync_end = _COPY, True, self.target
         copies = []
         for _, _, segment, at, stored in writes[self.delayed :]:
             copies.append(tuple.__new__(Write, (log.stream_id, segment.number, at, stored)))
         return {segment.path: None}, [], copies, size
 
-    def end_copy(self) -> None:
-        """Note that the journal is on disk."""
+    def end_copy(self, count: int) -> None:
+        """Note that the journal is on disk, with so many further writes."""
         self.flight, self.is_syncing = None, False
-        self.delayed, self.journaled = self._copying, self._sync_end
+        self.delayed, self.journaled = self.delayed + count, self._sync_end
         self.is_due |= self.size > _MOST_DELAYED
 
     def replace_copy(self) -> tuple[Flight, SyncWork]:
@@ -335,7 +299,7 @@ class PendingWrites:
         self.unsynced[segment.path] = None
         self._copied += size
         if not self.writes[0][0] & 0xFFFFFFFF:
-            self._names += [*(each.rpartition("/")[0] for each in self.directories), log.directory]
+            self._names += [*(each.rpartition("/")[0] for each in log.directories), log.directory]
             self._copy = None
         elif self._copy is None or (self._copied > SMALL and not flight.is_noted):
             self._copy = None
@@ -369,7 +333,7 @@ class PendingWrites:
         if self.interval:
             self.is_deferring = log.synced >= self._required
         if work[1]:
-            self.directories = []
+            log.directories = []
             log.segment_synced()
 
     def cancel_sync(self, work: SyncWork) -> None:

@@ -115,28 +115,20 @@ class Startup:
         return found
 
     def _replay_journals(self, directories: dict[bytes, str]) -> Replayed:
+        journals = self._directories.journals
         try:
-            replayed = self._replay_with_reserve(directories)
+            replayed = replay_journals(self._disk, journals, directories, self._findings)
         except OSError as error:
-            raise store_failed(
-                f"replay the journals in {self._directories.journals}", error
-            ) from error
-        for path in damaged_journals(self._disk, self._directories.journals):
+            if is_full(error) and give_up_half(self._disk, journals.rpartition("/")[0]):
+                return self._replay_journals(directories)
+            raise store_failed(f"replay the journals in {journals}", error) from error
+        for path in damaged_journals(self._disk, journals):
             self._findings.add(Fault.JOURNAL_DAMAGED, path)
             text = Finding(Fault.JOURNAL_DAMAGED, path).text
             self._reports.problems[path] = StoreProblem(
                 f"{text}; to accept the loss, stop the server and run pubsub-admin repair"
             )
         return replayed
-
-    def _replay_with_reserve(self, directories: dict[bytes, str]) -> Replayed:
-        journals = self._directories.journals
-        while True:
-            try:
-                return replay_journals(self._disk, journals, directories, self._findings)
-            except OSError as error:
-                if not (is_full(error) and give_up_half(self._disk, journals.rpartition("/")[0])):
-                    raise
 
     def _read(self, directory: str, replayed: Replayed) -> Contents | None:
         """Read the log of a stream; ``None`` if that is not possible."""

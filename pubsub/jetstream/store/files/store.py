@@ -398,7 +398,7 @@ class FileStore:
 
     def _create(self, directory: str, description: Description, first_seq: int) -> FileStream:
         log = StreamLog(self._files, directory, id_of(directory))
-        log.held.directories = [os.path.dirname(directory), directory]
+        log.directories = [os.path.dirname(directory), directory]
         contents = Contents()
         contents.index = PlacedIndex(first_seq)
         contents.account, contents.name, contents.created, contents.config = description[:4]

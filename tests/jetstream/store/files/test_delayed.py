@@ -13,7 +13,6 @@ import pytest
 from twisted.python.failure import Failure
 
 from pubsub.jetstream.store.files import commit, rollover, startup
-from pubsub.jetstream.store.files.delayed import DelayedWrites
 from pubsub.jetstream.store.files.journal import Journal
 from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.store.disk import Crash
@@ -96,6 +95,11 @@ class Busy:
         assert self.stored() == self.confirmed
         self.restart(seed)
         assert (self.stored(), self.problems()) == (self.confirmed, "")
+
+
+def test_pending_writes_keep_fast_attributes(make: type[Files]) -> None:
+    """CPython reads those of an instance with 30 or more through a dictionary."""
+    assert len(vars(Busy(make).files.streams["A"].log.held)) < 30
 
 
 def test_a_round_writes_only_the_journal(make: type[Files]) -> None:
@@ -185,7 +189,7 @@ def test_a_crash_at_any_call_loses_nothing(
 ) -> None:
     """New segments and journals begin meanwhile. The control removes journals too early."""
     if is_control:
-        monkeypatch.setattr(DelayedWrites, "flush", lambda self: (yield) or set())
+        monkeypatch.setattr(commit.GroupCommit, "_write_delayed", lambda self: (yield) or set())
     with pytest.raises(AssertionError, match="is lost") if is_control else contextlib.nullcontext():
         _crash_at_each_call(make, monkeypatch)
     logged_failures.flush(Crash)
