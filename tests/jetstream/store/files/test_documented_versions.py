@@ -7,7 +7,16 @@ from pathlib import Path
 
 from pubsub.consensus import log_format
 from pubsub.jetstream.catalog import snapshot
-from pubsub.jetstream.store.files import hints, journal, keys, manifest, marker, records, references
+from pubsub.jetstream.store.files import (
+    hints,
+    journal,
+    keys,
+    manifest,
+    marker,
+    ownership,
+    records,
+    references,
+)
 from pubsub.values.levels import LEVEL_1
 
 PAGE = Path(__file__).parents[4] / "docs" / "internals" / "formats.rst"
@@ -23,6 +32,7 @@ def test_each_file_has_its_newest_version() -> None:
         "records": records.NEWEST,
         "references": references.VERSION,
         "hints": int(hints.MAGIC.split()[2]),
+        "ownership": int(ownership._HEAD.split()[2]),
     }
 
 
