@@ -97,6 +97,20 @@ def test_question_does_not_apply_to_a_successor_of_the_same_name(page, app, sect
     assert (state["messages"], state["consumer_count"]) == (1, 1)
 
 
+def test_what_exists_is_not_reported_as_created(page, app):
+    for section, parameters, button, values in [
+        ("data", {}, "New stream", {"name": "SAME"}),
+        ("stream", {"stream": "SAME"}, "New consumer", {"durable_name": "same"}),
+        ("data", {"kind": "buckets"}, "New bucket", {"name": "same"}),
+    ]:
+        page.go(section, **parameters)
+        page.begin(button, **values)
+        page.finish("Create")
+        page.go(section, **parameters)
+        page.begin(button, **values)
+        page.fails("Create", "exists already")
+
+
 def test_commas_separate_subjects_but_an_existing_subject_stays_whole(page, app):
     page.go("data")
     page.begin("New stream", name="COLORS", subjects="red,green,blue")
@@ -172,6 +186,10 @@ def test_bucket_without_a_number_of_revisions_keeps_one(page, app):
     page.fill(max_msgs_per_subject="")
     page.finish("Create")
     assert config(app, "KV_plain")["max_msgs_per_subject"] == 1
+    page.go("stream", stream="KV_plain")
+    for revisions in "", "65":
+        page.begin("Edit", max_msgs_per_subject=revisions)
+        page.fails("Save", "at least 1 and at most 64 revisions")
 
 
 def test_edit_keeps_the_expiry_and_the_headers_of_a_key(page, app):
@@ -220,6 +238,15 @@ def test_deleted_key_is_not_deleted_again(page, app):
     assert "deleted already" in page.text("dialog .problem")
     page.finish("Close")
     assert app(keys.get("k", 1)).value == b"precious"
+
+
+def test_removal_of_a_key_is_reported_as_such(page, app):
+    app(bucket(app, "told").put("k", b"v"))
+    page.go("keys", bucket="told", key="k")
+    for verb, result in ("Delete", "Deleted k"), ("Purge", "Purged k"):
+        page.begin(f"{verb} key")
+        page.finish(verb)
+        assert page.text("#notice") == result
 
 
 def test_refused_edit_shows_the_other_value_and_can_be_repeated(page, app):
@@ -303,6 +330,29 @@ def test_escape_leaves_the_search_field_and_keeps_its_text(page):
     page.type("/ann", "Escape")
     page.browser.wait("location.hash.endsWith('search=ann') && !document.querySelector(':focus')")
     assert page.browser.run("document.querySelector('[type=search]').value") == "ann"
+
+
+def test_messages_are_found_by_what_the_list_shows(page, app):
+    app.stream("PASTED", *"aba")
+    page.go("stream", stream="PASTED")
+    page.fill(search="PASTED.a ", **{"from": "#2 "})
+    page.click("Show")
+    page.lists(".seq", ["#3"])
+    page.go("search", stream="PASTED", text=" hello ")
+    page.lists(".seq", ["#3", "#2", "#1"])
+
+
+def test_followed_messages_hold_still_under_the_pointer_and_say_so(page, app):
+    app.stream("STILL", "a")
+    page.go("stream", stream="STILL", follow="1")
+    page.point_at(".messages .danger")
+    page.shows(".paused", "Updates wait")
+    app(app.js.publish("STILL.b"))
+    # the page sets its next timer first, and a shorter one
+    page.browser.run("new Promise(done => setTimeout(done, 1200))")
+    assert page.texts(".seq") == ["#1"]
+    page.browser.point(0, 0)
+    page.lists(".seq, .paused", ["#2", "#1"])
 
 
 def test_enter_subscribes_to_the_new_subject(page, app):

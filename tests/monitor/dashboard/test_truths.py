@@ -129,6 +129,18 @@ def test_each_section_fits_on_a_phone(page, app):
     app.api(f"STREAM.DELETE.{LONG}")
 
 
+def test_warning_of_another_server_has_its_name(page):
+    title = page.browser.run(
+        """import(new URL("servers.js", document.querySelector("script[type=module]").src))
+        .then(({ health, verdict }) => {
+          health.own = { name: "a", others: { b: true } };
+          health.others = new Map([["b", { name: "b", total_warnings: 1, warnings: ["slow"] }]]);
+          return verdict().title;
+        })"""
+    )
+    assert title == "b is healthy, but there are warnings"
+
+
 def test_log_has_each_line_once_after_a_freeze(servers, page):
     page.go("log")
     os.kill(servers["a"].pid, signal.SIGHUP)

@@ -10,6 +10,9 @@ import { parse, stringify } from "./json.js";
 
 export const DEAD_LETTERS = "pubsub.dead_letter_subject";
 const MOST_REVISIONS = 64;
+const BAD_HISTORY = `A key has at least 1 and at most ${MOST_REVISIONS} revisions`;
+// Clients refuse a bucket without a limit for its history, or with a higher one.
+const isHistory = (revisions) => revisions > 0 && revisions <= MOST_REVISIONS;
 
 // A whole number with one of these units, the largest first. No text means no limit, or the default.
 const measured = (units, hint) => ({
@@ -163,8 +166,15 @@ async function editExisting(name, rows, read, loss, save) {
   });
 }
 
+// Creating what exists with the same settings succeeds, and leaves it as it is, with its contents.
+// A user who may not look can still create.
+async function checkIsNew(name, kind, names) {
+  if (await api(`${kind}.INFO`, names).catch(() => null)) throw new Error(`${name} exists already. Nothing was created.`);
+}
+
 export const createStream = () => edit("New stream", STREAM,
   { retention: "limits", storage: "file", discard: "old", num_replicas: 1 }, "Create", async (config) => {
+    await checkIsNew(config.name, "STREAM", [config.name]);
     const info = await api("STREAM.CREATE", [config.name], config);
     location.hash = place("stream", { stream: config.name });
     return result(`Created ${config.name}`, {}, config, info);
@@ -174,9 +184,9 @@ export const createBucket = () => edit("New bucket", BUCKET, {
   storage: "file", num_replicas: 1, max_msgs_per_subject: 5, discard: "new", allow_rollup_hdrs: true, deny_delete: true, allow_direct: true,
 }, "Create", async ({ name: bucket = "", ...config }) => {
   if (!/^[\w-]+$/.test(bucket)) throw new Error("The name of a bucket consists of letters, digits, _ and -");
-  // Clients refuse a bucket without a limit for its history, or with a higher one.
   const revisions = config.max_msgs_per_subject > 0 ? config.max_msgs_per_subject : 1;
-  if (revisions > MOST_REVISIONS) throw new Error(`A key has at most ${MOST_REVISIONS} revisions`);
+  if (!isHistory(revisions)) throw new Error(BAD_HISTORY);
+  await checkIsNew(bucket, "STREAM", [`KV_${bucket}`]);
   await api("STREAM.CREATE", [`KV_${bucket}`], { ...config, max_msgs_per_subject: revisions, name: `KV_${bucket}`, subjects: [`$KV.${bucket}.>`] });
   location.hash = place("keys", { bucket });
   return `Created ${bucket}`;
@@ -199,6 +209,9 @@ function losses(old, config) {
 }
 
 export const editStream = (stream) => editExisting(stream, STREAM, () => api("STREAM.INFO", [stream]), ({ config: old, state }, config) => {
+  if (stream.startsWith("KV_") && isHistory(old.max_msgs_per_subject) && !isHistory(config.max_msgs_per_subject)) {
+    throw new Error(`${BAD_HISTORY}: in a bucket, those are the maximum messages per subject`);
+  }
   const lost = losses(old, config).join("; ");
   return lost && `${stream} has ${several(state.messages, "message")}. This removes ${lost}.`;
 }, (config, old) => {
@@ -222,7 +235,9 @@ export const filtersOf = (config) => (config.filter_subject ? [config.filter_sub
 
 export const createConsumer = (stream) => edit(`New consumer of ${stream}`, CONSUMER,
   { deliver_policy: "all", ack_policy: "explicit" }, "Create", async (config) => {
-    const info = await saveConsumer(stream, config.durable_name ?? config.name, config, {}, "create");
+    const name = config.durable_name ?? config.name;
+    await checkIsNew(name, "CONSUMER", [stream, name]);
+    const info = await saveConsumer(stream, name, config, {}, "create");
     location.hash = place("consumer", { stream, consumer: info.name });
     return result(`Created ${info.name}`, {}, config, info);
   });

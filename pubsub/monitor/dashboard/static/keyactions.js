@@ -97,7 +97,7 @@ export const deleteKey = (bucket, key) => ask("Delete", key, async () => {
   const kept = Math.min(revisions, config.max_msgs_per_subject > 0 ? config.max_msgs_per_subject - 1 : Infinity);
   return {
     text: `This removes the value of ${key}. Its history keeps ${kept} of ${several(revisions, "revision")}. ${note}`,
-    basis, send: () => write(undefined, ["KV-Operation: DEL"]),
+    basis, send: () => write(undefined, ["KV-Operation: DEL"]).then(() => `Deleted ${key}`),
   };
 });
 
@@ -106,6 +106,6 @@ export const purgeKey = (bucket, key) => ask("Purge", key, async () => {
   if (!last) throw new Error(`${key} has no revisions`);
   return {
     text: `This removes ${key} with its history of ${several(revisions, "revision")}. ${note}`,
-    basis, send: () => write(undefined, ["KV-Operation: PURGE", "Nats-Rollup: sub"]),
+    basis, send: () => write(undefined, ["KV-Operation: PURGE", "Nats-Rollup: sub"]).then(() => `Purged ${key}`),
   };
 });

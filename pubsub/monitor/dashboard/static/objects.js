@@ -79,7 +79,7 @@ export class Objects extends View {
     this.buttons.append(link("Details", "stream", { stream: this.stream, tab: "details" }),
       this.action("Delete store", () => deleteStream(this.stream, "stores"), "danger"));
     this.pages = new MessagePages(this, {
-      item: (message) => this.item(message), keep: (message) => !description(message)?.deleted, replacing: true, empty: "No objects", search: "Exact name",
+      item: (message) => this.item(message), keep: (message) => !description(message)?.deleted, replacing: true, spaces: true, empty: "No objects", search: "Exact name",
     });
     this.element.append(this.pages.element);
   }

@@ -10,8 +10,10 @@ const SEARCHED = 500;
 const NOWHERE = { from: "", to: "", time: "", follow: "" };
 
 function sequence(text) {
-  if (!/^\d{1,20}$/.test(text)) throw new Error(`"${text}" is not a sequence`);
-  return BigInt(text);
+  // as the list shows it, or without the sign
+  const digits = text.match(/^\s*#?(\d{1,20})\s*$/)?.[1];
+  if (!digits) throw new Error(`"${text}" is not a sequence`);
+  return BigInt(digits);
 }
 
 // The first and the last sequence, and the number of messages that were removed so far.
@@ -20,8 +22,8 @@ export const bounds = ({ first_seq: first, last_seq: last, messages }) => [BigIn
 export class MessagePages {
   // item: makes the element for a message; keep: whether a message is shown; search: the label of
   // that field; positions: has fields for sequence and time; oldest: begins with the oldest page;
-  // replacing: a message replaces the older ones of its subject
-  constructor(view, { item, empty, keep = () => true, search = "", positions = false, oldest = false, replacing = false }) {
+  // replacing: a message replaces the older ones of its subject; spaces: they count in a search
+  constructor(view, { item, empty, keep = () => true, search = "", positions = false, oldest = false, replacing = false, spaces = false }) {
     Object.assign(this, { view, item, keep, oldest, replacing, emptyText: empty });
     const { parameters } = view;
     view.live = Boolean(parameters.follow);
@@ -32,7 +34,8 @@ export class MessagePages {
       ...(positions ? [entry("from", "From sequence"), entry("time", "From time", "datetime-local")] : []), h("button", { class: "button" }, "Show")) : null;
     form?.addEventListener("submit", (event) => {
       event.preventDefault();
-      go(Object.fromEntries(new FormData(form)));
+      const values = Object.fromEntries(new FormData(form));
+      go(spaces ? values : { ...values, search: values.search.trim() });
     });
     form?.addEventListener("input", ({ target }) => {
       const other = { from: "time", time: "from" }[target.name];

@@ -6,7 +6,5 @@ let target = null;
 addEventListener("pointerover", (event) => { target = event.target; });
 addEventListener("pointerout", () => { target = null; });
 
-export const isPointedAt = (element) => element.contains(target);
-
 // also with the keyboard
-export const isAimedAt = (element) => isPointedAt(element) || element.querySelector(":is(a, button):focus-visible") !== null;
+export const isAimedAt = (element) => element.contains(target) || element.querySelector(":is(a, button):focus-visible") !== null;

@@ -188,7 +188,7 @@ export class ReceiverPanel {
       this.isHidden && `To see names, the user has to be allowed to publish to ${CONNZ}.`,
       isAbsent && able.length && `Answers came from ${names(able)}.`,
       isAbsent && unable.length && `An earlier release or nats-server cannot look it up: ${names(unable)}.`,
-      ...answers.map(({ server, data, error }) => (error ? `${server ? `${serverName(server)}: ` : ""}${error.description}.`
+      ...(this.isHidden ? [] : answers).map(({ server, data, error }) => (error ? `${server ? `${serverName(server)}: ` : ""}${error.description}.`
         : data.total > LIMIT && !isUnable({ data }) && `${serverName(server)} has ${exact(data.total - LIMIT)} more.`)),
     ];
   }

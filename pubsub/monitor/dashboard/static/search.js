@@ -101,7 +101,9 @@ export class SearchView extends View {
   }
 
   async load() {
-    const { bucket, text, filter, since, until } = this.parameters;
+    const { bucket, filter, since, until } = this.parameters;
+    // a pasted text often has a space that the message lacks
+    const text = this.parameters.text?.trim();
     if (!text) return;
     if (encode(text).length > LONGEST) throw new Error(`The text is longer than ${LONGEST} bytes`);
     if (since && until && new Date(since) >= new Date(until)) throw new Error('"From" has to be earlier than "Before"');

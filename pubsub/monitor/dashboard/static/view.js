@@ -4,7 +4,7 @@ import { place } from "./api.js";
 import { isDenied } from "./client.js";
 import { action } from "./dialog.js";
 import { h, setText } from "./dom.js";
-import { isPointedAt } from "./pointer.js";
+import { isAimedAt } from "./pointer.js";
 
 // milliseconds between two updates
 const INTERVAL = 1000;
@@ -34,7 +34,8 @@ export class View {
     this.buttons = h("span", { class: "buttons" });
     this.heading = h("span", { class: "path" }, ...path.flatMap((part, index) => (index ? [" › ", part] : [part])));
     this.problem = h("p", { class: "problem", role: "alert" });
-    this.element = h("div", { class: "stack view", "aria-busy": "true" }, h("div", { class: "title" }, this.heading, this.buttons), this.problem);
+    this.paused = h("p", { class: "paused", hidden: true }, "Updates wait while a message is under the pointer, or has the focus");
+    this.element = h("div", { class: "stack view", "aria-busy": "true" }, h("div", { class: "title" }, this.heading, this.buttons), this.problem, this.paused);
   }
 
   show() {
@@ -45,6 +46,7 @@ export class View {
   refresh() {
     this.loading = this.loading.then(async () => {
       clearTimeout(this.timer);
+      this.paused.hidden = true;
       if (this.closed) return;
       const start = performance.now();
       try {
@@ -61,9 +63,13 @@ export class View {
   }
 
   later(pause) {
-    // a new message would move the buttons of the others
-    const isHeld = () => document.hidden || [...this.element.querySelectorAll(".messages header")].some(isPointedAt);
-    if (!this.closed) this.timer = setTimeout(() => (isHeld() ? this.later(pause) : this.refresh()), pause);
+    if (this.closed) return;
+    this.timer = setTimeout(() => {
+      // a new message would move the buttons of the others
+      this.paused.hidden = ![...this.element.querySelectorAll("ol.messages header")].some(isAimedAt);
+      if (document.hidden || !this.paused.hidden) this.later(pause);
+      else this.refresh();
+    }, pause);
   }
 
   // A button for an action that resolves to whether it has changed something.
