@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from pubsub.admin.backups.chains import Chain
 from pubsub.admin.backups.merging import merged_archive
 from pubsub.admin.backups.progress import showing_progress
-from pubsub.admin.move.plan import origins_first
+from pubsub.admin.move.plan import dependencies_first
 from pubsub.admin.move.replacing import (
     HINTS,
     adapt_consumers,
@@ -88,7 +88,7 @@ class RestoreJob:
 
     async def run(self, session: RunConnection) -> None:
         """Restore what the server does not refuse."""
-        names = origins_first({name: step.stream.config for name, step in self._steps.items()})
+        names = dependencies_first({name: step.stream for name, step in self._steps.items()})
         # a declared mirror or source would fill itself from its restored origin
         for work, order in ((self._prepare, names[::-1]), (self._restore, names)):
             for name in order:

@@ -24,7 +24,7 @@ from pubsub.admin.backups.pieces import DamagedPiece
 from pubsub.admin.backups.progress import in_units, showing_progress
 from pubsub.admin.backups.runs import ManifestEntry, RunHistory, RunManifest, is_chosen
 from pubsub.admin.backups.snapshots import take_snapshot
-from pubsub.admin.move.plan import chosen_names, origins_first
+from pubsub.admin.move.plan import chosen_names, dependencies_first
 from pubsub.admin.move.side import MoveFailed
 from pubsub.admin.move.streams import describe
 from pubsub.admin.terminal import print_line
@@ -135,13 +135,14 @@ class BackupJob:
         return run, history, f"{run} has no backup of {', '.join(failed)}" * bool(failed)
 
     async def _names(self, side: Side) -> list[str]:
-        """Mirrors and sources come first, so that none is ahead of its origin in a restore."""
-        configs = {}
+        """Mirrors and sources come first, so that none is ahead of its origin in a restore.
+        Queues come before their dead letters, so that a job that fails meanwhile is in either."""
+        streams: dict[str, DescribedStream | None] = {}
         for name in await chosen_names(side, self._patterns):
-            configs[name] = {"name": name}
+            streams[name] = None
             with suppress(MoveFailed):
-                configs[name] = (await side.api(f"STREAM.INFO.{name}"))["config"]
-        return origins_first(dict(reversed(configs.items())))[::-1]
+                streams[name] = await describe(side, name)
+        return dependencies_first(dict(reversed(streams.items())))[::-1]
 
     def _saved_streams(self) -> dict[str, ManifestEntry]:
         streams = {}

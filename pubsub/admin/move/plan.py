@@ -7,12 +7,13 @@ from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from graphlib import CycleError, TopologicalSorter
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from pubsub.admin.move.comparison import StreamPair
 from pubsub.admin.move.consumers import DescribedConsumer, unsaved_consumers
 from pubsub.admin.move.side import MoveFailed
-from pubsub.admin.move.streams import DescribedStream, describe, origins_of
+from pubsub.admin.move.streams import DescribedStream, describe
 from pubsub.errors import UsageError
 from pubsub.values.mqtt_streams import STATE_STREAM
 
@@ -27,9 +28,9 @@ __all__ = [
     "UPDATE",
     "MoveStep",
     "chosen_names",
+    "dependencies_first",
     "local_origins",
     "make_plan",
-    "origins_first",
 ]
 
 COPY, UPDATE, REPLACE, KEEP, REFUSE = "copy", "update", "copy again", "keep", "leave out"
@@ -135,18 +136,23 @@ def local_origins(step: MoveStep) -> list[str]:
     return [each["name"] for each in origins if not each.get("external")]
 
 
-def origins_first(configs: Mapping[str, Fields]) -> list[str]:
-    """The names of some streams. Those that are sources of each other stay in their order."""
-    graph = {
-        name: {each["name"] for each in origins_of(config) if not each.get("external")}
-        & configs.keys()
-        for name, config in configs.items()
-    }
+def dependencies_first(streams: Mapping[str, DescribedStream | None]) -> list[str]:
+    """The names of some streams, each after its origins and the streams of its dead letters: a
+    copy starts to work at once, and a stream that has got a letter is not replaced any more.
+    Those that depend on each other stay in their order."""
+    origins: dict[str, set[str]] = {name: set() for name in streams}
+    graph: dict[str, set[str]] = {name: set() for name in streams}
+    known = {name: stream for name, stream in streams.items() if stream is not None}
+    for name, stream in known.items():
+        origins[name] = {each["name"] for each in stream.origins if not each.get("external")}
+        graph[name] = origins[name] & streams.keys()
+        for subject in stream.dead_letter_subjects:
+            graph[name] |= {other for other, each in known.items() if each.stores(subject)}
     while True:
         try:
             return [*TopologicalSorter(graph).static_order()]
         except CycleError as cycle:
-            first, second = cycle.args[1][:2]
+            first, second = min(pairwise(cycle.args[1]), key=lambda it: it[0] in origins[it[1]])
             graph[second].discard(first)
 
 
@@ -209,8 +215,8 @@ async def make_plan(
         if not any(fnmatchcase(name, pattern) for name in names):
             raise UsageError(f"the source has no stream {pattern}")
     steps = {name: await _step(source, target, name, changes) for name in names}
-    configs = {name: step.stream.config if step.stream else {} for name, step in steps.items()}
-    for step in (plan := [steps[name] for name in origins_first(configs)]):
+    order = dependencies_first({name: step.stream for name, step in steps.items()})
+    for step in (plan := [steps[name] for name in order]):
         _follow_origins(source, step, steps)
         if (stream := step.stream) is None or step.action in (KEEP, REFUSE):
             continue

@@ -14,6 +14,7 @@ from pubsub.admin.move.side import MoveFailed
 from pubsub.jetstream import errors
 from pubsub.jetstream.fields import parse_moment, render_moment
 from pubsub.jetstream.streams import headers as h
+from pubsub.router.subjects import overlaps
 from pubsub.values.digests import short_hash
 from pubsub.values.marks import DECLARED_MARKS, MOVE_MARK, with_marks_of
 from pubsub.wire.headers import get_header
@@ -27,12 +28,12 @@ __all__ = [
     "as_declared",
     "describe",
     "describe_existing",
-    "origins_of",
     "own_config",
 ]
 
 #: Metadata that a server adds for itself.
 _OF_SERVERS = "_nats."
+_DEAD_LETTERS = "pubsub.dead_letter_subject"
 #: Nanoseconds by which our estimate of a server's clock may be behind.
 _SLACK = 10**9
 
@@ -45,11 +46,6 @@ def own_config(config: Fields) -> Fields:
     """A configuration as its owner wrote it."""
     metadata = with_marks_of({}, config.get("metadata") or {}).items()
     return config | {"metadata": {k: v for k, v in metadata if not k.startswith(_OF_SERVERS)}}
-
-
-def origins_of(config: Fields) -> list[Fields]:
-    """The mirror or the sources in a configuration."""
-    return [*filter(None, [config.get("mirror")]), *(config.get("sources") or ())]
 
 
 def _declaration(config: Fields) -> dict[str, str]:
@@ -137,7 +133,18 @@ class DescribedStream:
     @property
     def origins(self) -> list[Fields]:
         """Its mirror or its sources."""
-        return origins_of(self.config)
+        return [*filter(None, [self.config.get("mirror")]), *(self.config.get("sources") or ())]
+
+    @property
+    def dead_letter_subjects(self) -> set[str]:
+        """Those of its consumers."""
+        metadata = (each["config"].get("metadata") or {} for each in self.consumers.values())
+        return {each[_DEAD_LETTERS] for each in metadata if each.get(_DEAD_LETTERS)}
+
+    def stores(self, subject: str) -> bool:
+        """Whether it listens on a subject."""
+        subjects = self.config.get("subjects") or ()
+        return any(overlaps(subject.encode(), each.encode()) for each in subjects)
 
     def has_diverged_unlike(self, original: DescribedStream) -> bool:
         """Whether this copy of a mirror was ahead of its origin's copy, as that of a busy stream is

@@ -18,7 +18,9 @@ import pytest
 
 from pubsub.admin.backups import command, increments, progress, runs, saving, session
 from pubsub.admin.backups.chains import DAY
+from pubsub.admin.move.plan import dependencies_first
 from pubsub.admin.move.side import MoveFailed, Side
+from pubsub.admin.move.streams import DescribedStream
 from tests.admin.backups.kit import (
     KINDS,
     Commands,
@@ -136,6 +138,31 @@ def test_mirrors_and_sources_continue_after_their_increments(site, commands, kin
     for name in "AZ":
         wait_for(lambda name=name: ("S", "4") in contents(target, name).values(), name)
         assert contents(target, name) == contents(target, "S")
+
+
+@pytest.mark.parametrize("letters", ["A", "Z"])
+def test_dead_letters_are_saved_after_their_queue_and_restored_before_it(
+    site, commands, target, letters
+):
+    source = empty_server(site, "old")
+    assert not source.create(letters, subjects=["failed.*"])
+    assert not source.create("JOBS", retention="workqueue")
+    assert not source.consumer("c", "JOBS", metadata={"pubsub.dead_letter_subject": "failed.a"})
+    assert commands.backup() == 0
+    assert [*commands.kinds()] == ["JOBS", letters]
+    assert commands.restore() == 0
+    assert commands.output.index(f"\n{letters}: ") < commands.output.index("\nJOBS: ")
+
+
+def test_origins_come_first_even_if_they_send_dead_letters_to_their_copies():
+    def stream(name, letters, **config):
+        consumer = {"config": {"metadata": {"pubsub.dead_letter_subject": letters}}}
+        config |= {"name": name, "subjects": [name]}
+        return DescribedStream({"config": config, "state": {}}, {"c": consumer})
+
+    streams = {"A": stream("A", "A", sources=[{"name": "B"}]), "B": stream("B", "A")}
+    assert dependencies_first(streams) == ["B", "A"]
+    assert dependencies_first(dict(reversed(streams.items()))) == ["B", "A"]
 
 
 @pytest.mark.parametrize("kind", KINDS)
