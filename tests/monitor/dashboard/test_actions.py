@@ -80,7 +80,7 @@ def test_change_of_a_consumer_during_the_question_is_kept(page, app):
 @pytest.mark.parametrize(
     ("section", "button"),
     [("stream", "Purge"), ("stream", "Delete"), ("stream", "Delete stream"),
-     ("consumer", "Delete consumer"), ("stream", "Edit")],
+     ("consumer", "Delete consumer"), ("consumer", "Pause"), ("stream", "Edit")],
 )  # fmt: skip
 def test_question_does_not_apply_to_a_successor_of_the_same_name(page, app, section, button):
     def create():

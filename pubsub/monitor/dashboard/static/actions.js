@@ -23,11 +23,12 @@ export function form(title, content, { run, ...options }) {
 
 // Asks, checks at the confirmation that the question is still true, and sends.
 // name: what the question is about; look: reads its state, and returns
-//   text: the question, or its elements; basis: all that must not change meanwhile; send: the action
+//   text: the question, or its elements; basis: all that must not change meanwhile; send: the action,
+//   which gets the values of the fields among those elements
 export async function ask(verb, name, look, { title = `${verb} ${name}?`, danger = true } = {}) {
   const { text, basis, send } = await look();
-  async function run() {
-    if (String((await look()).basis) === String(basis)) return send();
+  async function run(values) {
+    if (String((await look()).basis) === String(basis)) return send(values);
     throw new Error(`${name} was changed or replaced after this question was asked. Nothing was done.`);
   }
   return form(title, Array.isArray(text) ? text : [h("p", {}, text)], { verb, run, danger });

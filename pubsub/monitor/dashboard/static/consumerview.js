@@ -1,6 +1,6 @@
 // One consumer: its details, the messages that it is not done with, and its dead letters.
 
-import { ask, form } from "./actions.js";
+import { ask } from "./actions.js";
 import { api, place } from "./api.js";
 import { BacklogPanels } from "./backlog.js";
 import { ReasonPanel } from "./deadletters.js";
@@ -20,16 +20,20 @@ import { View, link, tabs } from "./view.js";
 
 const TABS = { details: "Details", delivered: "In flight", pending: "Pending", dead: "Dead letters" };
 
-const pause = (names) => form(`Pause ${names[1]}`, [field(`For how long, ${DURATION.hint}`, input("duration", { value: "1h", required: true }))], {
-  verb: "Pause",
-  async run({ duration }) {
-    // by the server's clock
-    const { ts } = await api("CONSUMER.INFO", names);
-    const until = new Date(Date.parse(ts) + Number(DURATION.read(duration.trim())) / 1e6);
-    await api("CONSUMER.PAUSE", names, { pause_until: until.toISOString() });
-    return `Paused until ${moment(until)}`;
-  },
-});
+const pause = ([stream, name]) => ask("Pause", name, async () => {
+  const { created } = await api("CONSUMER.INFO", [stream, name]);
+  return {
+    text: [field(`For how long, ${DURATION.hint}`, input("duration", { value: "1h", required: true }))],
+    basis: created,
+    async send({ duration }) {
+      // by the server's clock
+      const { ts } = await api("CONSUMER.INFO", [stream, name]);
+      const until = new Date(Date.parse(ts) + Number(DURATION.read(duration.trim())) / 1e6);
+      const { paused } = await api("CONSUMER.PAUSE", [stream, name], { pause_until: until.toISOString() });
+      return paused ? `Paused until ${moment(until)}` : `${name} is not paused: that time has passed`;
+    },
+  };
+}, { danger: false });
 
 async function resume(names) {
   await api("CONSUMER.PAUSE", names);
