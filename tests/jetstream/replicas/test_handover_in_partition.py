@@ -134,6 +134,20 @@ def test_a_new_leader_drops_delayed_copies_and_takes_what_follows(change, is_fen
         assert sum(f"dropped {dropped} late messages" in each for each in cluster.log) == is_fenced
 
 
+def test_interrupted_handover_does_not_say_that_the_stream_is_lost():
+    def is_interrupted_after(seconds):
+        with prepared() as (cluster, operator, successor, _):
+            step_down(operator, successor)
+            cluster.until(lambda: replica_on(operator.machine)._handover.buffer is not None)
+            cluster.advance(seconds)
+            cluster.partition(operator.machine)
+            cluster.advance(20)
+            assert not any("lost" in each for each in warnings(cluster))
+            return "this server no longer leads" in warnings(cluster)
+
+    assert any(map(is_interrupted_after, (0.06, 0.05, 0.07, 0.04, 0.08)))
+
+
 def test_drops_are_a_warning_that_outlasts_the_leadership_and_fails_no_probe():
     def shown(machine, query=""):
         found = get(machine, f"/healthz{query}")[1].get("warnings", ())

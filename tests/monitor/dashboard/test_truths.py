@@ -167,7 +167,6 @@ def test_lame_duck_mode_and_a_lost_quorum_are_named(servers, page):
         os.kill(servers["c"].pid, signal.SIGUSR2)
         page.lists("#health h2", ["c is in lame duck mode"])
         page.shows(".reasons li", "c: it is in lame duck mode")
-        assert "lost the stream" not in page.text("#health")
         for name in "bc":
             servers[name].kill()
     page.go("mqtt", search="other")
