@@ -52,6 +52,9 @@ _ROUNDS = 200
 _MOST_SUBJECTS = 100_000
 #: The messages to read one by one if no round is without a gap.
 _WALK = 500
+#: The gets sent together that take about as long as a single one, and the most between two looks at
+#: whether they still find messages.
+_ROUND_TRIP, _WIDEST = 16, 4096
 _CHUNK = 512 * 1024
 
 
@@ -70,7 +73,7 @@ def replaces_messages(config: Fields) -> bool:
 
 
 def most_gets(state: Fields) -> int:
-    """The number of sequences from which on a snapshot is better."""
+    """The number of gets from which on a snapshot is better."""
     return int(_FEW_GETS + state["messages"] // _MESSAGES_PER_GET)
 
 
@@ -226,16 +229,34 @@ class Increment:
             ):
                 raise NeedsSnapshot("the stream is not the same")
             seqs = range(max(self._last + 1, state["first_seq"]), state["last_seq"] + 1)
-            self._spend(len(seqs))
             before = self.added
-            async for message in messages_at(self._side, self._stream.name, seqs):
-                await self._add(message)
+            await self._read(seqs)
             self._last = state["last_seq"]
             if self.added - before == len(seqs):
                 self._info = info
                 self._index.remove_before(state["first_seq"] if state["messages"] else seqs.stop)
                 return
         raise NeedsSnapshot("messages are removed faster than they can be read")
+
+    async def _read(self, seqs: range) -> None:
+        """Add the messages among these. A busy key leaves long gaps, which cost one get each."""
+        name, seq, width = self._stream.name, seqs.start, 4 * _ROUND_TRIP
+        while seq < seqs.stop:
+            before, start = self.added, seq
+            if width:
+                seq = min(start + width, seqs.stop)
+                self._spend(seq - start)
+                async for each in messages_at(self._side, name, range(start, seq)):
+                    await self._add(each)
+            else:
+                self._spend(_ROUND_TRIP)
+                message = await next_message(self._side, name, start)
+                if message is None or message.seq >= seqs.stop:
+                    return
+                await self._add(message)
+                seq = message.seq + 1
+            is_dense = (self.added - before) * _ROUND_TRIP >= seq - start
+            width = min(max(4 * width, _ROUND_TRIP), _WIDEST) if is_dense else 0
 
     def _spend(self, gets: int) -> None:
         self._gets -= gets

@@ -63,6 +63,9 @@ def _obstacle(stream: DescribedStream, chain: Chain) -> str:
     assert chain.head is not None
     before, state, sizes = chain.head.info, stream.state, chain.sizes
     new = state["last_seq"] - max(before["state"]["last_seq"], state["first_seq"] - 1)
+    if chain.head.has_subjects:
+        # most of these may have replaced each other
+        new = state["messages"] - before["state"]["messages"]
     reasons = {
         "the stream is not the same": stream.info["created"] != before["created"],
         "its consumers remove messages": stream.config["retention"] != "limits",

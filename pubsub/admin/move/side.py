@@ -40,6 +40,8 @@ _RETRIES = (0.01, 0.05, 0.2, 0.5, 1.0)
 #: Seconds before each retry of a request that an overloaded server has refused, which has had no
 #: effect: five minutes in all.
 _BACKOFF = (0.1, 0.2, 0.5, 1.0, *[2.0] * 150)
+#: The code of a request that the user may not send, which no retry helps. JetStream has none.
+_FORBIDDEN = 403
 
 
 class MoveFailed(PubSubError):
@@ -76,6 +78,8 @@ class Side:
         self._prefix = f"$JS.{domain}.API" if domain else api_prefix.rstrip(".") or "$JS.API"
         #: a refused subject shows only here, and its request would just time out
         self._last_error = ""
+        #: the requests under way, each with the error that would refuse it
+        self._requests: dict[asyncio.Future[Msg], str] = {}
         #: receives the text of each such error
         self.error_observer: Callable[[str], object] = lambda text: None
         self._inbox, self._numbers = "", count()
@@ -93,6 +97,9 @@ class Side:
         """Keep an error of the connection for the next failure."""
         self._last_error = str(error).removeprefix("nats: ") or type(error).__name__
         self.error_observer(self._last_error)
+        for request, refusal in [*self._requests.items()]:
+            if self._last_error.lower().startswith(refusal) and request.cancel():
+                del self._requests[request]
 
     def api_subject(self, verb: str) -> str:
         """The subject of an API request."""
@@ -125,12 +132,26 @@ class Side:
         takes a restored origin for a new one."""
         return self.is_nats_server and self.has_archives
 
+    async def _request_once(self, subject: str, data: bytes, timeout: float) -> bytes:
+        request = asyncio.ensure_future(self.client.request(subject, data, timeout))
+        self._requests[request] = f'permissions violation for publish to "{subject}"'.lower()
+        try:
+            return (await request).data
+        except asyncio.CancelledError:
+            if request in self._requests:
+                raise
+            self._last_error = ""
+            text = f"{self.title}: permissions violation for publish to {subject}"
+            raise MoveFailed(text, _FORBIDDEN) from None
+        finally:
+            self._requests.pop(request, None)
+
     async def _request(self, subject: str, data: bytes, timeout: float) -> bytes:
         for pause in _RETRIES:
             with suppress(nats.errors.NoRespondersError):
-                return (await self.client.request(subject, data, timeout)).data
+                return await self._request_once(subject, data, timeout)
             await asyncio.sleep(pause)
-        return (await self.client.request(subject, data, timeout)).data
+        return await self._request_once(subject, data, timeout)
 
     async def send(self, subject: str, data: bytes, timeout: float = _PATIENCE) -> Fields:
         """Send a request, and decode its answer.

@@ -231,6 +231,30 @@ def test_a_run_writes_only_what_is_new(site, commands, target):
     assert [each["message"]["seq"] for each in found] == [100, 20_002, 102]
 
 
+@pytest.mark.parametrize(("kind", "keys"), [("increment", 1), ("snapshot", 2000)])
+def test_only_the_values_that_remain_count_as_new(site, commands, target, monkeypatch, kind, keys):
+    monkeypatch.setattr(increments, "_FEW_GETS", 500)
+    source = empty_server(site, "old")
+    assert not source.create(subjects=["k.*"], max_msgs_per_subject=1)
+    publish(source, [f"k.{number}" for number in range(keys)])
+    assert commands.backup() == 0
+    publish(source, [f"k.{n % keys if n % 700 > 2 else -n}" for n in range(5000)], "new")
+    assert (commands.backup(), commands.kinds()) == (0, {"S": kind})
+    assert (commands.restore(), contents(target, "S")) == (0, contents(source, "S"))
+
+
+def test_a_missing_permission_is_named_at_once(site, commands):
+    user = 'user: u, password: p, permissions { publish { deny: "$JS.API.STREAM.SNAPSHOT.A" } }'
+    users = f"authorization {{ users: [{{ {user} }}] }}\nno_auth_user: u\n"
+    site.start("strict", "native", site.jetstream("strict") + users)
+    source = site.client("", "strict")
+    assert not source.create("A")
+    assert not source.create("B")
+    assert (commands.backup(server="strict"), commands.kinds()) == (1, {"B": "snapshot"})
+    assert "permissions violation for publish to $JS.API.STREAM.SNAPSHOT.A" in commands.output
+    assert "trying again" not in commands.output
+
+
 def test_a_restore_takes_the_last_run_until_a_time(source, target, commands):
     times = three_runs(source, commands)
     for count, at in [*enumerate(times, 1), (3, "0s")]:
