@@ -28,6 +28,7 @@ from pubsub.errors import PubSubError, UsageError
 
 if TYPE_CHECKING:
     from argparse import Namespace
+    from types import FrameType
 
     from pubsub.admin.backups.metrics import BackupMetrics
     from pubsub.admin.backups.runs import BackupRun, ManifestEntry
@@ -50,6 +51,12 @@ def _seconds(flag: str, text: str | None) -> float:
     raise UsageError(f"{flag} needs a positive duration, such as 1m or 7d")
 
 
+def _interrupt(number: int, frame: FrameType | None) -> None:
+    """Do what SIGINT does, also in the background of a script, where that is ignored."""
+    handler = signal.getsignal(signal.SIGINT)
+    (handler if callable(handler) else signal.default_int_handler)(number, frame)
+
+
 @contextmanager
 def _running() -> Iterator[None]:
     """Let SIGTERM abort uploads, as Ctrl-C does. A container's first process would ignore it."""
@@ -57,7 +64,7 @@ def _running() -> Iterator[None]:
     logging.getLogger("asyncio").setLevel(logging.ERROR)
     is_main = threading.current_thread() is threading.main_thread()
     if is_main:
-        before = signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))
+        before = signal.signal(signal.SIGTERM, _interrupt)
     try:
         yield
     finally:

@@ -201,10 +201,13 @@ class RunHistory:
                     yield run, self.manifest(run)
 
     def last_success(self, patterns: Sequence[str]) -> BackupRun | None:
-        """The last run with these patterns that has failed at no stream."""
+        """The last run with these patterns that has failed at no stream, and found one for each."""
         for run in reversed(self.runs):
             with suppress(DamagedPiece):
-                if run.selection == _selection(patterns) and not self.manifest(run).failed:
+                if run.selection != _selection(patterns):
+                    continue
+                _, streams, failed = self.manifest(run)
+                if not failed and all(any(is_chosen(n, [it]) for n in streams) for it in patterns):
                     return run
         return None
 

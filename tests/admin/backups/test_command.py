@@ -6,6 +6,7 @@ import asyncio
 import json
 import random
 import shutil
+import signal
 import stat
 import sys
 import time
@@ -487,6 +488,26 @@ def test_a_run_whose_chain_was_pruned_meanwhile_fails(source, commands, monkeypa
         lambda job: shutil.rmtree(Path(commands.place, runs.CHAINS)) or saved_streams(job),
     )
     assert (commands.backup(), commands.times()) == (1, first)
+
+
+@pytest.mark.parametrize("handler", [signal.default_int_handler, signal.SIG_IGN])
+def test_sigterm_ends_the_command_even_if_sigint_is_ignored(source, commands, monkeypatch, handler):
+    def sleep(seconds):
+        signal.raise_signal(signal.SIGTERM)
+        pytest.fail("it goes on")
+
+    monkeypatch.setattr(command, "sleep", sleep)
+    before = signal.signal(signal.SIGINT, handler)
+    try:
+        assert (commands.backup("--every", "1h"), "interrupted" in commands.output) == (1, True)
+    finally:
+        signal.signal(signal.SIGINT, before)
+
+
+def test_a_run_without_a_named_stream_is_no_success_after_a_restart(source, commands):
+    assert (commands.backup("S"), commands.backup("S", "T")) == (0, 1)
+    history = runs.RunHistory(command.open_place(commands.place))
+    assert (history.last_success(["S"]).number, history.last_success(["S", "T"])) == (1, None)
 
 
 def test_every_repeats_a_failed_run_and_shows_the_last_success(
