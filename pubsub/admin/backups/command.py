@@ -17,10 +17,11 @@ from pubsub.admin.backups.pieces import DamagedPiece
 from pubsub.admin.backups.places import PlaceError, open_place
 from pubsub.admin.backups.progress import in_units
 from pubsub.admin.backups.restoring import RestoreJob
-from pubsub.admin.backups.runs import NewerFormat, RunHistory, is_chosen
+from pubsub.admin.backups.runs import NewerFormat, RunHistory
 from pubsub.admin.backups.saving import BackupJob
 from pubsub.admin.backups.session import RunConnection
 from pubsub.admin.move.login import find_endpoint
+from pubsub.admin.patterns import is_chosen
 from pubsub.admin.terminal import DAMAGED, FAILED, complain, print_line
 from pubsub.admin.times import parse_time
 from pubsub.config.durations import parse_with_days

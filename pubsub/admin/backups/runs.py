@@ -18,12 +18,12 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime, timezone
-from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.admin.backups.chains import CHAINS, DAY, directory_of, start_of
 from pubsub.admin.backups.pieces import BackupPiece, DamagedPiece
 from pubsub.admin.backups.places import PlaceAbsent
+from pubsub.admin.patterns import is_chosen
 from pubsub.errors import PubSubError
 
 if TYPE_CHECKING:
@@ -36,7 +36,6 @@ __all__ = [
     "BackupRun",
     "RunHistory",
     "ManifestEntry",
-    "is_chosen",
 ]
 
 FORMAT = 1
@@ -47,11 +46,6 @@ _MILLISECOND = 10**6
 
 class NewerFormat(PubSubError):
     """A later release has written to the place."""
-
-
-def is_chosen(name: str, patterns: Sequence[str]) -> bool:
-    """Whether a stream matches one of the patterns, or there are none."""
-    return not patterns or any(fnmatchcase(name, each) for each in patterns)
 
 
 def _digest(data: bytes) -> str:

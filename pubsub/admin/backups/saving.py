@@ -22,11 +22,12 @@ from pubsub.admin.backups.increments import (
 )
 from pubsub.admin.backups.pieces import DamagedPiece
 from pubsub.admin.backups.progress import in_units, showing_progress
-from pubsub.admin.backups.runs import ManifestEntry, RunHistory, RunManifest, is_chosen
+from pubsub.admin.backups.runs import ManifestEntry, RunHistory, RunManifest
 from pubsub.admin.backups.snapshots import take_snapshot
 from pubsub.admin.move.plan import chosen_names, dependencies_first
 from pubsub.admin.move.side import MoveFailed
 from pubsub.admin.move.streams import describe
+from pubsub.admin.patterns import is_chosen
 from pubsub.admin.terminal import print_line
 from pubsub.jetstream import errors
 

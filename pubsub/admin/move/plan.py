@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from fnmatch import fnmatchcase
 from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
 from typing import TYPE_CHECKING
@@ -14,6 +13,7 @@ from pubsub.admin.move.comparison import StreamPair
 from pubsub.admin.move.consumers import DescribedConsumer, unsaved_consumers
 from pubsub.admin.move.side import MoveFailed
 from pubsub.admin.move.streams import DescribedStream, describe
+from pubsub.admin.patterns import is_chosen
 from pubsub.errors import UsageError
 from pubsub.values.mqtt_streams import STATE_STREAM
 
@@ -56,7 +56,7 @@ class MoveStep:
 async def chosen_names(side: Side, patterns: Sequence[str]) -> list[str]:
     """The streams that match a pattern; all without one."""
     names = await side.pages("STREAM.NAMES", "streams")
-    return sorted(n for n in names if not patterns or any(fnmatchcase(n, p) for p in patterns))
+    return sorted(name for name in names if is_chosen(name, patterns))
 
 
 def _notes(stream: DescribedStream, present: set[str], changes: Fields) -> Iterator[str]:
@@ -212,7 +212,7 @@ async def make_plan(
     """
     names, existing = await chosen_names(source, patterns), await chosen_names(target, ())
     for pattern in patterns:
-        if not any(fnmatchcase(name, pattern) for name in names):
+        if not any(is_chosen(name, [pattern]) for name in names):
             raise UsageError(f"the source has no stream {pattern}")
     steps = {name: await _step(source, target, name, changes) for name in names}
     order = dependencies_first({name: step.stream for name, step in steps.items()})
