@@ -428,6 +428,24 @@ def test_a_copy_is_not_replaced_by_itself(site, move):
 
 
 @pytest.mark.interop
+def test_a_consumer_with_priorities_resumes_at_its_floor_in_nats_server(site, move):
+    source, target = start(site, old="native", new="newer")
+    metadata = {"pubsub.priorities": "urgent", "pubsub.priority_token": "2"}
+    for name, retention in {"JOBS": "workqueue", "LOG": "limits"}.items():
+        assert not source.create(name, subjects=[f"{name}.*"], retention=retention)
+        for number, priority in enumerate(["bulk", "bulk", "urgent"], 1):
+            source.request(f"{name}.{priority}", str(number))
+        assert not source.consumer(stream=name, metadata=metadata)
+        assert take(source, name) == 3
+    status, output = move("old", "new", "--yes")
+    assert (status, "the same on both sides: 1." in output) == (1, True), output
+    assert "LOG: its consumer c would repeat acknowledged messages after sequence 0" in output
+    status, output = move("old", "new", "--yes", "--allow-redelivery")
+    assert status == 0, output
+    assert [take(target, name) for name in ("JOBS", "JOBS", "LOG")] == [1, 2, 1]
+
+
+@pytest.mark.interop
 def test_the_files_of_an_old_nats_server_are_compared_too(site, move):
     source, target = start(site, old="debian", new="native")
     assert not source.create("S")

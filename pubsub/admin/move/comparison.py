@@ -17,6 +17,9 @@ if TYPE_CHECKING:
 
 __all__ = ["StreamPair"]
 
+#: The info of a consumer that delivers out of the stream's order has one of these fields.
+_LINES = {"waiting_keys", "sorting"}
+
 
 @dataclass
 class StreamPair:
@@ -137,7 +140,18 @@ class StreamPair:
         wanted, found = ours["delivered"]["stream_seq"], theirs["delivered"]["stream_seq"]
         if ours["delivered"]["consumer_seq"] != theirs["delivered"]["consumer_seq"]:
             return text
-        if ours["num_ack_pending"] and not theirs["num_ack_pending"] and found < wanted:
+        if self.target.is_nats_server and found < wanted and ours.keys() & _LINES:
+            # it has passed over waiting messages, so nats-server begins at its floor
+            wanted = ours["ack_floor"]["stream_seq"]
+            if ours["num_pending"] and not theirs["num_pending"]:
+                return "finds no messages at the target"
+            repeated = theirs["num_pending"] - ours["num_pending"] - ours["num_ack_pending"]
+            if repeated > 0 and not self.target.may_redeliver:
+                return (
+                    f"would repeat acknowledged messages after sequence {wanted}: let its workers "
+                    "finish its backlog, or add --allow-redelivery"
+                )
+        elif ours["num_ack_pending"] and not theirs["num_ack_pending"] and found < wanted:
             wanted, is_exact = await DescribedConsumer(self.source, self.stream, name).restart()
             if not (is_exact or self.target.may_redeliver):
                 return (
