@@ -42,7 +42,7 @@ _CLUSTER = fields(
 )
 _PROGRESS = fields("last_active")
 _CONSUMER = fields(
-    "stream_name name created ts waiting_keys",
+    "stream_name name created ts waiting_keys sorting priorities",
     config=fields(
         "name durable_name description deliver_policy ack_policy replay_policy backoff",
         metadata=_metadata,

@@ -384,7 +384,7 @@ CONSUMERS = MetricGroup(
         _consumer("num_waiting", "Waiting pull requests."),
         _consumer(
             "waiting_keys",
-            "Keys whose messages wait for earlier ones; only with a limit for each key.",
+            "Keys whose messages wait for earlier ones; only with turns or a limit per key.",
             "waiting_keys.num_keys",
         ),
         _consumer(
