@@ -231,6 +231,9 @@ class Sender:
                 self.pulls.at_end()
             elif self._stream.expiring is not None:
                 self._stream.expiring[self._wake] = None
+            elif self.keys is not None and self.keys.is_loading:
+                # a redelivery, too, may turn out to belong into a line
+                more = True
             elif not self.unanswered:
                 self._is_held = False
                 # earlier messages of the server have to be delivered first
@@ -623,7 +626,7 @@ class Sender:
             self._outlet.publish(reply, b"", headers=status(409, "Consumer is push based"))
             return False
         is_counted = self.cursor.advance(self._stream.visible)
-        left = self.left or int(not is_counted)
+        left = self.left or int(not is_counted or (self.keys is not None and self.keys.is_loading))
         return self.pulls.add(reply, text, headers, left + self._progress.waiting_again)
 
     def receivers(self) -> Steps[dict[str, Any]]:

@@ -293,9 +293,14 @@ class KeyOrder:
         more."""
         return False
 
+    @property
+    def is_loading(self) -> bool:
+        """Whether the lines are being loaded, so that :attr:`left` is too low."""
+        return self._loading is not None
+
     def prepare(self) -> Steps[None]:
         """Load the lines, in steps."""
-        while self.step() and self._loading is not None:
+        while self.step() and self.is_loading:
             yield
 
     def _parts(self, seq: int) -> Iterator[tuple[Sequence[int], list[bytes]]]:
@@ -395,14 +400,22 @@ class KeyOrder:
 
     def _count(self, seqs: Sequence[int], keys: list[bytes]) -> None:
         """Add the messages to the lines that are being loaded."""
-        lines, pending = self._lines, self._progress.pending
-        for seq, key in compress(zip(seqs, keys, strict=True), map(lines.__contains__, keys)):
-            if seq >= (line := lines[key]).first:
-                self._known += line.extend((seq,), self._most_known)
-                self.left += 1
-                if seq in pending:
-                    # the key has returned to an earlier message
-                    self._progress.drop([seq])
+        most, known, left = self._most_known, 0, 0
+        for seq, line in zip(seqs, map(self._lines.get, keys), strict=True):
+            # deliveries wait for this loop, which a call of ``extend`` makes twice as slow
+            if line is not None and seq >= line.first:
+                if line.count == len(line.seqs) < most:
+                    line.seqs.append(seq)
+                    line.last = seq
+                    known += 1
+                line.count += 1
+                left += 1
+        self._known += known
+        self.left += left
+        for seq in [*filter(self._progress.pending.__contains__, seqs)]:
+            if (line := self._lines.get(keys[bisect_left(seqs, seq)])) and seq >= line.first:
+                # the key has returned to an earlier message
+                self._progress.drop([seq])
 
     def _settle(self, line: KeyLine) -> None:
         """Move the mark of a line to its first message, and decide what the line waits for."""
@@ -614,6 +627,11 @@ class KeyOrder:
             return False
         (key,) = keys_of([subject], self.tokens)
         return self._first_of(key) <= seq and self._cursor.matches(subject)
+
+    def outside_lines(self, seqs: Sequence[int]) -> list[int]:
+        """Those of some selected messages that are before the known lines of their keys."""
+        found = zip(seqs, map(self._lines.get, self._keys_at(seqs)), strict=True)
+        return [seq for seq, line in found if line is None or seq < line.first]
 
     def _first_of(self, key: bytes) -> int:
         """The sequence of the mark of a key; that of the cursor if it has none."""

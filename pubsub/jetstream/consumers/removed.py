@@ -26,10 +26,10 @@ if TYPE_CHECKING:
 
     from twisted.internet.interfaces import IDelayedCall
 
+    from pubsub.jetstream.consumers.consumer import Consumer
     from pubsub.jetstream.consumers.cursor import Cursor
     from pubsub.jetstream.consumers.progress import Dropped, Progress
     from pubsub.jetstream.filters import SubjectFilter
-    from pubsub.jetstream.interfaces import IStreamReader
     from pubsub.jetstream.streams.context import StreamContext
     from pubsub.jetstream.streams.retention import Retention
     from pubsub.steps import Steps
@@ -52,14 +52,14 @@ class RemovedMessages:
 
     def __init__(
         self,
-        reader: IStreamReader,
+        reader: Consumer,
         progress: Progress,
         stream: StreamContext,
         retention: Retention,
         wake: Callable[[], object],
     ) -> None:
         #: ``None`` after :meth:`close`, so that the consumer is freed at once
-        self._reader: IStreamReader | None = reader
+        self._reader: Consumer | None = reader
         self._progress = progress
         self._stream = stream
         self._retention = retention
@@ -217,6 +217,9 @@ class RemovedMessages:
             seq = max(seq, progress.skipped + 1)
         while 0 < seq < progress.next_seq and not self._stream.closed:
             found, seq = store.search(self._selected, seq, _TOGETHER)
+            if self._reader is not None and (keys := self._reader.sender.keys) is not None:
+                # a whole backlog may wait in lines, and requests wait for these steps
+                found = keys.outside_lines(found)
             for each in found:
                 if each < progress.next_seq and not progress.count(each):
                     self._retention.acknowledged(each)

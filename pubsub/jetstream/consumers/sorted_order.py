@@ -146,6 +146,11 @@ class SortedOrder(KeyOrder):
         self._most_known = _KNOWN if has_room and self._known < _ALL_KNOWN else _FEWEST_KNOWN
         return has_room
 
+    @property
+    def is_loading(self) -> bool:
+        """Also until the lines have their places, by which consumer info counts them."""
+        return self._loading is not None or bool(self._unchecked)
+
     def step(self) -> bool:
         """Also count the memory."""
         if self._loading is not None or self._short or (self._share and self._share.size):
@@ -240,8 +245,7 @@ class SortedOrder(KeyOrder):
         cursor.update()
         if self._changed:
             self.step()
-        is_busy = self._loading is not None or not self._keys.step()
-        if is_busy or self._changed or self._unchecked or self.is_needless:
+        if self.is_loading or not self._keys.step() or self._changed or self.is_needless:
             cursor.is_searching = True
             return 0
         line, more = self._queues.first(), False

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from pubsub.jetstream.consumers import key_progress, sorted_order
+from pubsub.jetstream.consumers.consumer import Consumer
 from pubsub.jetstream.consumers.dead_letters import SUBJECT
 from pubsub.jetstream.consumers.key_rule import (
     LIMIT,
@@ -22,6 +23,7 @@ from pubsub.jetstream.consumers.key_rule import (
 from pubsub.jetstream.consumers.progress import Progress
 from pubsub.jetstream.consumers.retries import DELAYS
 from pubsub.jetstream.store.files.consumers import FileConsumer
+from pubsub.jetstream.streams.retention import Retention
 from pubsub.values.levels import LEVEL_6, LEVEL_7
 from tests.jetstream.backups.copies import back_up, restore
 from tests.jetstream.consumers.servers import (
@@ -273,6 +275,62 @@ def test_no_state_of_the_store_between_two_calls_skips_a_job(
     is_batched = consumer_of(server.world).sender._compiled is not None
     server.world.close()
     assert bool(skipped) == (is_batched and not is_ordered)
+
+
+def test_a_stream_starts_before_its_consumer_has_loaded_the_lines(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def resume(consumer: Consumer, begin: Any = Consumer.resume) -> Any:
+        yield from begin(consumer)
+        counted.append(consumer.sender.keys.left)
+
+    server, counted = Restartable("file-restart", tmp_path), list[int]()
+    fill(server.world, ["a.bulk"] * 500 + ["b.urgent"] * 2, BOTH)
+    assert sequences(fetch(server.world, 1)) == [501]
+    monkeypatch.setattr(Consumer, "resume", resume)
+    world = server.interrupt()
+    assert (counted, sequences(fetch(world, 2))) == ([0], [502, 1])
+    world.close()
+
+
+@pytest.mark.parametrize("is_loaded", [True, False])
+def test_the_search_for_finished_jobs_after_a_start_passes_over_the_lines(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_loaded: bool
+) -> None:
+    def acknowledged(retention: Retention, seq: int, ask: Any = Retention.acknowledged) -> None:
+        asked.append(seq)
+        ask(retention, seq)
+
+    server, asked = Restartable("file-restart", tmp_path, retention="workqueue"), list[int]()
+    fill(server.world, ["a.bulk"] * 500 + ["b.urgent"], BOTH)
+    assert sequences(fetch(server.world, 1)) == [501]
+    world = server.interrupt()
+    monkeypatch.setattr(Retention, "acknowledged", acknowledged)
+    if not is_loaded:
+        consumer_of(world).sender.keys.purged()
+    world.advance(10)
+    assert bool(asked) != is_loaded
+    assert world.request("STREAM.INFO.S")["state"]["messages"] == 501
+    world.close()
+
+
+@pytest.mark.parametrize("api", ["INFO", "MSG.NEXT"])
+def test_requests_wait_until_the_lines_are_loaded(queue: World, api: str) -> None:
+    fill(queue, [f"{number}.bulk" for number in range(3000)] + ["a.urgent"], BOTH)
+    consumer = consumer_of(queue)
+    consumer.sender.keys.purged()
+    body = b'{"batch":1,"no_wait":true}' * (api != "INFO")
+    (answer,) = queue.send(f"$JS.API.CONSUMER.{api}.S.c", body)
+    if api == "INFO":
+        assert [each["num_pending"] for each in answer.json["priorities"]] == [1, 0, 3000, 0]
+    else:
+        assert sequences([answer]) == [3001]
+
+
+def test_the_answer_to_an_update_counts_all_lines(queue: World) -> None:
+    fill(queue, [f"{number}.bulk" for number in range(3000)], TURNS)
+    state = queue.consumer(metadata=BOTH, ack_wait=HOUR)
+    assert state["waiting_keys"]["num_keys"] == state["priorities"][2]["num_pending"] == 3000
 
 
 def test_jobs_are_delivered_while_a_backlog_is_sorted(
