@@ -190,3 +190,20 @@ def consumers_that_come_and_go(app: App) -> None:
             if n % 2:
                 app.pull(1, f"c{n}")
                 app.api([(f"CONSUMER.DELETE.S.c{n}", b"")])
+
+
+def turns_between_ever_new_keys(app: App) -> None:
+    _queue(app, metadata={"pubsub.key_order": "turns"})
+    for numbers in app.rounds():
+        app.put([*numbers, *numbers], subject="S.{n}")
+        app.answer(app.pull())
+        app.answer(app.pull())
+
+
+def priorities(app: App) -> None:
+    _queue(app, metadata={"pubsub.priorities": "urgent,bulk", "pubsub.priority_token": "2"})
+    for numbers in app.rounds():
+        for subject in ("S.bulk", "S.urgent"):
+            app.put(numbers, subject=subject)
+        app.answer(app.pull())
+        app.answer(app.pull())
