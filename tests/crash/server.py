@@ -292,7 +292,7 @@ def _release_keys_early() -> None:
 
     def release(self: Any, keys: list[bytes]) -> None:
         key_progress.release(self.held, keys)
-        self._stream.clock.callLater(0, self._released, keys)
+        self._stream.clock.callLater(0, self.released, keys)
 
     key_progress.KeyProgress._release_later = release  # type: ignore[method-assign]
 
