@@ -286,7 +286,8 @@ def _excess(history: Callable[[Site], None], kind: str) -> set[str]:
 
 @pytest.fixture(autouse=True)
 def _only_streams_count(monkeypatch: pytest.MonkeyPatch) -> None:
-    # the Raft log and MQTT's cache of messages have bounds of their own
+    # the Raft log, MQTT's cache of messages and the log of deliveries have bounds of their own
+    monkeypatch.setattr("pubsub.jetstream.consumers.receivers.MAX_REMEMBERED", 16)
     monkeypatch.setattr(host, "HostLimits", partial(HostLimits, entries=16))
     monkeypatch.setattr(queues, "_CACHE", 16 * _KIB)
     write = TestDisk.write
