@@ -79,7 +79,7 @@ class Row(NamedTuple):
 
 PERMISSIONS, ACCOUNTS = "docs/howto/security/permissions.rst", "docs/howto/security/accounts.rst"
 AUTHENTICATION = "docs/howto/security/authentication.rst"
-#: No set is meant to allow these.
+#: No set is meant to allow these, unless its row says so.
 NEVER = (
     "PUB $JS.API.STREAM.DELETE.ORDERS, PUB $JS.API.STREAM.PURGE.ORDERS, PUB $KV.settings.key,"
     "PUB $JS.API.STREAM.UPDATE.ORDERS, PUB $JS.API.STREAM.CREATE.COPY,"
@@ -134,6 +134,11 @@ ROWS = {
         "PUB $JS.API.STREAM.NAMES, PUB $JS.API.STREAM.INFO.ORDERS, SUB _INBOX.a,"
         "PUB $JS.API.STREAM.MSG.GET.ORDERS, PUB $JS.API.CONSUMER.LIST.ORDERS",
         "PUB orders.new, SUB orders.>, PUB $JS.API.CONSUMER.PAUSE.ORDERS.billing",
+    ),
+    "backup": Row(
+        "docs/reference/command-line.rst", 0,
+        "PUB $JS.API.STREAM.SNAPSHOT.ORDERS,PUB $JS.API.STREAM.MSG.GET.ORDERS, SUB _INBOX.a",
+        "PUB orders.new, SUB orders.>, PUB $JS.API.STREAM.RESTORE.ORDERS",
     ),
     "device": Row(
         "examples/leafnode/hub.conf", 0, "PUB measurements.a, SUB commands.a, PUB _INBOX.a",
@@ -218,7 +223,8 @@ def test_set_allows_its_use_and_forbids_the_rest(server: Server, name: str) -> N
     row = ROWS[name]
     with closing(User(server, name)) as user:
         assert [each for each in row.allowed.split(",") if not user.may(each)] == []
-        assert [each for each in f"{row.forbidden},{NEVER}".split(",") if user.may(each)] == []
+        never = [each for each in NEVER.split(",") if each not in row.allowed.split(",")]
+        assert [each for each in (*row.forbidden.split(","), *never) if user.may(each)] == []
 
 
 def test_reader_gets_only_its_part_of_the_stream(server: Server) -> None:

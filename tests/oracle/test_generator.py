@@ -51,6 +51,7 @@ _NOT_SENT = {
     "nats-server does not update a restored stream": (
         "_RestoreRequest.pubsub_original _RestoreRequest.pubsub_update"
     ),
+    "nats-server has no snapshot without messages": "_SnapshotRequest.pubsub_no_messages",
     "mirrors and sources set it in their own requests": (
         "ConsumerConfig.direct ConsumerConfig.sourcing"
     ),
