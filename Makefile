@@ -30,7 +30,7 @@ INSTALLED = $(addprefix .venv/with-,$(EXTRAS) compile)
 .NOTPARALLEL:
 
 run: compile
-	@.venv/bin/python -c 'import sys, pubsub.extensions as e; sys.stderr.write(e.build_report())'
+	@.venv/bin/python -c 'import sys, pubsub.runtime.extensions as e; sys.stderr.write(e.build_report())'
 	exec .venv/bin/pubsub-server --jetstream --store_dir data $(FLAGS)
 
 # tests/tiers.py defines the tiers.

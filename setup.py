@@ -425,7 +425,7 @@ def run_go(library: Path) -> str:
 
 
 def advice_for(tools: str) -> str:
-    command = runpy.run_path(str(HERE / "pubsub" / "extensions.py"))["tools_command"]()
+    command = runpy.run_path(str(HERE / "pubsub/runtime/extensions.py"))["tools_command"]()
     return f"It needs {tools}: {command}".removesuffix(": ")
 
 

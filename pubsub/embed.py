@@ -16,9 +16,9 @@ from dataclasses import asdict
 from typing import TypeVar
 from urllib.parse import urlsplit
 
-from pubsub.embedding.objects import check_lists
-from pubsub.embedding.thread import NOT_RUNNING, ServeArguments, ServerRun
 from pubsub.errors import PubSubError
+from pubsub.launch.embedding.objects import check_lists
+from pubsub.launch.embedding.thread import NOT_RUNNING, ServeArguments, ServerRun
 from pubsub.server import PubSubServer
 
 __all__ = ["serve", "EmbeddedServer"]

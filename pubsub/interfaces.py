@@ -89,7 +89,7 @@ if TYPE_CHECKING:
 
     from pubsub.config.options import Options
     from pubsub.errors import ClientFault
-    from pubsub.health import HealthCheck, HealthCondition, HealthProblem
+    from pubsub.health.conditions import HealthCheck, HealthCondition, HealthProblem
     from pubsub.store_interfaces import StoreProblem
     from pubsub.values.jetstream import JetStreamLimits
 else:
@@ -98,9 +98,9 @@ else:
         # Each command of twistd imports this module, and needs no table of conditions.
         if name not in ("HealthCheck", "HealthCondition", "HealthProblem"):
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        from pubsub import health
+        from pubsub.health import conditions
 
-        return getattr(health, name)
+        return getattr(conditions, name)
 
 
 __all__ = [

@@ -14,7 +14,7 @@ from zope.interface import alsoProvides, implementer
 from pubsub.interfaces import IMetricsSource
 from pubsub.jetstream.store.keyvalue.interfaces import IOrderedDatabase
 from pubsub.jetstream.store.keyvalue.store import KeyValueStore
-from pubsub.plugin_objects import check_object
+from pubsub.plugin_support.objects import check_object
 from pubsub.store_interfaces import IStore, IStoreBackend
 
 if TYPE_CHECKING:

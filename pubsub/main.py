@@ -11,11 +11,11 @@ from pubsub.config.flags import PROGRAM, Action, CommandLine, parse_command_line
 from pubsub.config.help import usage
 from pubsub.config.signaling import find_processes, send_signal
 from pubsub.errors import PubSubError, UsageError
-from pubsub.extensions import build_report
 from pubsub.process.early import EarlySignals
 from pubsub.process.lean import import_twisted
-from pubsub.text_files import read_file
-from pubsub.windows import IS_WINDOWS, missing_on_windows
+from pubsub.runtime.extensions import build_report
+from pubsub.runtime.text_files import read_file
+from pubsub.runtime.windows import IS_WINDOWS, missing_on_windows
 
 __all__ = ["main", "read_file"]
 
@@ -55,11 +55,11 @@ def _execute(command_line: CommandLine, early: EarlySignals) -> int:
         )
     elif command_line.action is Action.TEST:
         # Imported here, because commands that only print need no server.
-        from pubsub.configured import try_out
+        from pubsub.launch.configured import try_out
 
         assert command_line.options is not None
         if command_line.options.workers != 1:
-            from pubsub.workers.check import check_workers
+            from pubsub.launch.workers.check import check_workers
 
             check_workers(command_line.options)
         try_out(command_line.options)
@@ -92,7 +92,7 @@ def _run(command_line: CommandLine, early: EarlySignals) -> int:
     assert options is not None
     if options.workers != 1:
         # only for several processes
-        from pubsub.workers.supervisor import supervise
+        from pubsub.launch.workers.supervisor import supervise
 
         place, code = supervise(command_line, early)
         if place is None:
@@ -100,7 +100,7 @@ def _run(command_line: CommandLine, early: EarlySignals) -> int:
         options = place.options
     # Imported here, because help, version and signals need no reactor and no server.
     import_twisted()
-    from pubsub.standalone import run
+    from pubsub.launch.standalone import run
 
     return run(options, command_line, early, place)
 

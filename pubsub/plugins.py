@@ -20,7 +20,6 @@ from twisted.plugin import IPlugin
 from zope.interface import implementer
 
 from pubsub.errors import BackendUnavailable, ConfigError, NotConfigured
-from pubsub.extensions import advice_for_extra
 from pubsub.interfaces import (
     IAuthenticator,
     IAuthenticatorPlugin,
@@ -31,7 +30,8 @@ from pubsub.interfaces import (
     RouterSettings,
 )
 from pubsub.part_interfaces import IServerPart, IServerPartPlugin
-from pubsub.plugin_advice import advice_for_skipped, advice_to_declare
+from pubsub.plugin_support.advice import advice_for_skipped, advice_to_declare
+from pubsub.runtime.extensions import advice_for_extra
 from pubsub.store_interfaces import (
     IEncryptionKeyPlugin,
     IExtendedStoreBackend,

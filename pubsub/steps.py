@@ -21,7 +21,7 @@ from twisted.internet.task import Cooperator, deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from pubsub.end_of_turn import EndOfTurnCall
+from pubsub.runtime.end_of_turn import EndOfTurnCall
 from pubsub.values.links import TURN
 
 if TYPE_CHECKING:

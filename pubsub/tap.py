@@ -19,9 +19,9 @@ from twisted.python import usage
 from pubsub.config.flags import Action, CommandLine, parse_command_line
 from pubsub.config.help import usage as flags_help
 from pubsub.errors import PubSubError, UsageError
-from pubsub.extensions import build_report
 from pubsub.process.early import EarlySignals
-from pubsub.text_files import read_file
+from pubsub.runtime.extensions import build_report
+from pubsub.runtime.text_files import read_file
 
 __all__ = ["Options", "TwistdOptions", "makeService"]
 
@@ -49,7 +49,7 @@ class TwistdOptions(usage.Options):
                 sys.argv[1:] if options is None else options, os.environ, read_file
             )
             if (parsed := self.command_line.options) is not None and parsed.workers != 1:
-                from pubsub.workers.check import check_workers
+                from pubsub.launch.workers.check import check_workers
 
                 check_workers(parsed)
         except PubSubError as error:
@@ -67,7 +67,7 @@ class TwistdOptions(usage.Options):
 
     def _try_out(self) -> None:
         # this import selects a reactor, which does no harm because twistd ends afterwards
-        from pubsub.configured import try_out
+        from pubsub.launch.configured import try_out
 
         assert self.command_line.options is not None
         try:
@@ -112,8 +112,8 @@ def _for_twistd(command_line: CommandLine, twistd: ServerOptions) -> IService:
     early = EarlySignals()
     early.install()
     # Imported here, because a signal may arrive while the server's modules load.
+    from pubsub.launch.twistd_service import TwistdService
     from pubsub.process.activation import with_inherited_sockets
-    from pubsub.twistd_service import TwistdService
 
     if os.environ.get("LISTEN_FDS"):
         command_line = with_inherited_sockets(command_line, os.environ)
@@ -122,7 +122,7 @@ def _for_twistd(command_line: CommandLine, twistd: ServerOptions) -> IService:
 
 def _for_application(command_line: CommandLine) -> IService:
     """Create a service for another program, which keeps its log, limits and exit status."""
-    from pubsub.configured import read_again
+    from pubsub.launch.configured import read_again
     from pubsub.service import PubSubService
 
     assert command_line.options is not None

@@ -7,10 +7,10 @@ from random import Random
 import pytest
 from twisted.internet.task import Clock
 
-from pubsub import work_queue
+from pubsub.health import work_queue
+from pubsub.health.work_queue import Growth
 from pubsub.jetstream import admission
 from pubsub.jetstream.admission import RequestAdmission, RequestTicket
-from pubsub.work_queue import Growth
 from tests.router.test_turns import Turns
 
 TICK, CAPACITY = 0.05, 200

@@ -26,33 +26,17 @@ MAX_BODY_LINES = 60
 #: From the bottom up. A module may import its own package and lower layers, but no other package of
 #: the same layer.
 LAYERS = (
-    ("portable_files", "portable_sockets", "windows"),
-    (
-        "_release",
-        "container",
-        "descriptors",
-        "durable",
-        "expiring",
-        "extensions",
-        "gojson",
-        "lookups",
-        "planted",
-        "text_files",
-        "threads",
-    ),
-    ("errors",),
+    ("_release", "runtime", "errors", "histogram"),
     ("values",),
-    ("credentials", "end_of_turn", "histogram"),
-    ("steps",),
-    ("overloads", "work_queue"),
-    ("router_interfaces", "store_interfaces"),
-    ("config", "wire", "health"),
+    ("steps", "store_interfaces"),
+    ("wire", "health", "router_interfaces"),
+    ("credentials",),
+    ("config",),
     ("interfaces",),
-    ("part_interfaces", "plugin_advice"),
-    ("plugins", "plugin_objects", "plugin_threads"),
+    ("part_interfaces", "plugin_support"),
+    ("plugins",),
     ("router",),
     ("grants",),
-    ("plugin_values",),
     ("connection",),
     ("transport",),
     ("ocsp",),
@@ -61,26 +45,29 @@ LAYERS = (
     ("auth", "replay", "key_value"),
     ("client", "hooks"),
     ("cluster", "mqtt"),
-    ("server_interfaces",),
-    ("traffic",),
+    ("state",),
     ("logs",),
     ("process",),
     ("system", "monitor"),
     ("parts",),
     ("telemetry", "declared", "stamps", "http_gateway"),
     ("server",),
-    ("configured", "readiness"),
-    ("workers", "embedding"),
-    ("standalone", "embed"),
-    ("service", "twistd_service"),
+    ("launch",),
+    ("embed", "service"),
     ("tap", "main", "passwd", "admin"),
     ("__main__",),
     ("testing",),
 )
 RANK = {name: rank for rank, names in enumerate(LAYERS) for name in names}
 
-#: The same inside two packages. Names in one string may import each other.
+#: The same inside some packages. Names in one string may import each other.
 INNER_LAYERS = {
+    "pubsub.launch": (
+        ("configured", "readiness"),
+        ("workers", "embedding"),
+        ("standalone",),
+        ("twistd_service",),
+    ),
     "pubsub.jetstream": (
         # the compiled twins in ``native`` belong to the modules that load them
         ("native",),
@@ -124,9 +111,9 @@ PACKAGE_CYCLES = [
 REACTOR = (
     "pubsub/transport/",
     "pubsub/server.py",
-    "pubsub/configured.py",
+    "pubsub/launch/configured.py",
     "pubsub/service.py",
-    "pubsub/standalone.py",
+    "pubsub/launch/standalone.py",
     "pubsub/tap.py",
     "pubsub/main.py",
     # an in-process server runs on the reactor of the test
@@ -218,7 +205,7 @@ def test_modules_import_only_lower_layers(path: Path) -> None:
     own = _layer(module)
     wrong = []
     for line, name in _imports(path):
-        if not name.startswith("pubsub.") or name.startswith(f"pubsub.{own}"):
+        if not name.startswith("pubsub.") or _layer(name) == own:
             continue
         other = _layer(name)
         if RANK[other] >= RANK[own]:
@@ -266,6 +253,11 @@ def test_declared_streams_import_only_public_names() -> None:
     """They show that another package could provide such a plugin."""
     assert _private_imports("declared") == set()
     assert _private_imports("mqtt")
+
+
+def test_a_loose_module_is_one_that_users_import() -> None:
+    loose = {path.stem for path in PACKAGE.glob("[!_]*.py")}
+    assert loose == {name for name in MODULES if "." not in name}
 
 
 def test_there_are_no_relative_imports() -> None:
@@ -541,7 +533,7 @@ def _upward(package: str, layers: Sequence[Sequence[str]]) -> list[str]:
 
 
 @pytest.mark.parametrize("package", INNER_LAYERS)
-def test_imports_point_down_inside_jetstream(package: str) -> None:
+def test_imports_point_down_inside_packages(package: str) -> None:
     """Every module has a place in INNER_LAYERS."""
     assert _upward(package, INNER_LAYERS[package]) == []
     assert _upward(package, INNER_LAYERS[package][::-1])

@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from pubsub.durable import sync_data, sync_file
-from pubsub.extensions import are_enabled
 from pubsub.router.native.backend import NativeBackend
+from pubsub.runtime.durable import sync_data, sync_file
+from pubsub.runtime.extensions import are_enabled
 from tests.macos.imitation import child_environment
 from tests.patience import PATIENCE
 from tests.tiers import TESTS

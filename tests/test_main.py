@@ -14,9 +14,9 @@ import pytest
 from pubsub import main as main_module
 from pubsub._release import NATS_VERSION, VERSION
 from pubsub.config.options import Options
-from pubsub.extensions import build_report
 from pubsub.main import main, read_file
 from pubsub.process.early import EarlySignals
+from pubsub.runtime.extensions import build_report
 from tests.certs import Authority
 
 
@@ -29,9 +29,9 @@ def ran(monkeypatch: pytest.MonkeyPatch) -> list[tuple[Options, Any]]:
         runs.append((options, command_line))
         return 7
 
-    standalone = ModuleType("pubsub.standalone")
+    standalone = ModuleType("pubsub.launch.standalone")
     standalone.run = run  # type: ignore[attr-defined]
-    monkeypatch.setitem(sys.modules, "pubsub.standalone", standalone)
+    monkeypatch.setitem(sys.modules, "pubsub.launch.standalone", standalone)
     return runs
 
 

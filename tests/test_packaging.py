@@ -226,7 +226,7 @@ def test_editable_install_compiles_only_changed_modules(tmp_path: Path) -> None:
 def test_c_is_reused_until_a_source_or_cython_changes(tmp_path: Path) -> None:
     tree = _tiny(tmp_path)
     # less to pack
-    for path in tree.glob("pubsub/*/**/*.py"):
+    for path in {*tree.glob("pubsub/*/**/*.py")} - {*tree.glob("pubsub/runtime/*")}:
         path.unlink()
     source = tree / "pubsub/router/native/tiny.pyx"
     translated = tree / "build/cython/pubsub/router/native/tiny.c"
@@ -337,7 +337,7 @@ def test_checkout_builds_the_raft_library_when_its_source_has_changed(tmp_path: 
         return done.returncode, done.stderr
 
     # less to compile to bytecode
-    for path in tree.glob("pubsub/*/**/*.py"):
+    for path in {*tree.glob("pubsub/*/**/*.py")} - {*tree.glob("pubsub/runtime/*")}:
         path.unlink()
     assert "building the Raft library with Go" in make(WORKING_GO, "yes")[1]
     assert "Raft" not in make(FAILING_GO, "yes")[1]

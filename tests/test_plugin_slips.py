@@ -16,6 +16,7 @@ from twisted.internet.defer import maybeDeferred, succeed
 from twisted.internet.task import Clock
 from zope.interface import implementer
 
+from pubsub.accounts.plugin_values import checked
 from pubsub.accounts.users import Users
 from pubsub.auth.chain import create_chain
 from pubsub.config.options import AuthorizationOptions, JetStreamOptions, Options, PluginOptions
@@ -40,11 +41,10 @@ from pubsub.jetstream.store.memory import MemoryStore
 from pubsub.parts import stores
 from pubsub.parts.part import ServerPart
 from pubsub.parts.plugins import make_parts
-from pubsub.plugin_objects import check_stored
-from pubsub.plugin_values import checked
+from pubsub.plugin_support.objects import check_stored
 from pubsub.store_interfaces import IStreamStore, StoreFailed
 from pubsub.values.accounts import AccountLimits, AccountOptions, StreamExport, UserOptions
-from tests.embedding.clients import PONG, REFUSED, connected
+from tests.launch.embedding.clients import PONG, REFUSED, connected
 from tests.patience import PATIENCE
 
 SERVER = SimpleNamespace(clock=Clock(), client_of=lambda link: None, users=Users())

@@ -57,7 +57,7 @@ def test_an_edit_reaches_indirect_dependents_and_no_other_module(tmp_path: Path)
     tree = _tiny(tmp_path)
     native = tree / NATIVE
     # less to compile to bytecode
-    for path in tree.glob("pubsub/*/**/[!_]*.py"):
+    for path in {*tree.glob("pubsub/*/**/[!_]*.py")} - {*tree.glob("pubsub/runtime/*")}:
         path.unlink()
     base = 'cdef extern from "outer.h":\n    int A\ncdef enum:\n    B = {}\n'
     for name, text in {

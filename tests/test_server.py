@@ -27,7 +27,7 @@ from pubsub.config.options import AuthorizationOptions, ClusterOptions, Options,
 from pubsub.errors import BackendUnavailable, InvalidOption, ListenError, PubSubError
 from pubsub.parts.clients import Clients
 from pubsub.server import PubSubServer
-from pubsub.server_interfaces import IServerControl, IServerState
+from pubsub.state.interfaces import IServerControl, IServerState
 from pubsub.transport.inprocess import InProcessRefused
 from tests.server.conftest import Serve, router, serve
 from tests.server.peer import Peer, connect

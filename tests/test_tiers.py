@@ -74,8 +74,8 @@ def test_no_repeat_imports_a_server_or_a_compiled_twin() -> None:
     """Such a file belongs in ``NO_REPEATS``, or CI would not run it without compiled modules."""
     switched = re.compile(
         r"(?m)^ *(from|import) (tests\.(cluster|jetstream|mqtt|server)|pubsub\.("
-        r"embed|extensions|jetstream|mqtt|server|testing|transport|router\.(choose|large_dicts)"
-        r"|wire\.(crc32|frames|highwayhash|s2|sectors)))\b"
+        r"embed|runtime\.extensions|jetstream|mqtt|server|testing|transport"
+        r"|router\.(choose|large_dicts)|wire\.(crc32|frames|highwayhash|s2|sectors)))\b"
     )
     files = [each for each in TESTS.rglob("*.py") if is_repeat(each.relative_to(TESTS).as_posix())]
     assert files

@@ -11,7 +11,7 @@ from pubsub import errors
 from pubsub.config.flags import PROGRAM
 from pubsub.config.help import usage
 from pubsub.config.table import TABLE
-from pubsub.health import CONDITIONS, HealthCheck
+from pubsub.health.conditions import CONDITIONS, HealthCheck
 from pubsub.jetstream import errors as api_problems
 from pubsub.jetstream.api.dispatcher import PREFIX, ROWS
 from pubsub.jetstream.consumers import rules as consumer_rules

@@ -12,6 +12,7 @@ from itertools import count
 
 from twisted.logger import Logger
 
+from pubsub.accounts.plugin_values import checked_refusal
 from pubsub.errors import (
     AccountAuthenticationExpired,
     AuthorizationViolation,
@@ -23,7 +24,6 @@ from pubsub.errors import (
 )
 from pubsub.grants.logins import permissions_fault
 from pubsub.interfaces import IAccountMember
-from pubsub.plugin_values import checked_refusal
 from pubsub.values.accounts import AccountOptions
 from pubsub.values.identity import Identity
 

@@ -25,10 +25,10 @@ from pubsub.accounts.remote_latency import (
     client_info,
     round_trip,
 )
-from pubsub.gojson import go_json
 from pubsub.interfaces import IClient, ILink, IServiceObserver, PeerKind
 from pubsub.router.on_behalf import is_api_request
 from pubsub.values.accounts import LatencyOptions
+from pubsub.wire.gojson import go_json
 from pubsub.wire.gotime import nanoseconds, rfc3339
 from pubsub.wire.headers import parse_headers
 

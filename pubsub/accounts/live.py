@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 
+from pubsub.accounts.plugin_values import checked
 from pubsub.accounts.registry import Accounts
 from pubsub.accounts.users import Users, user_key
 from pubsub.errors import ConfigError
 from pubsub.interfaces import GLOBAL_ACCOUNT
-from pubsub.plugin_values import checked
 from pubsub.values.accounts import AccountOptions, UserOptions
 
 __all__ = ["LiveAccounts"]

@@ -30,6 +30,7 @@ from pubsub.accounts.exports import ActivationCheck, check_exports
 from pubsub.accounts.imports import ServiceSpec, StreamImports, service_route
 from pubsub.accounts.latency import LatencyObserver
 from pubsub.accounts.plans import Plan, Planner, plan_all, unaffected
+from pubsub.accounts.plugin_values import checked
 from pubsub.accounts.remote_counts import RemoteCounts
 from pubsub.accounts.remote_latency import RemoteLatency
 from pubsub.accounts.timers import Timers
@@ -49,7 +50,6 @@ from pubsub.interfaces import (
     ILink,
     IRouter,
 )
-from pubsub.plugin_values import checked
 from pubsub.router.mappings import AccountMapper
 from pubsub.router.stream_outlines import StreamOutlines
 from pubsub.router.subjects import matches

@@ -18,10 +18,10 @@ from typing import TYPE_CHECKING, Any
 from zope.interface import implementer
 
 from pubsub.accounts.exports import find_export
-from pubsub.gojson import decode_object, go_json
 from pubsub.interfaces import IClient, ILink, IServiceTracker
 from pubsub.values.accounts import AccountOptions, ServiceExport
 from pubsub.values.digests import short_hash
+from pubsub.wire.gojson import decode_object, go_json
 from pubsub.wire.gotime import nanoseconds, rfc3339
 
 if TYPE_CHECKING:

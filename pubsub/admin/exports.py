@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 from pubsub.admin.places import check_owner
 from pubsub.admin.survey import unchanged_streams
 from pubsub.admin.transferred import Transferred
-from pubsub.durable import sync_file_system
 from pubsub.errors import ConfigError
 from pubsub.jetstream.natsfiles.directory import user_of
 from pubsub.jetstream.natsfiles.writing import exported_consumers, write_stream
 from pubsub.jetstream.store.interfaces import IReplicatedStream
+from pubsub.runtime.durable import sync_file_system
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:

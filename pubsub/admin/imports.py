@@ -12,7 +12,6 @@ from pubsub.admin.offline import TOGETHER, OfflineClock
 from pubsub.admin.places import check_owner
 from pubsub.admin.transferred import Transferred
 from pubsub.errors import ConfigError
-from pubsub.gojson import InvalidJson, go_json
 from pubsub.jetstream.api.streams import with_level
 from pubsub.jetstream.backups.contents import InvalidArchive
 from pubsub.jetstream.backups.filling import INCOMPLETE, StreamFiller
@@ -31,6 +30,7 @@ from pubsub.plugins import installed
 from pubsub.steps import complete
 from pubsub.store_interfaces import IStoreBackend, StoreFailed
 from pubsub.values.jetstream import NO_LIMITS
+from pubsub.wire.gojson import InvalidJson, go_json
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -14,7 +14,7 @@ from pubsub.errors import AuthenticationFailed, UsageError
 from pubsub.grants.logins import permissions_fault
 from pubsub.grants.rights import FOR_MQTT, RESERVED, bucket_subjects, grants_of
 from pubsub.router.restrictions import HIDDEN
-from pubsub.text_files import read_file
+from pubsub.runtime.text_files import read_file
 from pubsub.values.identity import Identity, Permissions
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from pubsub.config.build import configure
 from pubsub.errors import ConfigError, UsageError
 from pubsub.parts.stores import store_directory
-from pubsub.text_files import read_file
+from pubsub.runtime.text_files import read_file
 
 if TYPE_CHECKING:
     from pubsub.config.options import JetStreamOptions

@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from pubsub.gojson import omit_empty
 from pubsub.interfaces import ConnectionAttempt, Identity, PeerKind
 from pubsub.values.connection_type import ConnectionType
+from pubsub.wire.gojson import omit_empty
 
 __all__ = ["AUDIENCE", "raw_user", "request_claims"]
 

@@ -12,7 +12,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from pubsub.errors import UnfitPlugin
-from pubsub.threads import OwnedThread
+from pubsub.runtime.threads import OwnedThread
 
 __all__ = ["CoroutineRunner", "plugin_loop"]
 

@@ -17,7 +17,7 @@ from pubsub.config.blocks.authorization.options import PluginInstance
 from pubsub.config.options import Options
 from pubsub.errors import BackendUnavailable, ConfigError, NotConfigured
 from pubsub.interfaces import IAuthenticator, IAuthenticatorPlugin
-from pubsub.plugin_advice import advice_to_declare
+from pubsub.plugin_support.advice import advice_to_declare
 from pubsub.plugins import installed, options_for, remedy_for_unknown
 from pubsub.values.places import Path, concerning
 

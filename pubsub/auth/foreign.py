@@ -13,6 +13,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from pubsub.accounts.plugin_values import checked, checked_refusal, worded_for_login
 from pubsub.errors import AuthenticationFailed, UnfitPlugin
 from pubsub.interfaces import (
     ConnectionAttempt,
@@ -21,8 +22,7 @@ from pubsub.interfaces import (
     IServerAuthenticator,
     IThreadedAuthenticator,
 )
-from pubsub.plugin_objects import methods_of, parameters
-from pubsub.plugin_values import checked, checked_refusal, worded_for_login
+from pubsub.plugin_support.objects import methods_of, parameters
 from pubsub.values.identity import as_tuple
 
 __all__ = ["ForeignAuthenticator", "LastingAuthenticator"]

@@ -18,7 +18,7 @@ from twisted.internet.defer import Deferred, succeed
 
 from pubsub.auth.slowwork import DeferToThread
 from pubsub.errors import InvalidOption
-from pubsub.extensions import advice_for_extra
+from pubsub.runtime.extensions import advice_for_extra
 
 __all__ = ["Secret", "encode_password", "is_argon2", "is_bcrypt", "is_hash"]
 

@@ -36,7 +36,7 @@ from pubsub.wire.info import InfoRenderer
 
 if TYPE_CHECKING:
     from pubsub.client.grant_probes import GrantProbe
-    from pubsub.overloads import Overloads
+    from pubsub.health.overloads import Overloads
 
 __all__ = ["ClientContext", "link_options"]
 

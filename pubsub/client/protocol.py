@@ -47,6 +47,7 @@ from pubsub.errors import (
     NoRespondersNeedsHeaders,
     TlsRequired,
 )
+from pubsub.health.overloads import Bottleneck
 from pubsub.interfaces import (
     ANONYMOUS,
     GLOBAL_ACCOUNT,
@@ -56,7 +57,6 @@ from pubsub.interfaces import (
     Identity,
     ILink,
 )
-from pubsub.overloads import Bottleneck
 from pubsub.transport.admission import time_lost
 from pubsub.values.connection_type import ConnectionType
 from pubsub.wire.connect import ConnectError, ConnectOptions, decode_json_object

@@ -17,8 +17,8 @@ from pubsub.client.user_connections import UserConnections
 from pubsub.connection.limit_rejections import LimitRejections
 from pubsub.connection.table import ConnectionTable
 from pubsub.errors import AuthorizationViolation, GrantViolation
-from pubsub.health import RecentProblems
-from pubsub.overloads import Overloads
+from pubsub.health.conditions import RecentProblems
+from pubsub.health.overloads import Overloads
 from pubsub.transport.admission import AdmissionTotals
 
 if TYPE_CHECKING:

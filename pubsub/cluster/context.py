@@ -13,7 +13,7 @@ from pubsub.config.options import Options, TlsOptions
 from pubsub.connection.handshake_settings import TlsDetails
 from pubsub.connection.rate_limited_log import SERVER_LINES_PER_SECOND, RateLimitedLog
 from pubsub.connection.tls_refusal import ChainRefusal, no_chain_refusal
-from pubsub.overloads import Overloads
+from pubsub.health.overloads import Overloads
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from twisted.logger import Logger
 
-from pubsub.health import HANDOVER_FAILED, RecentProblems
+from pubsub.health.conditions import HANDOVER_FAILED, RecentProblems
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime

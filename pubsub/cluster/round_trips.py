@@ -14,8 +14,8 @@ from pubsub.cluster.fences import HOPS, FenceRequest, ReceivedFences, SentFences
 from pubsub.connection.backpressure import FULL, READS, FullSignals, RemoteQueues
 from pubsub.connection.base import Connection
 from pubsub.connection.read_window import READS_SIZE, ReadWindow
+from pubsub.health.overloads import Bottleneck
 from pubsub.interfaces import PeerKind
-from pubsub.overloads import Bottleneck
 from pubsub.transport.tcp import input_silence, is_unreachable, output_moves
 
 if TYPE_CHECKING:

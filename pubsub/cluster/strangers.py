@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from ipaddress import ip_address
 
-from pubsub.expiring import RecentEvents
-from pubsub.health import STRANGER_REFUSED, HealthProblem
+from pubsub.health.conditions import STRANGER_REFUSED, HealthProblem
+from pubsub.health.recent_events import RecentEvents
 
 __all__ = ["Strangers"]
 

@@ -24,7 +24,7 @@ from pubsub.config.tokens import ReadFile, Token
 from pubsub.config.values import invalid
 from pubsub.credentials.nkeys import looks_secret
 from pubsub.errors import CredentialsError
-from pubsub.text_files import as_utf8
+from pubsub.runtime.text_files import as_utf8
 from pubsub.values.accounts import AccountOptions, UserOptions
 from pubsub.values.identity import SYSTEM_ACCOUNT, Permissions
 

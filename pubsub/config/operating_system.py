@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from pubsub.config.options import Options
-from pubsub.portable_sockets import MOST_CLIENTS
-from pubsub.windows import IS_WINDOWS, missing_on_windows
+from pubsub.runtime.portable_sockets import MOST_CLIENTS
+from pubsub.runtime.windows import IS_WINDOWS, missing_on_windows
 
 __all__ = ["validate_system", "within_limits"]
 

@@ -23,7 +23,7 @@ from typing import NoReturn
 from pubsub.config.lexer import MAX_DEPTH, Item, Kind, Lexer
 from pubsub.config.tokens import ReadFile, Token, Value
 from pubsub.errors import ConfigError, ConfigSyntaxError
-from pubsub.text_files import LARGEST_FILE, as_utf8
+from pubsub.runtime.text_files import LARGEST_FILE, as_utf8
 
 __all__ = ["parse", "parse_file"]
 

@@ -29,7 +29,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from pubsub.overloads import Bottleneck
+from pubsub.health.overloads import Bottleneck
 from pubsub.router.subjects import matches
 
 if TYPE_CHECKING:

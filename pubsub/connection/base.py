@@ -42,8 +42,8 @@ from pubsub.errors import (
     ClosedState,
     UserAuthenticationExpired,
 )
+from pubsub.health.overloads import Bottleneck
 from pubsub.interfaces import ILink, ILinkHandler, IMessageTrace, PeerKind
-from pubsub.overloads import Bottleneck
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

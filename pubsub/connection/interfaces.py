@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from pubsub.connection.kinds import ConnectionKind
     from pubsub.connection.rate_limited_log import RateLimitedLog
     from pubsub.errors import ClientFault, ClosedState
+    from pubsub.health.overloads import Overloads
     from pubsub.interfaces import ILink, IRouter
-    from pubsub.overloads import Overloads
 
 __all__ = [
     "BlockableConnection",

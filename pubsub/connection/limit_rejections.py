@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Literal, TypeAlias, get_args
 from twisted.logger import Logger
 
 from pubsub.connection.rate_limited_log import RateLimitedLog
-from pubsub.expiring import RecentEvents
+from pubsub.health.recent_events import RecentEvents
 
 if TYPE_CHECKING:
-    from pubsub.health import HealthProblem
+    from pubsub.health.conditions import HealthProblem
 
 __all__ = ["LIMIT_NAMES", "LimitName", "LimitRejections"]
 
@@ -87,7 +87,7 @@ class LimitRejections:
     def problems(self) -> list[HealthProblem]:
         """The warnings of ``/healthz``."""
         # imported here, because most servers start without the table
-        from pubsub.health import LIMIT_REACHED
+        from pubsub.health.conditions import LIMIT_REACHED
 
         return [
             LIMIT_REACHED.problem(text, account, stream)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from pubsub.gojson import go_json
+from pubsub.wire.gojson import go_json
 from pubsub.wire.gotime import nanoseconds, rfc3339
 
 if TYPE_CHECKING:

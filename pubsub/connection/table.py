@@ -10,9 +10,9 @@ from twisted.internet.defer import Deferred
 from pubsub.connection.info import NO_COUNTERS
 from pubsub.connection.interfaces import ServerContext, TabledConnection
 from pubsub.connection.write_deadline import WriteDeadlineSweep
-from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.errors import ClosedState, SlowConsumer, StaleConnection
 from pubsub.interfaces import LinkCounters
+from pubsub.runtime.end_of_turn import EndOfTurnCall
 
 if TYPE_CHECKING:
     from pubsub.errors import ClientFault

@@ -6,7 +6,7 @@ import json
 import re
 
 from pubsub.errors import go_quote
-from pubsub.gojson import InvalidJson, decode_object, fold
+from pubsub.wire.gojson import InvalidJson, decode_object, fold
 
 __all__ = ["payload_line", "redact_connect", "trace_line"]
 
@@ -20,7 +20,7 @@ _SECRET = re.compile(
     rb"""(?i)((?:^|[^a-z0-9_])(?:auth_token[^\s":=]{0,64}|pass[^\s":=]{0,64}|proxy_sig|nkey|sig|jwt)"""
     rb"""["']?\s*[:=]\s*)(?:("[^"]*"?)|[^,\r\n}]*)"""
 )
-#: An escape, or U+212A or U+017F in UTF-8: see :func:`pubsub.gojson.fold`.
+#: An escape, or U+212A or U+017F in UTF-8: see :func:`pubsub.wire.gojson.fold`.
 _HIDING = re.compile(rb"\\|\xe2\x84\xaa|\xc5\xbf")
 
 

@@ -52,7 +52,7 @@ from pubsub.consensus.members import Members, decode_members
 from pubsub.consensus.memory import MemoryRaftLog
 from pubsub.consensus.peers import RaftPeer
 from pubsub.consensus.requests import ReplicaRequests
-from pubsub.end_of_turn import EndOfTurnCall
+from pubsub.runtime.end_of_turn import EndOfTurnCall
 
 _FLUSH: Final = RECORD.pack(Command.FLUSH, 0, 0, 0, 0, 0, 0)
 #: the bytes that state machines get before the reactor has its turn: a few milliseconds

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from pubsub.consensus.interfaces import ConsensusError
-from pubsub.extensions import advice_for_build
+from pubsub.runtime.extensions import advice_for_build
 
 #: ``version`` in ``engine/main.go``
 _VERSION: Final = 6

@@ -9,7 +9,7 @@ from typing import Any
 from pubsub.credentials.claims import NO_LIMIT, Claims, PermissionClaims, UserLimits
 from pubsub.credentials.nkeys import KeyKind, is_public_key, key_id
 from pubsub.errors import CredentialsError
-from pubsub.gojson import Fields, as_list, as_records
+from pubsub.wire.gojson import Fields, as_list, as_records
 
 __all__ = [
     "ANY_USER",

@@ -14,7 +14,7 @@ from typing import Any, ClassVar, TypeVar
 
 from pubsub.credentials.nkeys import KeyKind
 from pubsub.errors import CredentialsError
-from pubsub.gojson import Fields
+from pubsub.wire.gojson import Fields
 
 __all__ = [
     "NO_LIMIT",
@@ -60,7 +60,7 @@ class Claims:
         """Parse the claims in ``payload``.
 
         :raises pubsub.errors.CredentialsError: the layout is unknown.
-        :raises pubsub.gojson.InvalidJson: a field has the wrong type.
+        :raises pubsub.wire.gojson.InvalidJson: a field has the wrong type.
         """
         version = version_of(payload)
         if not 1 <= version <= 2:

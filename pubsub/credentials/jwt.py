@@ -37,7 +37,7 @@ from pubsub.credentials.claims import (
 from pubsub.credentials.nkeys import algorithm_of, is_key_id, key_id
 from pubsub.credentials.signatures import is_signed_by
 from pubsub.errors import CredentialsError, UnknownIssuer
-from pubsub.gojson import Fields, InvalidJson, JsonObject, decode_object, go_json
+from pubsub.wire.gojson import Fields, InvalidJson, JsonObject, decode_object, go_json
 
 __all__ = [
     "MAX_TOKEN_SIZE",

@@ -13,13 +13,13 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
-from pubsub.gojson import InvalidJson, JsonObject, decode, fold
 from pubsub.grants.consumers import DEAD_LETTERS
 from pubsub.grants.patterns import PatternSet
 from pubsub.grants.rights import NotGranted, bucket_subjects
 from pubsub.router.guards import SCHEDULE_SOURCE, api_request
 from pubsub.router.stream_outlines import StreamOutline, outline_of
 from pubsub.router.subjects import intersection, is_valid_pattern
+from pubsub.wire.gojson import InvalidJson, JsonObject, decode, fold
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:

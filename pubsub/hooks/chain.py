@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, cast
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from pubsub.accounts.plugin_values import checked, checked_refusal, worded_for_login
 from pubsub.errors import (
     LoginNotChecked,
     MessageNotStored,
@@ -23,8 +24,7 @@ from pubsub.errors import (
 )
 from pubsub.hooks.refusals import FOR_MQTT, SilentLink, answer_publish, explain
 from pubsub.interfaces import IConnectionHook, IHeaderEditor, IMessageHook, IStreamHook, PeerKind
-from pubsub.plugin_objects import is_accepted, methods_of, parameters
-from pubsub.plugin_values import checked, checked_refusal, worded_for_login
+from pubsub.plugin_support.objects import is_accepted, methods_of, parameters
 from pubsub.plugins import show_failure
 from pubsub.router.guards import schedule_targets
 from pubsub.router.header_editors import HeaderEditors

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from pubsub.gojson import go_json
+from pubsub.wire.gojson import go_json
 
 if TYPE_CHECKING:
     from pubsub.errors import MessageRefused

@@ -13,10 +13,10 @@ turns, and so do the clients of an account. A client's requests for one stream s
   law, a stream has as many of those as it answers within a round trip. A busy processor also
   makes answers slow, so this applies only if some server is known to be far away.
 * **Overload.** Requests are refused only while their account's queue keeps growing: see
-  :class:`~pubsub.work_queue.Growth`. A client is then overloaded if its own queue has stood for
-  ``BURST`` seconds, and still grows or has a request of that age. The account is overloaded if a
-  client has had no turn for so long. Requests then wait for at most ``SHORT_WAIT``: the oldest are
-  refused, whose clients would give up first.
+  :class:`~pubsub.health.work_queue.Growth`. A client is then overloaded if its own queue has stood
+  for ``BURST`` seconds, and still grows or has a request of that age. The account is overloaded if
+  a client has had no turn for so long. Requests then wait for at most ``SHORT_WAIT``: the oldest
+  are refused, whose clients would give up first.
 * **Urgent requests** free resources. They have places of their own, and only a full queue refuses
   them. They overtake their client's requests for other consumers, which cannot depend on them.
 * **Reading comes first.** A request in a socket has no age, and cannot be refused. So only a few
@@ -31,9 +31,9 @@ from collections.abc import Callable, Hashable
 from math import inf
 from typing import TYPE_CHECKING, Generic, TypeVar
 
-from pubsub.end_of_turn import EndOfTurnCall
+from pubsub.health.work_queue import BURST, SHORT_WAIT, Growth
 from pubsub.jetstream.timeouts import GRACE, TRANSIT
-from pubsub.work_queue import BURST, SHORT_WAIT, Growth
+from pubsub.runtime.end_of_turn import EndOfTurnCall
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime

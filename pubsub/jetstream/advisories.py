@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 
 from zope.interface import implementer
 
-from pubsub.gojson import InvalidJson, decode_object, go_json
 from pubsub.jetstream.fields import render_moment
 from pubsub.jetstream.interfaces import IAdvisories
 from pubsub.wire.event_ids import EventIds
+from pubsub.wire.gojson import InvalidJson, decode_object, go_json
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:

@@ -21,7 +21,6 @@ from twisted.internet.defer import Deferred, gatherResults, succeed
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.jetstream.advisories import Advisories
 from pubsub.jetstream.catalog.absences import Absences
 from pubsub.jetstream.lifecycle.fence import Fence
@@ -35,6 +34,7 @@ from pubsub.jetstream.replicas.room import Room
 from pubsub.jetstream.routing.arrivals import RequestArrivals
 from pubsub.jetstream.routing.router import RequestRouter
 from pubsub.jetstream.routing.takers import ChangeTakers
+from pubsub.runtime.end_of_turn import EndOfTurnCall
 from pubsub.steps import for_each, wait_until
 
 if TYPE_CHECKING:

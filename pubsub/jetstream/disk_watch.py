@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 
 from twisted.logger import Logger
 
-from pubsub.health import DISK_SLOW
+from pubsub.health.conditions import DISK_SLOW
 from pubsub.jetstream.streams.config import FILE
 from pubsub.store_interfaces import StoreProblem
 

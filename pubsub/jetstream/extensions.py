@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from importlib.util import find_spec
 
-from pubsub.extensions import are_enabled
+from pubsub.runtime.extensions import are_enabled
 
 __all__ = ["COMPILED"]
 

@@ -27,7 +27,7 @@ from itertools import compress, islice
 from types import NoneType
 from typing import Any, ClassVar, NamedTuple, TypeVar
 
-from pubsub.gojson import fold
+from pubsub.wire.gojson import fold
 from pubsub.wire.long_json import SHORT_TEXT, JsonArray
 
 __all__ = [

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from pubsub.gojson import omit_empty
+from pubsub.wire.gojson import omit_empty
 from pubsub.wire.gotime import nanoseconds
 
 if TYPE_CHECKING:

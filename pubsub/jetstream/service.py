@@ -17,7 +17,8 @@ from zope.interface import implementer
 from pubsub.accounts.registry import Accounts
 from pubsub.connection.limit_rejections import LimitRejections
 from pubsub.connection.rate_limited_log import RateLimitedLog
-from pubsub.health import ACCOUNT_UNKNOWN
+from pubsub.health.conditions import ACCOUNT_UNKNOWN
+from pubsub.health.overloads import OverloadLog, overloads_of
 from pubsub.interfaces import ISubscriptionListener
 from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import Advisories, describe_client
@@ -38,7 +39,6 @@ from pubsub.jetstream.streams.config import FILE
 from pubsub.jetstream.streams.memory_watch import MemoryWatch
 from pubsub.jetstream.subscribers import Subscribers
 from pubsub.jetstream.usage import Usage
-from pubsub.overloads import OverloadLog, overloads_of
 from pubsub.router.subjects import is_subset
 from pubsub.steps import Slices
 from pubsub.store_interfaces import StoreProblem

@@ -9,13 +9,13 @@ from contextlib import suppress
 
 from twisted.logger import Logger
 
-from pubsub.container import memory_limit, parse_gomemlimit
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.config import FILE, MEMORY, StreamConfig
 from pubsub.jetstream.streams.memory_budget import MemoryBudget
 from pubsub.jetstream.streams.open_batches import OpenBatches
-from pubsub.portable_files import free_bytes
+from pubsub.runtime.container import memory_limit, parse_gomemlimit
+from pubsub.runtime.portable_files import free_bytes
 from pubsub.values.jetstream import JetStreamLimits
 
 __all__ = [

@@ -23,8 +23,8 @@ from typing import TextIO
 from pubsub.errors import go_quote
 from pubsub.logs.interfaces import Destination
 from pubsub.logs.levels import Level
-from pubsub.planted import refuse_planted
-from pubsub.portable_files import files
+from pubsub.runtime.planted import refuse_planted
+from pubsub.runtime.portable_files import files
 
 __all__ = ["FileDestination", "StreamDestination"]
 

@@ -26,7 +26,7 @@ from twisted.logger import (
 from zope.interface import implementer
 
 from pubsub.errors import InvalidOption
-from pubsub.health import LOG_BEHIND, HealthProblem
+from pubsub.health.conditions import LOG_BEHIND, HealthProblem
 from pubsub.logs.files import FileDestination, StreamDestination
 from pubsub.logs.formats import BareFormat, JsonFormat, TextFormat
 from pubsub.logs.interfaces import Destination, Format

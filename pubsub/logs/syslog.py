@@ -238,7 +238,7 @@ class SyslogDestination:
         # These are slow to import, and few servers need them.
         from concurrent.futures import wait
 
-        from pubsub.lookups import look_up
+        from pubsub.runtime.lookups import look_up
 
         lookup = self._lookup = self._lookup or look_up(self._address.host)
         if not wait([lookup], timeout).done:

@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import Callable
 from threading import Condition
 
-from pubsub.threads import OwnedThread
+from pubsub.runtime.threads import OwnedThread
 
 __all__ = ["LogWriter"]
 

@@ -12,10 +12,9 @@ from typing import Any
 from pubsub.accounts.automatic import automatic_exports, automatic_imports
 from pubsub.accounts.exports import find_export
 from pubsub.errors import BadMonitorQuery
-from pubsub.gojson import omit_empty
 from pubsub.interfaces import ResponseType
 from pubsub.monitor.subsz import SUBLIST_STATS, match_stats
-from pubsub.server_interfaces import IServerState
+from pubsub.state.interfaces import IServerState
 from pubsub.values.accounts import (
     AccountOptions,
     Export,
@@ -25,6 +24,7 @@ from pubsub.values.accounts import (
     ServiceImport,
     StreamImport,
 )
+from pubsub.wire.gojson import omit_empty
 from pubsub.wire.gotime import nanoseconds, rfc3339
 
 __all__ = ["accountz"]

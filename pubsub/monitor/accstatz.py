@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any
 
 from pubsub.monitor.query import Query
-from pubsub.server_interfaces import IServerState
+from pubsub.state.interfaces import IServerState
 from pubsub.steps import Steps
 from pubsub.wire.gotime import rfc3339
 

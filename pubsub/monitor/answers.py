@@ -25,7 +25,7 @@ from pubsub.monitor.subsz import DEFAULT_LIMIT as SUBS_LIMIT
 from pubsub.monitor.subsz import SubszOptions, subsz
 from pubsub.monitor.varz import varz
 from pubsub.router import subjects
-from pubsub.server_interfaces import IServerState
+from pubsub.state.interfaces import IServerState
 
 if TYPE_CHECKING:
     from pubsub.steps import Steps

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from pubsub import health
-from pubsub.health import HealthProblem, classified
+from pubsub.health import conditions as health
+from pubsub.health.conditions import HealthProblem, classified
 from pubsub.steps import for_each
 
 if TYPE_CHECKING:

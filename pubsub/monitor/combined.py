@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from pubsub.steps import result_of
 
 if TYPE_CHECKING:
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
     from pubsub.steps import Steps
 
 __all__ = ["combined"]

@@ -18,15 +18,15 @@ from typing import Any, TypeAlias
 from pubsub.connection.handshake_settings import PeerCertificate
 from pubsub.connection.info import NO_COUNTERS, ConnectionInfo
 from pubsub.errors import BadMonitorQuery
-from pubsub.gojson import omit_empty
 from pubsub.interfaces import GLOBAL_ACCOUNT, LinkCounters, SubscriptionInfo
 from pubsub.monitor.goformat import rtt, uptime
 from pubsub.monitor.query import Query
 from pubsub.monitor.subsz import account_tag, subscription_detail
 from pubsub.router import subjects
-from pubsub.server_interfaces import IServerState
+from pubsub.state.interfaces import IServerState
 from pubsub.steps import Collected, Steps, collect, discard, for_each, sort
 from pubsub.values.subscription_digests import subscription_digest
+from pubsub.wire.gojson import omit_empty
 from pubsub.wire.gotime import rfc3339
 
 __all__ = [

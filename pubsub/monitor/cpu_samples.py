@@ -16,7 +16,7 @@ from types import FrameType
 
 from pubsub.errors import PubSubError
 from pubsub.monitor.stacks import Call, stack_of
-from pubsub.windows import IS_WINDOWS, missing_on_windows
+from pubsub.runtime.windows import IS_WINDOWS, missing_on_windows
 
 __all__ = ["OTHER_THREADS", "PERIOD", "CpuSamples"]
 

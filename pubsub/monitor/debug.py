@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from pubsub.monitor.query import Query
     from pubsub.monitor.stacks import Call
     from pubsub.monitor.stalls import Stall
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
     from pubsub.steps import Steps
 
 __all__ = ["LONGEST", "ROWS", "DebugOptions", "debug"]

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from pubsub.monitor.pages import Caller
     from pubsub.monitor.query import Query
     from pubsub.monitor.stalls import Stall
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
     from pubsub.steps import Steps
 
 __all__ = ["debug_page"]

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from pubsub.logs.redaction import REDACTED, is_secret_name, redact
-from pubsub.server_interfaces import IServerState
+from pubsub.state.interfaces import IServerState
 
 __all__ = ["expvarz", "safe_arguments"]
 

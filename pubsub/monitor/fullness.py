@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
-from pubsub.health import LIMIT_REACHED
+from pubsub.health.conditions import LIMIT_REACHED
 from pubsub.monitor.mqtt import session_service
 from pubsub.steps import for_each
 from pubsub.values.mqtt_streams import RETAINED_STREAM, STATE_STREAM
@@ -13,9 +13,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from pubsub.accounts.registry import Accounts
-    from pubsub.health import HealthProblem
+    from pubsub.health.conditions import HealthProblem
     from pubsub.jetstream.lifecycle.host import HostedStream
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
     from pubsub.steps import Steps
 
 __all__ = ["full_limits", "reached_limit"]

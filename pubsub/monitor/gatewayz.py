@@ -17,7 +17,7 @@ from pubsub.monitor.connz import connection_block
 from pubsub.monitor.goformat import number
 from pubsub.monitor.query import Query
 from pubsub.monitor.subsz import subscription_detail
-from pubsub.server_interfaces import IServerState
+from pubsub.state.interfaces import IServerState
 from pubsub.steps import Steps, collect, for_each
 from pubsub.wire.gotime import nanoseconds, rfc3339
 

@@ -1,4 +1,4 @@
-"""``/healthz``: finds the conditions of a server, and answers as :mod:`pubsub.health` prescribes.
+"""``/healthz``: finds a server's conditions, and answers by :mod:`pubsub.health.conditions`.
 
 Texts and codes are those of nats-server 2.15 (``server/monitor.go``, ``healthz``).
 """
@@ -10,15 +10,15 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pubsub import health
 from pubsub.config.options import LeafRemoteOptions
 from pubsub.errors import go_quote
-from pubsub.gojson import omit_empty
-from pubsub.health import HealthCheck, HealthCondition, HealthProblem, classified
+from pubsub.health import conditions as health
+from pubsub.health.conditions import HealthCheck, HealthCondition, HealthProblem, classified
 from pubsub.monitor.copies import find_copy
 from pubsub.monitor.fullness import full_limits
 from pubsub.monitor.query import Query
-from pubsub.server_interfaces import IServerState
+from pubsub.state.interfaces import IServerState
+from pubsub.wire.gojson import omit_empty
 from pubsub.wire.gotime import rfc3339
 
 if TYPE_CHECKING:

@@ -10,14 +10,14 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from pubsub.errors import BadMonitorQuery
-from pubsub.gojson import omit_empty
 from pubsub.jetstream.figures import limits, meta_block, no_stats, settings, stats
 from pubsub.jetstream.names import HASH_LENGTH
 from pubsub.monitor.copies import StreamCopy, find_copy, stream_copies
 from pubsub.monitor.query import Query
-from pubsub.server_interfaces import IServerState
+from pubsub.state.interfaces import IServerState
 from pubsub.steps import Collected, for_each
 from pubsub.values.digests import short_hash
+from pubsub.wire.gojson import omit_empty
 from pubsub.wire.gotime import rfc3339
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from pubsub.config.options import LeafRemoteOptions
 from pubsub.connection.info import NO_COUNTERS
 from pubsub.monitor.goformat import number, rtt
 from pubsub.monitor.query import Query
-from pubsub.server_interfaces import IServerState
+from pubsub.state.interfaces import IServerState
 from pubsub.steps import Steps, collect
 from pubsub.wire.gotime import nanoseconds, rfc3339
 

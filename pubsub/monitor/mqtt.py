@@ -7,14 +7,14 @@ from itertools import filterfalse, islice
 from typing import TYPE_CHECKING, Any, cast
 
 from pubsub.errors import BadMonitorQuery
-from pubsub.gojson import omit_empty
 from pubsub.monitor.goformat import number
 from pubsub.steps import awaited, collect
+from pubsub.wire.gojson import omit_empty
 from pubsub.wire.gotime import nanoseconds, rfc3339
 
 if TYPE_CHECKING:
     from pubsub.mqtt.store.service import SessionService
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
     from pubsub.steps import Steps
 
 __all__ = ["account_figures", "delete_session", "mqtt_block", "mqttz", "session_service"]

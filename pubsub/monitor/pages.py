@@ -16,7 +16,6 @@ from twisted.logger import Logger
 from pubsub._release import VERSION
 from pubsub.connection.rate_limited_log import RateLimitedLog
 from pubsub.errors import BadMonitorQuery, go_quote
-from pubsub.gojson import go_json
 from pubsub.monitor.accountz import accountz
 from pubsub.monitor.accstatz import accstatz
 from pubsub.monitor.combined import combined
@@ -35,8 +34,9 @@ from pubsub.monitor.query import Query
 from pubsub.monitor.routez import RoutezOptions, routez
 from pubsub.monitor.subsz import SubszOptions, subsz
 from pubsub.monitor.varz import varz
-from pubsub.server_interfaces import IServerState
+from pubsub.state.interfaces import IServerState
 from pubsub.steps import Steps, discard, result_of
+from pubsub.wire.gojson import go_json
 from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:

@@ -19,10 +19,10 @@ from twisted.python.failure import Failure
 from pubsub.config.options import Options
 from pubsub.connection.closing import hang_up
 from pubsub.errors import InvalidOption
+from pubsub.health.overloads import OverloadLog, Overloads
 from pubsub.monitor.pages import Pages
 from pubsub.monitor.server import MonitorSite, monitor_site
-from pubsub.overloads import OverloadLog, Overloads
-from pubsub.server_interfaces import IServerState
+from pubsub.state.interfaces import IServerState
 from pubsub.transport.accepting import RestingPort
 from pubsub.transport.listen import BoundAddress, adopt_tcp, bind_tcp
 

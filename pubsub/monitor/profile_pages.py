@@ -23,7 +23,7 @@ from pubsub.monitor.pages import (
 from pubsub.monitor.profilez import PROFILES, cpu_profile, snapshot
 from pubsub.monitor.public import WITHHELD
 from pubsub.monitor.query import Query
-from pubsub.server_interfaces import IServerState
+from pubsub.state.interfaces import IServerState
 from pubsub.steps import Steps
 
 __all__ = ["ProfilePages"]

@@ -20,7 +20,7 @@ from pubsub.monitor.live_objects import live_objects
 from pubsub.monitor.pprof import Profile, encode, profile_text
 from pubsub.monitor.stacks import Call, thread_stacks
 from pubsub.monitor.stacksz import delayed_calls, stacksz
-from pubsub.server_interfaces import IServerState
+from pubsub.state.interfaces import IServerState
 from pubsub.steps import Steps
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, TypeAlias
 
-from pubsub import health
+from pubsub.health import conditions as health
 
 __all__ = ["WITHHELD", "Shape", "fields", "health_text", "reduced", "replaced_by"]
 

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any
 
 from pubsub.config.durations import format_nanoseconds
 from pubsub.consensus.interfaces import server_of
-from pubsub.gojson import omit_empty
 from pubsub.jetstream.catalog.info import peer_id
 from pubsub.jetstream.fields import render_moment
 from pubsub.jetstream.replicas.info import group_name
+from pubsub.wire.gojson import omit_empty
 from pubsub.wire.gotime import nanoseconds
 
 if TYPE_CHECKING:

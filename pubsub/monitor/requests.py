@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from pubsub.server_interfaces import IServerState, PageRequest
+from pubsub.state.interfaces import IServerState, PageRequest
 
 if TYPE_CHECKING:
     from pubsub.monitor.dashboard.shares import TableShares

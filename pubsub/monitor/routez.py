@@ -15,7 +15,7 @@ from pubsub.interfaces import Permissions, SubscriptionInfo
 from pubsub.monitor.goformat import number, rtt, uptime
 from pubsub.monitor.query import Query
 from pubsub.monitor.subsz import subscription_detail
-from pubsub.server_interfaces import IServerState
+from pubsub.state.interfaces import IServerState
 from pubsub.steps import Steps, collect
 from pubsub.wire.gotime import nanoseconds, rfc3339
 

@@ -19,7 +19,7 @@ from twisted.web.http import HTTPChannel, HTTPFactory, Request, datetimeToString
 from zope.interface import implementer
 
 from pubsub.monitor.pages import METHOD_NOT_ALLOWED, Answer, Caller, Pages
-from pubsub.server_interfaces import IServerState
+from pubsub.state.interfaces import IServerState
 from pubsub.steps import Slices
 from pubsub.values.addresses import host_port
 from pubsub.values.http_limits import LONGEST_HEADER_NAME

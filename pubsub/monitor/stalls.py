@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from twisted.logger import Logger
 
 from pubsub.monitor.stacks import Call, no_collection, stack_of
-from pubsub.threads import OwnedThread
+from pubsub.runtime.threads import OwnedThread
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime

@@ -14,7 +14,7 @@ from pubsub.interfaces import SubscriptionInfo
 from pubsub.monitor.goformat import number
 from pubsub.monitor.query import Query
 from pubsub.router import subjects
-from pubsub.server_interfaces import IServerState
+from pubsub.state.interfaces import IServerState
 from pubsub.steps import Collected, Steps, for_each
 from pubsub.wire.gotime import rfc3339
 

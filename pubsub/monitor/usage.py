@@ -8,8 +8,8 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 
-from pubsub.container import allowed_cores, memory_limit, parse_gomemlimit
-from pubsub.server_interfaces import ProcessUsage
+from pubsub.runtime.container import allowed_cores, memory_limit, parse_gomemlimit
+from pubsub.state.interfaces import ProcessUsage
 
 __all__ = ["CpuMeter", "UsageMeter"]
 

@@ -12,7 +12,6 @@ from pubsub.config.feature_flags import effective
 from pubsub.config.options import Options
 from pubsub.credentials.algorithms import JWT_NAMES, Algorithm, allowed_names
 from pubsub.credentials.nkeys import algorithm_of
-from pubsub.gojson import omit_empty
 from pubsub.jetstream.figures import jetstream_block
 from pubsub.monitor.gatewayz import gateway_block
 from pubsub.monitor.goformat import number, uptime
@@ -21,8 +20,9 @@ from pubsub.monitor.leafz import leaf_block
 from pubsub.monitor.mqtt import mqtt_block
 from pubsub.monitor.routez import cluster_block
 from pubsub.monitor.websocket import websocket_block
-from pubsub.server_interfaces import IServerState
-from pubsub.traffic import all_traffic, slow_consumers, stale_connections
+from pubsub.state.interfaces import IServerState
+from pubsub.state.traffic import all_traffic, slow_consumers, stale_connections
+from pubsub.wire.gojson import omit_empty
 from pubsub.wire.gotime import nanoseconds, rfc3339
 
 __all__ = ["varz"]

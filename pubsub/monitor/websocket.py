@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from pubsub.gojson import omit_empty
 from pubsub.monitor.goformat import number
-from pubsub.server_interfaces import IServerState
+from pubsub.state.interfaces import IServerState
+from pubsub.wire.gojson import omit_empty
 from pubsub.wire.gotime import nanoseconds, rfc3339
 
 __all__ = ["websocket_block"]

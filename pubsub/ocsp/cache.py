@@ -21,7 +21,7 @@ from pubsub.ocsp.responses import (
     UNKNOWN,
     CertificateStatus,
 )
-from pubsub.text_files import read_file
+from pubsub.runtime.text_files import read_file
 from pubsub.wire.gotime import rfc3339
 from pubsub.wire.s2 import S2Reader, frames
 

@@ -11,10 +11,10 @@ from twisted.internet.threads import deferToThreadPool
 from zope.interface import directlyProvides, implementer
 
 from pubsub.errors import UnfitPlugin
-from pubsub.health import PLUGIN_FAILED, RecentProblems
+from pubsub.health.conditions import PLUGIN_FAILED, RecentProblems
+from pubsub.health.overloads import Overloads
 from pubsub.interfaces import IServerAccess
-from pubsub.overloads import Overloads
-from pubsub.plugin_threads import PluginThreads
+from pubsub.plugin_support.threads import PluginThreads
 from pubsub.router.internal import InternalClient
 from pubsub.router.subjects import has_line_break
 

@@ -15,12 +15,12 @@ from pubsub.auth.mapped_ports import is_certificate_user, mapped_types, maps
 from pubsub.client.listeners import ListenerContext
 from pubsub.client.protocol import ClientProtocol
 from pubsub.connection.handshake_settings import HandshakeRate
-from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.errors import AuthorizationViolation, ClientFault, InvalidOption
 from pubsub.part_interfaces import IClientPort
 from pubsub.parts.part import ServerPart
 from pubsub.parts.websocket import Prepared, prepare_listener
 from pubsub.process import startup
+from pubsub.runtime.end_of_turn import EndOfTurnCall
 from pubsub.transport.admission import time_lost
 from pubsub.transport.inprocess import connect_in_process
 from pubsub.transport.listen import Listeners

@@ -18,7 +18,7 @@ from pubsub.client.reload import apply_reload, user_changed
 from pubsub.parts.part import ServerPart
 from pubsub.process import announcements, startup
 from pubsub.process.lame_duck import LameDuck
-from pubsub.server_interfaces import ILameDuckServer
+from pubsub.state.interfaces import ILameDuckServer
 from pubsub.transport.inprocess import InProcessRefused
 from pubsub.transport.listen import Listeners
 from pubsub.values.connection_type import ConnectionType
@@ -27,7 +27,7 @@ from pubsub.wire.info import InfoRenderer, ServerInfo, new_nonce
 if TYPE_CHECKING:
     from pubsub.config.options import Options
     from pubsub.errors import ClosedState
-    from pubsub.health import HealthProblem
+    from pubsub.health.conditions import HealthProblem
     from pubsub.interfaces import IRouter
     from pubsub.part_interfaces import Reload
     from pubsub.parts.links import ServerLinks
@@ -116,7 +116,7 @@ class Clients(ServerPart):
 
     def problems(self) -> Iterator[HealthProblem]:
         """Why this process does not take new clients, or cannot check its present ones."""
-        from pubsub import health
+        from pubsub.health import conditions as health
 
         limit = self._context.options.max_connections
         if self._is_closed:

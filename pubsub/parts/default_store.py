@@ -18,13 +18,13 @@ from zlib import crc32
 
 from twisted.logger import Logger
 
-from pubsub.durable import sync_file_system
 from pubsub.errors import ConfigError
-from pubsub.health import SECOND_STORE, HealthProblem
+from pubsub.health.conditions import SECOND_STORE, HealthProblem
 from pubsub.jetstream.other_stores import other_stores
 from pubsub.jetstream.store.files.disk import Disk
-from pubsub.planted import refuse_planted
-from pubsub.portable_files import free_bytes
+from pubsub.runtime.durable import sync_file_system
+from pubsub.runtime.planted import refuse_planted
+from pubsub.runtime.portable_files import free_bytes
 
 __all__ = ["SUBDIRECTORY", "check_default_store", "default_store", "move_default_store"]
 

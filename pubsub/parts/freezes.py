@@ -20,15 +20,15 @@ from typing import TYPE_CHECKING, Any
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from pubsub.gojson import go_json
 from pubsub.grants.labels import original_subject
-from pubsub.health import LATE_MESSAGES_DROPPED
+from pubsub.health.conditions import LATE_MESSAGES_DROPPED
 from pubsub.interfaces import IMessageHook
 from pubsub.jetstream.timeouts import REQUEST_TIMEOUT
 from pubsub.parts.part import ServerPart
 from pubsub.router.guards import api_request
 from pubsub.transport.tcp import peer_state
 from pubsub.values.connection_type import ConnectionType
+from pubsub.wire.gojson import go_json
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred

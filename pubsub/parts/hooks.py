@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from pubsub.interfaces import IHeaderEditor
 from pubsub.parts.part import ServerPart
-from pubsub.plugin_objects import original
+from pubsub.plugin_support.objects import original
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from pubsub.cluster.round_trips import SynchronizedConnection
     from pubsub.cluster.routes.markers import RouteMarkers
     from pubsub.cluster.routes.members import ClusterMembers
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
 
 __all__ = ["InterestFlush"]
 

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from pubsub.parts.replication import Replication
     from pubsub.parts.shared_shards import SharedShards
     from pubsub.parts.shared_streams import SharedStreams
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
     from pubsub.store_interfaces import IShard, IStore, StoreProblem
 
     #: JetStream, or what turns it on while this server has streams of a database
@@ -267,7 +267,7 @@ class Streams(_JetStreamPart):
         rivals = self._peers.rivals() if self._peers is not None else []
         # a suspension lasts until the tick after its reason has ended
         if rivals or (self._is_suspended and not self._refusal):
-            from pubsub.health import JETSTREAM_OFF
+            from pubsub.health.conditions import JETSTREAM_OFF
 
             text = _RIVALS.format(names=", ".join(rivals)) if rivals else "JetStream is resuming"
             problems.insert(len(self._failure), JETSTREAM_OFF.problem(text))
@@ -427,7 +427,7 @@ class Streams(_JetStreamPart):
             change_archive_keys(self.service, options)
 
     def _turn_on(self, service: _Prepared, options: Options) -> None:
-        from pubsub.health import JETSTREAM_OFF
+        from pubsub.health.conditions import JETSTREAM_OFF
         from pubsub.parts.shared_shards import SharedShards
         from pubsub.parts.shared_streams import SharedStreams
         from pubsub.parts.stores import recover_streams

@@ -17,13 +17,13 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator
 from typing import TYPE_CHECKING, NamedTuple, cast
 
-from pubsub.gojson import Fields, InvalidJson, decode_object
+from pubsub.wire.gojson import Fields, InvalidJson, decode_object
 
 if TYPE_CHECKING:
     from pubsub.cluster.routes.members import ClusterMembers
     from pubsub.interfaces import InternalMessage
     from pubsub.parts.access import ServerAccess
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
 
 __all__ = ["JetStreamPeers", "Peer"]
 

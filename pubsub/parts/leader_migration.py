@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from pubsub.interfaces import IInternalClient, InternalMessage, IServerAccess
     from pubsub.jetstream.replicas.assignments import Assignments
     from pubsub.jetstream.replicas.replica import Replica
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
 
 __all__ = ["LeaderMigration"]
 

@@ -19,7 +19,6 @@ from pubsub.cluster.leafnodes.factory import LeafFactory
 from pubsub.cluster.leafnodes.reload import change_remotes, check_links, reconsider
 from pubsub.cluster.leafnodes.remote import LeafRemote
 from pubsub.cluster.leafnodes.table import LeafTable
-from pubsub.gojson import go_json
 from pubsub.parts.link_tls import LinkTls, details_of, join_tls
 from pubsub.process import startup
 from pubsub.process.addresses import local_addresses
@@ -29,6 +28,7 @@ from pubsub.transport.connect import connect_tcp
 from pubsub.transport.listen import bind_tcp
 from pubsub.values.addresses import host_port
 from pubsub.values.places import concerning
+from pubsub.wire.gojson import go_json
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IListeningPort, IProtocolFactory

@@ -11,7 +11,7 @@ from pubsub.cluster.local_interest import LocalInterest
 from pubsub.cluster.relay import MarkerRelay
 from pubsub.config.access import validate_links
 from pubsub.errors import ClosedState
-from pubsub.health import LINK_UNTRUSTED, HealthProblem
+from pubsub.health.conditions import LINK_UNTRUSTED, HealthProblem
 from pubsub.parts.gateways import Supercluster
 from pubsub.parts.leafnodes import Leafs
 from pubsub.parts.part import ServerPart

@@ -9,7 +9,7 @@ from pubsub.parts.part import ServerPart
 
 if TYPE_CHECKING:
     from pubsub.config.options import Options
-    from pubsub.health import HealthProblem
+    from pubsub.health.conditions import HealthProblem
     from pubsub.logs.server_log import OpenedLog
     from pubsub.part_interfaces import Reload
 

@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
-from pubsub.container import usable_cores
 from pubsub.jetstream.store.compressed import limit_cache
 from pubsub.jetstream.streams.config import FILE
 from pubsub.jetstream.streams.memory_budget import budget_for
 from pubsub.process.limits import hard_limit, release_free_memory
+from pubsub.runtime.container import usable_cores
 
 if TYPE_CHECKING:
     from pubsub.config.options import Options

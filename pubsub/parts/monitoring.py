@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from pubsub.monitor.stalls import Stall, StallLog
     from pubsub.part_interfaces import Reload
     from pubsub.parts.tls import ClientListenerTls
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
 
 __all__ = ["Monitoring"]
 

@@ -19,7 +19,7 @@ from pubsub.parts.link_tls import LinkTls, details_of
 from pubsub.parts.part import ServerPart
 from pubsub.parts.websocket import Prepared, prepare_listener
 from pubsub.process import startup
-from pubsub.server_interfaces import IMqttState
+from pubsub.state.interfaces import IMqttState
 from pubsub.transport.listen import Listeners
 from pubsub.values.addresses import host_port
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from zope.interface import implementer
 
-from pubsub.health import (
+from pubsub.health.conditions import (
     API_OVERLOADED,
     CHANGE_REJECTED,
     CONFIG_DRIFT,

@@ -9,11 +9,18 @@ from typing import TYPE_CHECKING, Any
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from pubsub.health import CONDITIONS, PART_BUSY, PART_FAILED, HealthCheck, HealthProblem, classified
+from pubsub.accounts.plugin_values import checked
+from pubsub.health.conditions import (
+    CONDITIONS,
+    PART_BUSY,
+    PART_FAILED,
+    HealthCheck,
+    HealthProblem,
+    classified,
+)
 from pubsub.interfaces import IClientObserver, IMetricsSource, IReportingPart
 from pubsub.parts.part import ServerPart
-from pubsub.plugin_objects import original
-from pubsub.plugin_values import checked
+from pubsub.plugin_support.objects import original
 
 if TYPE_CHECKING:
     from pubsub.client.context import ClientContext

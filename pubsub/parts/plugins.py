@@ -14,8 +14,8 @@ from pubsub.errors import UnfitPlugin
 from pubsub.interfaces import IAuthenticator, IConnectionHook, IMessageHook, IStreamHook
 from pubsub.part_interfaces import IServerPart, IServerPartPlugin
 from pubsub.parts.part import ServerPart
-from pubsub.plugin_advice import advice_to_declare
-from pubsub.plugin_objects import (
+from pubsub.plugin_support.advice import advice_to_declare
+from pubsub.plugin_support.objects import (
     Lasting,
     check_extras,
     check_object,

@@ -13,10 +13,10 @@ from twisted.internet.defer import DeferredList, ensureDeferred
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from pubsub import health
 from pubsub.consensus import library
 from pubsub.consensus.interfaces import LogFailed
 from pubsub.errors import ConfigError
+from pubsub.health import conditions as health
 from pubsub.jetstream.catalog.founding import Founding
 from pubsub.jetstream.catalog.interfaces import IFoundingServer
 from pubsub.jetstream.catalog.meta import Report
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.store.files.frames import Framing
     from pubsub.parts.access import ServerAccess
     from pubsub.parts.jetstream_peers import JetStreamPeers
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
     from pubsub.store_interfaces import EncryptionKeys
 
 __all__ = ["Replication"]

@@ -11,7 +11,7 @@ from pubsub.accounts.registry import Accounts
 from pubsub.accounts.users import Users
 from pubsub.auth.chain import AuthenticatorChain, create_chain
 from pubsub.auth.mapped_ports import mapped_types
-from pubsub.health import ISSUER_UNAVAILABLE, HealthProblem
+from pubsub.health.conditions import ISSUER_UNAVAILABLE, HealthProblem
 from pubsub.parts.access import ServerAccess
 from pubsub.parts.part import ServerPart
 from pubsub.values.accounts import AccountOptions

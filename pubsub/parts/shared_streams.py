@@ -10,7 +10,7 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub.errors import PubSubError
-from pubsub.health import JETSTREAM_OFF
+from pubsub.health.conditions import JETSTREAM_OFF
 from pubsub.store_interfaces import (
     IHurriedStore,
     IIdentifiedStore,

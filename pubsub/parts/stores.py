@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from twisted.logger import Logger
 
+from pubsub.accounts.plugin_values import checked
 from pubsub.config.feature_flags import effective
 from pubsub.errors import ConfigError
 from pubsub.jetstream.catalog.snapshot import has_been_member
@@ -25,8 +26,7 @@ from pubsub.jetstream.store.threads import disk_pool
 from pubsub.jetstream.streams.config import FILE, MEMORY
 from pubsub.jetstream.usage import Usage, disk_space, most_in_memory, most_on_disk
 from pubsub.parts.default_store import SUBDIRECTORY, check_default_store, default_store
-from pubsub.plugin_objects import check_object
-from pubsub.plugin_values import checked
+from pubsub.plugin_support.objects import check_object
 from pubsub.plugins import installed, options_for, options_keyword, remedy_for_unknown
 from pubsub.process.files import check_directory
 from pubsub.store_interfaces import (
@@ -56,7 +56,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
     from pubsub.config.options import JetStreamOptions
-    from pubsub.health import HealthProblem
+    from pubsub.health.conditions import HealthProblem
     from pubsub.interfaces import IStreamHook
     from pubsub.jetstream.shards.catalog import Shards
     from pubsub.parts.access import ServerAccess

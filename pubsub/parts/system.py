@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from pubsub.client.context import ClientContext
     from pubsub.part_interfaces import Reload
     from pubsub.parts.security import Security
-    from pubsub.server_interfaces import IServerState, IWorker
+    from pubsub.state.interfaces import IServerState, IWorker
     from pubsub.steps import Steps
     from pubsub.system.account_figures import AccountFigures
 

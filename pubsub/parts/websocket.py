@@ -12,7 +12,7 @@ from zope.interface import implementer
 from pubsub.connection.handshake_settings import HandshakeRate
 from pubsub.parts.part import ServerPart
 from pubsub.process import startup
-from pubsub.server_interfaces import IListenerState
+from pubsub.state.interfaces import IListenerState
 from pubsub.transport.listen import Listeners
 from pubsub.values.addresses import host_port
 from pubsub.values.places import concerning

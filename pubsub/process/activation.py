@@ -18,7 +18,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from pubsub.errors import ConfigError
-from pubsub.text_files import read_file
+from pubsub.runtime.text_files import read_file
 
 if TYPE_CHECKING:
     from pubsub.config.flags import CommandLine

@@ -12,12 +12,12 @@ from twisted.logger import LogLevel
 
 from pubsub._release import NATS_VERSION, VERSION
 from pubsub.errors import InvalidOption
-from pubsub.portable_sockets import MOST_CLIENTS
 from pubsub.process import startup
 from pubsub.process.files import ServerPorts, listener_urls
 from pubsub.process.identity import runtime_name
+from pubsub.runtime.portable_sockets import MOST_CLIENTS
+from pubsub.runtime.windows import IS_WINDOWS
 from pubsub.values.addresses import split_advertised
-from pubsub.windows import IS_WINDOWS
 from pubsub.wire.info import ServerInfo
 
 if TYPE_CHECKING:

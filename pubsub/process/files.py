@@ -21,8 +21,8 @@ from twisted.logger import Logger
 from pubsub.errors import PubSubError
 from pubsub.logs.server_log import LogSettings
 from pubsub.logs.syslog import parse_remote_syslog
-from pubsub.planted import refuse_planted
 from pubsub.process.addresses import local_addresses
+from pubsub.runtime.planted import refuse_planted
 from pubsub.values.addresses import host_port
 
 __all__ = [

@@ -26,7 +26,7 @@ from twisted.python.failure import Failure
 
 from pubsub.errors import ClosedState
 from pubsub.process import startup
-from pubsub.server_interfaces import ILameDuckServer
+from pubsub.state.interfaces import ILameDuckServer
 
 __all__ = ["LameDuck", "Pace", "pace"]
 

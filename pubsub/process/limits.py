@@ -6,7 +6,7 @@ import contextlib
 import os
 import sys
 
-from pubsub.container import hard_memory_limit
+from pubsub.runtime.container import hard_memory_limit
 
 __all__ = [
     "claim_memory",

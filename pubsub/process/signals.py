@@ -24,7 +24,7 @@ from twisted.python.failure import Failure
 
 from pubsub.errors import PubSubError
 from pubsub.process import startup
-from pubsub.server_interfaces import IServerControl
+from pubsub.state.interfaces import IServerControl
 
 __all__ = ["Signals"]
 

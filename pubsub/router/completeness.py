@@ -7,7 +7,7 @@ from typing import Any
 
 from pubsub.errors import UnfitPlugin
 from pubsub.interfaces import GLOBAL_ACCOUNT, ILink, IRouter, PeerKind
-from pubsub.plugin_objects import check_object
+from pubsub.plugin_support.objects import check_object
 from pubsub.router.mqtt_interfaces import IMqttLink, ITickets
 
 __all__ = ["check_router"]

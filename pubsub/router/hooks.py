@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple, cast
 
-from pubsub.plugin_objects import is_accepted
+from pubsub.plugin_support.objects import is_accepted
 
 if TYPE_CHECKING:
     from pubsub.interfaces import ILink, IMessageHook

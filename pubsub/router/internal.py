@@ -20,8 +20,8 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.errors import RequestTimeout
+from pubsub.health.overloads import Bottleneck
 from pubsub.interfaces import (
     IInternalClient,
     ILink,
@@ -32,8 +32,8 @@ from pubsub.interfaces import (
     LinkOptions,
     PeerKind,
 )
-from pubsub.overloads import Bottleneck
 from pubsub.router_interfaces import Batch, IOutlet
+from pubsub.runtime.end_of_turn import EndOfTurnCall
 from pubsub.steps import complete, difference, for_each
 from pubsub.values.links import TURN
 

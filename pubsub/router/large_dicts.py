@@ -15,7 +15,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import TYPE_CHECKING, TypeVar
 
-from pubsub.extensions import are_enabled
+from pubsub.runtime.extensions import are_enabled
 
 __all__ = ["BytesDict", "PlainSequenceDict", "SequenceDict", "current_keys"]
 

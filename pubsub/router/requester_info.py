@@ -9,8 +9,8 @@ import json
 import re
 from collections.abc import Callable
 
-from pubsub.gojson import go_json
 from pubsub.router.on_behalf import is_marked, with_mark
+from pubsub.wire.gojson import go_json
 from pubsub.wire.headers import get_header
 
 __all__ = ["describe_requester", "read_requester", "with_reply", "with_requester_info"]

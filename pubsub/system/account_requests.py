@@ -14,13 +14,13 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from pubsub.gojson import InvalidJson, go_json, omit_empty
-from pubsub.server_interfaces import IServerState, PageRequest
+from pubsub.state.interfaces import IServerState, PageRequest
 from pubsub.steps import Steps, result_of
 from pubsub.system.advisories import permissions_block
 from pubsub.system.request_options import read_object
 from pubsub.system.requests import SkipRequest, ZRequests
 from pubsub.system.subscriber_counts import SubscriberCounts, count_subscribers
+from pubsub.wire.gojson import InvalidJson, go_json, omit_empty
 from pubsub.wire.gotime import nanoseconds, rfc3339
 from pubsub.wire.headers import get_header
 from pubsub.wire.long_json import LONG

@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from pubsub.config.feature_flags import effective
-from pubsub.gojson import omit_empty
+from pubsub.wire.gojson import omit_empty
 from pubsub.wire.gotime import nanoseconds, rfc3339
 
 if TYPE_CHECKING:

@@ -6,8 +6,8 @@ import time
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from pubsub.gojson import go_json
 from pubsub.wire.event_ids import EventIds
+from pubsub.wire.gojson import go_json
 from pubsub.wire.gotime import rfc3339
 
 if TYPE_CHECKING:

@@ -16,13 +16,13 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub.errors import MaximumPayloadViolation
-from pubsub.gojson import go_json
 from pubsub.interfaces import ILink, IMessageTrace, IMessageTracer, PeerKind
 from pubsub.router.subjects import is_publishable
 from pubsub.router.trace_refusals import is_reserved_destination
 from pubsub.steps import complete, gzipped
 from pubsub.system.report_forwarding import ReportForwarder
 from pubsub.system.requests import accepted_encoding
+from pubsub.wire.gojson import go_json
 from pubsub.wire.gotime import rfc3339
 from pubsub.wire.headers import build_headers
 from pubsub.wire.traces import (

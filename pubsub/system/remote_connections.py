@@ -14,8 +14,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pubsub.gojson import Fields, InvalidJson, decode_object, go_json
 from pubsub.interfaces import GLOBAL_ACCOUNT
+from pubsub.wire.gojson import Fields, InvalidJson, decode_object, go_json
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall

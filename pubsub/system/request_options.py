@@ -1,6 +1,6 @@
 """The JSON options of a system request, and the filter for servers.
 
-The rules are those of nats-server for its structs ``…EventOptions``: see :mod:`pubsub.gojson`.
+The rules are those of nats-server for its structs ``…EventOptions``: see :mod:`pubsub.wire.gojson`.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from pubsub.gojson import GO_TYPES, InvalidJson, JsonObject, WrongType, as_json_object, fold
+from pubsub.wire.gojson import GO_TYPES, InvalidJson, JsonObject, WrongType, as_json_object, fold
 from pubsub.wire.long_json import read_payload, syntax_error
 
 if TYPE_CHECKING:

@@ -17,14 +17,14 @@ from twisted.logger import Logger
 
 from pubsub.client import control
 from pubsub.errors import BadMonitorQuery, PubSubError
-from pubsub.gojson import go_json
-from pubsub.overloads import OverloadLog, overloads_of
-from pubsub.server_interfaces import IServerState, PageRequest
+from pubsub.health.overloads import OverloadLog, overloads_of
+from pubsub.health.work_queue import WorkQueue
+from pubsub.state.interfaces import IServerState, PageRequest
 from pubsub.steps import Slices, Steps, discard, gzipped, result_of
 from pubsub.system.request_options import RequestError, is_for_this_server, read_options
+from pubsub.wire.gojson import go_json
 from pubsub.wire.headers import build_headers, get_header
 from pubsub.wire.json_pieces import go_json_pieces
-from pubsub.work_queue import WorkQueue
 
 if TYPE_CHECKING:
     from pubsub.client.context import ClientContext

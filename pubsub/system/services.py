@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from pubsub.interfaces import GLOBAL_ACCOUNT
-from pubsub.server_interfaces import IServerState, PageRequest
+from pubsub.state.interfaces import IServerState, PageRequest
 from pubsub.system.account_requests import AccountRequests
 from pubsub.system.bus import SystemBus
 from pubsub.system.events import SystemEvents

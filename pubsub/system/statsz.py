@@ -10,24 +10,24 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from pubsub.gojson import omit_empty
 from pubsub.jetstream.figures import jetstream_block
-from pubsub.steps import Slices
-from pubsub.system.advisories import counts
-from pubsub.system.remote_servers import RemoteServers
-from pubsub.traffic import (
+from pubsub.state.traffic import (
     all_traffic,
     gateway_stats,
     route_stats,
     slow_consumers,
     stale_connections,
 )
+from pubsub.steps import Slices
+from pubsub.system.advisories import counts
+from pubsub.system.remote_servers import RemoteServers
+from pubsub.wire.gojson import omit_empty
 from pubsub.wire.gotime import rfc3339
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall
 
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
     from pubsub.system.account_figures import AccountFigures
     from pubsub.system.bus import SystemBus
 

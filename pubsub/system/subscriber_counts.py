@@ -12,10 +12,10 @@ import base64
 from collections.abc import Container
 from typing import TYPE_CHECKING
 
-from pubsub.gojson import go_json
-from pubsub.overloads import OverloadLog, overloads_of
+from pubsub.health.overloads import OverloadLog, overloads_of
 from pubsub.router import subjects
 from pubsub.steps import Steps, for_each
+from pubsub.wire.gojson import go_json
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall

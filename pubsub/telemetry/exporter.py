@@ -35,7 +35,7 @@ from opentelemetry.trace import (
     set_span_in_context,
 )
 
-from pubsub.threads import OwnedThread
+from pubsub.runtime.threads import OwnedThread
 
 if TYPE_CHECKING:
     from opentelemetry.sdk.trace import ReadableSpan

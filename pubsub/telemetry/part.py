@@ -22,13 +22,13 @@ from zope.interface import implementer
 
 from pubsub.config.durations import parse_duration
 from pubsub.errors import BackendUnavailable, InvalidOption
-from pubsub.extensions import advice_for_extra
 from pubsub.monitor.metrics.pauses import PauseMeter
 from pubsub.part_interfaces import IServerPartPlugin
 from pubsub.parts.part import ServerPart
+from pubsub.runtime.extensions import advice_for_extra
+from pubsub.runtime.threads import current_owner
 from pubsub.steps import NOTICEABLE, report_operation
 from pubsub.telemetry.spans import SpanFields, convert_report
-from pubsub.threads import current_owner
 from pubsub.transport.connect import resolve
 from pubsub.values.addresses import is_address
 from pubsub.wire.headers import get_header

@@ -54,7 +54,7 @@ START_TIMEOUT = 60.0
 STOP_TIMEOUT = 30.0
 #: Seconds between two checks for the ports file.
 POLL_INTERVAL = 0.002
-#: The file in which the server reports on its declared streams, see :mod:`pubsub.readiness`.
+#: The file in which the server reports on its declared streams, see :mod:`pubsub.launch.readiness`.
 _REPORT = "streams.report"
 #: Maximum seconds for the declared streams of a server that may need others, which the test has yet
 #: to start.
@@ -472,7 +472,7 @@ class ChildServer:
         :raises pubsub.errors.PubSubError: they are invalid.
         """
         from pubsub.config.flags import parse_command_line
-        from pubsub.text_files import read_file
+        from pubsub.runtime.text_files import read_file
 
         def read(path: str) -> bytes:
             if start.config is not None and Path(path) == self.directory / "server.conf":

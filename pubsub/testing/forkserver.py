@@ -60,7 +60,7 @@ _FEATURES = (
     "pubsub.parts.routes",
     "pubsub.parts.stores",
     "pubsub.process.limits",
-    "pubsub.readiness",
+    "pubsub.launch.readiness",
     "pubsub.router.native.engine",
     "pubsub.router.native.poller",
     "pubsub.transport.epoll",
@@ -261,7 +261,7 @@ def _load() -> Callable[[], int]:
 
     gc.disable()
     import_module("pubsub.main")
-    import_module("pubsub.standalone")
+    import_module("pubsub.launch.standalone")
     for name in _FEATURES:
         # some modules need extensions that may be missing
         with contextlib.suppress(ImportError):

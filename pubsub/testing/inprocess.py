@@ -12,7 +12,7 @@ from twisted.internet.defer import Deferred, ensureDeferred
 from twisted.internet.threads import deferToThreadPool
 
 from pubsub.config.options import RANDOM_PORT, Options
-from pubsub.readiness import wait_for_parts
+from pubsub.launch.readiness import wait_for_parts
 from pubsub.server import PubSubServer
 from pubsub.testing.child import ServerFailed
 from pubsub.testing.stores import CannotReset, delete, stored_state

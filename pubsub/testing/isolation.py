@@ -20,8 +20,8 @@ from pubsub.config.tokens import Token
 from pubsub.config.values import invalid
 from pubsub.config.written import read_entries
 from pubsub.errors import ConfigError
+from pubsub.runtime.text_files import read_file
 from pubsub.testing.stores import is_shared
-from pubsub.text_files import read_file
 
 __all__ = ["as_text", "isolate", "read_config"]
 

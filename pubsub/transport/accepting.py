@@ -22,10 +22,10 @@ from typing import Any
 from twisted.internet import tcp
 from twisted.logger import Logger
 
-from pubsub.descriptors import is_scarce, shrink_caches
-from pubsub.portable_sockets import MOST_SOCKETS, SelectRoom
+from pubsub.runtime.descriptors import is_scarce, shrink_caches
+from pubsub.runtime.portable_sockets import MOST_SOCKETS, SelectRoom
+from pubsub.runtime.windows import missing_on_windows
 from pubsub.transport.admission import Accepted, Admission, close
-from pubsub.windows import missing_on_windows
 
 try:
     import resource

@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import socket
 
-from pubsub.portable_sockets import allow_restart
+from pubsub.runtime.portable_sockets import allow_restart
 
 __all__ = ["NO_IPV6", "WILDCARDS", "address_of", "bind"]
 

@@ -21,7 +21,7 @@ from OpenSSL import SSL
 
 from pubsub.config.options import TlsOptions
 from pubsub.errors import InvalidOption
-from pubsub.text_files import read_as_saved
+from pubsub.runtime.text_files import read_as_saved
 from pubsub.values.addresses import is_address, matches_host
 
 __all__ = [

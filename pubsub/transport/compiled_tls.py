@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from OpenSSL import SSL
 
-from pubsub.extensions import are_enabled
+from pubsub.runtime.extensions import are_enabled
 from pubsub.transport.tls_records import TlsRecords, note_failure
 
 __all__ = ["RecordLayer", "record_layer"]

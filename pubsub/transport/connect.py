@@ -17,11 +17,11 @@ from twisted.internet.error import ConnectError, DNSLookupError
 from twisted.internet.protocol import ClientFactory
 from twisted.python.failure import Failure
 
-from pubsub.lookups import look_up
-from pubsub.portable_sockets import MOST_SOCKETS, SelectRoom
+from pubsub.runtime.lookups import look_up
+from pubsub.runtime.portable_sockets import MOST_SOCKETS, SelectRoom
+from pubsub.runtime.windows import missing_on_windows
 from pubsub.transport.tcp import NativeConnection
 from pubsub.values.addresses import is_address
-from pubsub.windows import missing_on_windows
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IAddress, IProtocolFactory

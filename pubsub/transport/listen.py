@@ -31,14 +31,14 @@ from twisted.internet.interfaces import (
 
 from pubsub.config.options import Options
 from pubsub.errors import InvalidOption, ListenError
-from pubsub.portable_sockets import error_text
+from pubsub.runtime.portable_sockets import error_text
+from pubsub.runtime.windows import IS_WINDOWS, missing_on_windows
 from pubsub.transport.accepting import RestingPort
 from pubsub.transport.admission import AdmissionTotals
 from pubsub.transport.bound import NO_IPV6, WILDCARDS, address_of, bind
 from pubsub.transport.tcp import BACKLOG, AcceptedConnection, ListeningPort, listen_tcp
 from pubsub.values.addresses import host_port, split_host_port
 from pubsub.values.places import concerning
-from pubsub.windows import IS_WINDOWS, missing_on_windows
 
 __all__ = [
     "BoundAddress",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import select
 from typing import Any
 
-from pubsub.threads import OwnedThread
+from pubsub.runtime.threads import OwnedThread
 from pubsub.transport.reactor import python_reactor
 
 __all__ = ["close_reactor", "create_reactor"]

@@ -33,7 +33,7 @@ try:
 except ImportError:  # not compiled, or not on Linux
     accept = hang_up = None
 
-from pubsub.portable_sockets import close_input
+from pubsub.runtime.portable_sockets import close_input
 from pubsub.transport.accepting import RestingPort
 from pubsub.transport.layer import TransportLayer
 

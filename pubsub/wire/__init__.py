@@ -1,1 +1,1 @@
-"""The wire protocol, without any I/O: verbs, INFO and CONNECT, headers, limits."""
+"""The wire protocol, without any I/O: verbs, INFO and CONNECT, headers, limits, JSON."""

@@ -12,7 +12,7 @@ import sys
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from pubsub.gojson import (
+from pubsub.wire.gojson import (
     Fields,
     InvalidJson,
     as_flag,

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 from zlib import crc32
 
-from pubsub.extensions import are_enabled
+from pubsub.runtime.extensions import are_enabled
 
 __all__ = ["crc32"]
 

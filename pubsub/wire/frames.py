@@ -17,7 +17,7 @@ from websockets.frames import Frame, Opcode
 from websockets.protocol import Protocol, Side, State
 
 from pubsub.errors import ClosedState
-from pubsub.extensions import are_enabled
+from pubsub.runtime.extensions import are_enabled
 from pubsub.wire.frame_reader import FrameReader
 from pubsub.wire.upgrade import MAX_WINDOW_BITS
 

@@ -10,7 +10,7 @@ import contextlib
 import struct
 from typing import TYPE_CHECKING
 
-from pubsub.extensions import are_enabled
+from pubsub.runtime.extensions import are_enabled
 
 __all__ = ["PART", "HighwayHash", "highway_hash"]
 

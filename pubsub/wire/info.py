@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any
 
-from pubsub.gojson import go_json
+from pubsub.wire.gojson import go_json
 
 __all__ = ["InfoRenderer", "ServerInfo", "new_nonce"]
 

@@ -8,7 +8,7 @@ from functools import cache
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Any
 
-from pubsub.gojson import escape_html
+from pubsub.wire.gojson import escape_html
 
 if TYPE_CHECKING:
     from pubsub.steps import Steps
@@ -35,7 +35,7 @@ _PLACE_TEXT = '[""]'
 
 
 def go_json_pieces(value: object, indent: int = 0) -> Steps[list[bytes]]:
-    """The same as :func:`pubsub.gojson.go_json` for long texts, which are created in steps.
+    """The same as :func:`pubsub.wire.gojson.go_json` for long texts, which are created in steps.
 
     An iterator becomes an array, whose members are created one by one while they are encoded. So a
     long page needs less memory and time.

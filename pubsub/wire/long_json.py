@@ -1,8 +1,8 @@
 """Decodes the JSON that clients send in steps, so that a megabyte of it does not delay others.
 
 No step takes more than about a millisecond, whatever the text contains. Regular expressions find
-parts of the text that :func:`pubsub.gojson.decode` can decode at once. The rest, such as a long
-string, is read piece by piece. Syntax errors are explained in the words of Go's decoder, which
+parts of the text that :func:`pubsub.wire.gojson.decode` can decode at once. The rest, such as a
+long string, is read piece by piece. Syntax errors are explained in the words of Go's decoder, which
 clients show.
 """
 
@@ -14,8 +14,8 @@ from functools import cache
 from typing import Any, TypeVar
 
 from pubsub.errors import go_quote
-from pubsub.gojson import InvalidJson, JsonObject, decode
 from pubsub.steps import Steps
+from pubsub.wire.gojson import InvalidJson, JsonObject, decode
 
 __all__ = [
     "LONG",
@@ -161,8 +161,8 @@ def read_payload(raw: bytes, read: Callable[[Any], Result]) -> Steps[Result]:
 
 
 def decode_long(raw: bytes, most_names: int = MOST_NAMES) -> Steps[Any]:
-    """The same as :func:`pubsub.gojson.decode` in steps. The result can be so large that it should
-    be freed with :func:`release`.
+    """The same as :func:`pubsub.wire.gojson.decode` in steps. The result can be so large that it
+    should be freed with :func:`release`.
 
     :raises InvalidSyntax: the JSON is invalid, nested too deeply, or has more than
         :data:`MOST_OBJECTS` arrays and objects, or ``most_names`` different names in one.

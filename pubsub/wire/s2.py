@@ -12,7 +12,7 @@ import struct
 from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
-from pubsub.extensions import are_enabled
+from pubsub.runtime.extensions import are_enabled
 
 __all__ = ["COMPRESSES", "LARGEST", "InvalidS2", "S2Reader", "frames", "skippable"]
 

@@ -7,7 +7,7 @@ from contextlib import suppress
 from itertools import chain
 from typing import TYPE_CHECKING
 
-from pubsub.extensions import are_enabled
+from pubsub.runtime.extensions import are_enabled
 
 __all__ = ["fill_sectors", "python_fill_sectors"]
 

@@ -17,7 +17,8 @@ from dataclasses import dataclass, field, fields, replace
 from typing import Any, ClassVar, NamedTuple, TypeVar
 
 from pubsub.errors import MalformedArguments
-from pubsub.gojson import (
+from pubsub.values.identity import Permissions
+from pubsub.wire.gojson import (
     Fields,
     InvalidJson,
     as_flag,
@@ -28,7 +29,6 @@ from pubsub.gojson import (
     decode_object,
     go_json,
 )
-from pubsub.values.identity import Permissions
 
 __all__ = [
     "GatewayConnect",

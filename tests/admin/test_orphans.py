@@ -10,7 +10,7 @@ import pytest
 
 from pubsub.admin import orphans
 from pubsub.admin.main import main
-from pubsub.health import ARCHIVE_LEFTOVERS, classified
+from pubsub.health.conditions import ARCHIVE_LEFTOVERS, classified
 from pubsub.jetstream.store.archive_interfaces import EARLIER
 from pubsub.jetstream.store.directory_archive import DirectoryArchive
 from pubsub.jetstream.store.files import ownership, rollover

@@ -6,12 +6,12 @@ from itertools import product
 
 import pytest
 
+from pubsub.accounts.plugin_values import checked
 from pubsub.auth.jwt.templates import expand
 from pubsub.auth.jwt.validation import account_problems, user_problems
 from pubsub.credentials.claims import PermissionClaims, UserClaims
 from pubsub.errors import AuthenticationFailed, ConfigError, UnfitPlugin
 from pubsub.interfaces import Identity, Permissions
-from pubsub.plugin_values import checked
 from pubsub.values import accounts as values
 from tests.auth.jwt.test_validation import EXPORTER, account, user
 from tests.auth.jwt.world import FakeServer

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from bench.cgroups import MemoryLimit, NoCgroups, delegate, find_cgroups, new_cgroup
-from pubsub import container
+from pubsub.runtime import container
 
 _V1 = (
     "31 25 0:27 / @/memory rw - cgroup cgroup rw,memory\n"

@@ -4,8 +4,8 @@ import pytest
 
 from pubsub.config.build import configure
 from pubsub.config.flags import parse_command_line
-from pubsub.embedding.options import load_options
 from pubsub.errors import ConfigError
+from pubsub.launch.embedding.options import load_options
 
 TLS = "cert_file: c, key_file: k, ca_file: a"
 MQTT = "server_name: a, jetstream: true, mqtt { port: 1883, authorization { %s } }"

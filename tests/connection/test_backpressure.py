@@ -14,7 +14,7 @@ from pubsub.connection import backpressure, base
 from pubsub.connection.backpressure import MIN_RATE, PROGRESS_TIMEOUT, FullSignals, RemoteQueues
 from pubsub.connection.deadlines import Deadlines
 from pubsub.connection.kinds import ROUTE
-from pubsub.health import PUBLISHERS_SLOWED
+from pubsub.health.conditions import PUBLISHERS_SLOWED
 from pubsub.interfaces import ServerPeer
 from pubsub.jetstream.replicas import leadership
 from pubsub.monitor.healthz import HealthzOptions, findings

@@ -12,7 +12,7 @@ from pubsub.credentials.account_claims import (
 )
 from pubsub.credentials.claims import PermissionClaims
 from pubsub.errors import CredentialsError
-from pubsub.gojson import InvalidJson
+from pubsub.wire.gojson import InvalidJson
 from tests.credentials.tokens import read
 
 

@@ -14,7 +14,7 @@ from pubsub.credentials.claims import (
     UserLimits,
 )
 from pubsub.errors import CredentialsError
-from pubsub.gojson import InvalidJson
+from pubsub.wire.gojson import InvalidJson
 from tests.credentials.tokens import read
 
 

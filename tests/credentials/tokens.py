@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 
 from pubsub.credentials import jwt
 from pubsub.credentials.nkeys import KeyPair
-from pubsub.gojson import Fields
+from pubsub.wire.gojson import Fields
 
 __all__ = ["encode", "format_credentials", "read"]
 

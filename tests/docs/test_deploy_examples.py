@@ -18,9 +18,9 @@ import pytest
 
 from pubsub.config.build import configure
 from pubsub.errors import PubSubError
-from pubsub.health import LIVENESS, READINESS, STARTUP
+from pubsub.health.conditions import LIVENESS, READINESS, STARTUP
+from pubsub.runtime.text_files import read_file
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from pubsub.text_files import read_file
 from tests.consensus.kit import needs_engine
 from tests.docs.terminal import need
 from tests.docs.test_examples import EXAMPLES

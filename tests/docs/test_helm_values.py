@@ -19,7 +19,7 @@ from typing import Any
 import pytest
 
 from pubsub.config.build import configure
-from pubsub.health import LIVENESS, READINESS, STARTUP
+from pubsub.health.conditions import LIVENESS, READINESS, STARTUP
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.consensus.kit import needs_engine
 from tests.docs.test_deploy_examples import DEPLOY, status

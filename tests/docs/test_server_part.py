@@ -15,8 +15,8 @@ from twisted.internet.threads import deferToThread
 
 import twisted.plugins
 from pubsub.config.build import configure
-from pubsub.configured import make_server
 from pubsub.errors import ConfigError, ListenError
+from pubsub.launch.configured import make_server
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "health_page"
 

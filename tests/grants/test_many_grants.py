@@ -10,12 +10,12 @@ from unittest.mock import Mock
 import pytest
 
 from pubsub.config.build import configure
-from pubsub.configured import try_out
 from pubsub.errors import ConfigError
 from pubsub.grants import labels, rights
 from pubsub.grants.logins import permissions_fault
 from pubsub.grants.patterns import PatternSet
 from pubsub.grants.rights import MAX_GRANTS, Grants
+from pubsub.launch.configured import try_out
 from pubsub.router.restrictions import by_literal_prefix
 from pubsub.router.subjects import is_subset, is_valid, literal_prefix, matches, overlaps
 from pubsub.values.identity import Identity, Permissions

@@ -21,7 +21,7 @@ from pubsub.errors import (
     temporary,
 )
 from tests import ports
-from tests.embedding.clients import REFUSED, TRY_AGAIN, log_in
+from tests.launch.embedding.clients import REFUSED, TRY_AGAIN, log_in
 from tests.mqtt.device import Device, LastWill, Nats
 from tests.patience import PATIENCE, wait_for
 from tests.router.recording import native_backend

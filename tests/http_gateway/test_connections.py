@@ -13,10 +13,10 @@ import pytest
 from zope.interface.verify import verifyObject
 
 from pubsub.config.build import configure
-from pubsub.configured import try_out
 from pubsub.errors import ConfigError, ReloadRefused
 from pubsub.http_gateway.part import HttpGatewayPlugin
 from pubsub.interfaces import Identity
+from pubsub.launch.configured import try_out
 from pubsub.part_interfaces import IClientPort, IServerPartPlugin
 from pubsub.testing.child import ChildServer
 from tests.auth.jwt.world import World

@@ -15,7 +15,7 @@ import pytest
 from twisted.internet.defer import fail, succeed
 from twisted.internet.task import Clock
 
-from pubsub.health import SYNC_FAILED, WRITE_FAILED, classified
+from pubsub.health.conditions import SYNC_FAILED, WRITE_FAILED, classified
 from pubsub.jetstream.lifecycle.local import LocalHomes
 from pubsub.jetstream.store.files import disk as disks
 from pubsub.jetstream.store.files import stream as streams

@@ -14,7 +14,7 @@ import pytest
 from twisted.internet.task import Clock
 from twisted.logger import formatEvent, globalLogPublisher
 
-from pubsub.health import classified
+from pubsub.health.conditions import classified
 from pubsub.jetstream.store.files.store import FileStore
 from pubsub.jetstream.store.sqlite.store import SqliteStore
 from pubsub.jetstream.store.sqlite.transactions import _Writer

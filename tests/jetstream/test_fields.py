@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from pubsub.gojson import decode
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.consumers.config import ConsumerConfig
 from pubsub.jetstream.fields import InvalidField, parse_moment, render_moment
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.steps import complete
+from pubsub.wire.gojson import decode
 from pubsub.wire.long_json import decode_long
 
 _WRONG = "json: cannot unmarshal"

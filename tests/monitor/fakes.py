@@ -15,7 +15,7 @@ from pubsub.connection.info import ConnectionInfo
 from pubsub.errors import ClosedState
 from pubsub.interfaces import IAccounts, LinkCounters, SubscriptionInfo, TrafficCounters
 from pubsub.jetstream.service import JetStream
-from pubsub.server_interfaces import IListenerState, IServerControl, IServerState, ProcessUsage
+from pubsub.state.interfaces import IListenerState, IServerControl, IServerState, ProcessUsage
 from pubsub.steps import Steps
 from pubsub.store_interfaces import StoreProblem
 from pubsub.values.accounts import AccountOptions

@@ -6,13 +6,13 @@ from typing import Any
 
 import pytest
 
-from pubsub import health as table
 from pubsub.config.options import LeafRemoteOptions, LeafUrl, Options
 from pubsub.errors import BadMonitorQuery
+from pubsub.health import conditions as table
 from pubsub.monitor.healthz import Health, HealthzOptions, healthz
 from pubsub.monitor.query import Query
 from pubsub.monitor.requests import page_requests
-from pubsub.server_interfaces import ProcessUsage
+from pubsub.state.interfaces import ProcessUsage
 from pubsub.store_interfaces import StoreProblem
 from pubsub.wire.gotime import rfc3339
 from tests.auth.jwt.world import World as Operators

@@ -19,7 +19,7 @@ from pubsub.monitor.connz import ConnzOptions, connz
 from pubsub.monitor.leafz import LeafzOptions, leaf_block, leafz
 from pubsub.monitor.query import Query
 from pubsub.router.python.backend import PythonBackend
-from pubsub.traffic import routed_traffic
+from pubsub.state.traffic import routed_traffic
 from tests.cluster.leafnodes.world import Server, World
 from tests.finished import finished
 from tests.monitor.fakes import FakeServer

@@ -14,11 +14,11 @@ from urllib.request import urlopen
 
 import pytest
 
-from pubsub.health import HealthCheck
+from pubsub.health.conditions import HealthCheck
 from pubsub.testing.child import ChildServer
+from tests.launch.workers.server import Client, running
 from tests.patience import PATIENCE, wait_for
 from tests.transport.test_accepting import LIMITED
-from tests.workers.server import Client, running
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs workers and Linux's limits")
 

@@ -12,9 +12,9 @@ import pytest
 from twisted.internet.address import IPv4Address
 from twisted.internet.task import Clock
 
-from pubsub import health
 from pubsub.config.build import configure
 from pubsub.embed import serve
+from pubsub.health import conditions as health
 from pubsub.monitor.dashboard.public import TABLES
 from pubsub.monitor.dashboard.tables import Tables
 from pubsub.monitor.metrics.page import GROUPS

@@ -24,7 +24,7 @@ from pubsub.mqtt.encoding import encode
 from pubsub.mqtt.pieces import Pieces, cut
 from pubsub.mqtt.store import queues, sweeper
 from pubsub.router.mqtt_interfaces import IMqttHandler
-from pubsub.server_interfaces import IMqttState
+from pubsub.state.interfaces import IMqttState
 from tests.mqtt.device import PUBREC, PUBREL, Device, LastWill, Nats, sized, text
 from tests.patience import PATIENCE, wait_for
 

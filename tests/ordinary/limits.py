@@ -12,7 +12,7 @@ NEAR = {
         "tenants-slow-disk tenants-slow-disks lookups-overseas applications-haproxy"
     ),
     "jetstream.admission: _MAX_ON_WIRE _NEAR": "lookups-overseas lookups-leaf watches-overseas",
-    "work_queue: _STEP _REST": "tenants-slow-disk histories-member gets-slow-disk",
+    "health.work_queue: _STEP _REST": "tenants-slow-disk histories-member gets-slow-disk",
     "jetstream.admission: _MAX_URGENT": "histories-member",
     "jetstream.timeouts: REQUEST_TIMEOUT": "consumers-member tenants-slow-disks",
     "jetstream.timeouts: TRANSIT": "consumers-member watches-overseas",
@@ -25,7 +25,7 @@ NEAR = {
     "jetstream.replicas.creation: FOUNDING _SLOW": "tenants-slow-disks",
     "parts.interest_flush: _PATIENCE _AT_ONCE": "applications-gateway tenants-slow-disks",
     # gets and pulls
-    "work_queue: BURST SHORT_WAIT _MAX_BYTES": "gets-slow-disk gets-member devices-local",
+    "health.work_queue: BURST SHORT_WAIT _MAX_BYTES": "gets-slow-disk gets-member devices-local",
     "jetstream.streams.direct: _MAX_RUNNING _FEW_BEHIND _MAX_GETS_BEHIND": "gets-slow-disk",
     "jetstream.streams.direct: _MOST_BEHIND": "gets-large gets-slow-link",
     "connection.read_window: _MIN_WINDOW _MAX_IN_TRANSIT _PROGRESS_TIMEOUT": (
@@ -42,7 +42,7 @@ NEAR = {
         " burst-slow-link"
     ),
     "values.jetstream: CONGESTED HOLD_SECONDS": "stored-feed-slow-member bulk-slow-link",
-    "workers.routes: _PATIENCE": "burst-workers applications-workers",
+    "launch.workers.routes: _PATIENCE": "burst-workers applications-workers",
     # streams and their disks
     "jetstream.store.files.backlog: BUDGET": "bulk-slow-disk",
     "jetstream.store.proposals: UNDER_WAY _FULL": "bulk-slow-disks",
@@ -98,7 +98,7 @@ OUT_OF_REACH = {
     "parts.freezes: _LONGEST_BACKOFF": "It applies only after a server has stood still for 4.5 s.",
     "cluster.leafnodes.protocol: OUTAGE_TIMEOUT": _FAULT,
     "consensus.requests: _IN_FLIGHT _MAX_QUEUED _PATIENCE": _FAULT,
-    "workers.requests: _TIMEOUT": _FAULT,
+    "launch.workers.requests: _TIMEOUT": _FAULT,
     "jetstream.store.files.commit: _COMPACTION": "It applies only just before a disk is full.",
     "jetstream.replicas.handover: _STEP_TIMEOUT _BACKLOG _MAX_PULLS": _OPERATION,
     "jetstream.replicas.handover_buffer: _BACKLOG_TIMEOUT": _OPERATION,

@@ -14,7 +14,7 @@ from pubsub.config.options import Options
 from pubsub.errors import InvalidOption
 from pubsub.parts.clients import Clients, make_context
 from pubsub.server import PubSubServer
-from pubsub.server_interfaces import ILameDuckServer
+from pubsub.state.interfaces import ILameDuckServer
 from pubsub.transport.inprocess import InProcessRefused
 from tests.server.conftest import Serve, serve
 

@@ -4,7 +4,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from pubsub import container
 from pubsub.config.build import configure
 from pubsub.errors import ConfigError
 from pubsub.jetstream.store.compressed import server_cache
@@ -13,6 +12,7 @@ from pubsub.jetstream.usage import Usage
 from pubsub.monitor import usage
 from pubsub.parts.memory import limit_memory
 from pubsub.process import limits
+from pubsub.runtime import container
 from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import logged
 from tests.simulation.cluster import Cluster

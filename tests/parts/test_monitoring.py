@@ -18,7 +18,7 @@ from pubsub.errors import InvalidOption, ReloadRefused
 from pubsub.part_interfaces import Reload
 from pubsub.parts.monitoring import Monitoring
 from pubsub.parts.tls import ClientListenerTls
-from pubsub.server_interfaces import IServerState
+from pubsub.state.interfaces import IServerState
 from tests.monitor.fakes import FakeServer
 from tests.patience import PATIENCE, wait_for
 

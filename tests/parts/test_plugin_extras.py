@@ -19,7 +19,7 @@ from twisted.internet.defer import Deferred
 from zope.interface import alsoProvides, implementer
 from zope.interface.verify import verifyObject
 
-from pubsub import plugin_threads, plugins
+from pubsub import plugins
 from pubsub.config.build import configure
 from pubsub.embed import serve
 from pubsub.errors import (
@@ -48,9 +48,10 @@ from pubsub.parts.access import ServerAccess
 from pubsub.parts.part import ServerPart
 from pubsub.parts.plugin_extras import PluginExtras
 from pubsub.parts.plugins import PluginParts
+from pubsub.plugin_support import threads as plugin_threads
 from pubsub.service import PubSubService
 from pubsub.testing.child import ChildServer
-from tests.embedding.clients import PONG, REFUSED, connected, log_in
+from tests.launch.embedding.clients import PONG, REFUSED, connected, log_in
 from tests.patience import PATIENCE, wait_for
 from tests.ports import free_port
 from tests.server.peer import connect

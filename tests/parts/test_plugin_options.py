@@ -16,10 +16,10 @@ import pytest
 from pubsub import plugins
 from pubsub.config.build import configure
 from pubsub.config.plugin_options import read_declared_options
-from pubsub.configured import try_out
 from pubsub.embed import serve
 from pubsub.errors import ConfigError, PubSubError, UnfitPlugin
 from pubsub.interfaces import Permissions
+from pubsub.launch.configured import try_out
 
 
 class Color(enum.Enum):

@@ -10,8 +10,8 @@ from twisted.internet.task import Clock
 
 from pubsub.config.build import configure
 from pubsub.config.options import Options
-from pubsub.configured import make_server
 from pubsub.errors import ConfigError
+from pubsub.launch.configured import make_server
 from pubsub.part_interfaces import Reload
 from pubsub.parts.security import accounts_of, system_account_of
 from pubsub.values.accounts import (

@@ -15,7 +15,7 @@ from zope.interface.verify import verifyObject
 
 from pubsub.errors import ClosedState
 from pubsub.process.lame_duck import LameDuck, Pace, pace
-from pubsub.server_interfaces import ILameDuckServer
+from pubsub.state.interfaces import ILameDuckServer
 
 
 @implementer(ILameDuckServer)

@@ -14,7 +14,7 @@ from zope.interface.verify import verifyObject
 
 from pubsub.errors import ReloadRefused
 from pubsub.process.signals import Signals
-from pubsub.server_interfaces import IServerControl
+from pubsub.state.interfaces import IServerControl
 
 
 @implementer(IServerControl)

@@ -36,7 +36,7 @@ UNDEFINED = f"print_stacktrace=1:halt_on_error=1:log_path={REPORTS}/undefined"
 
 TESTS = (
     "tests/router",
-    "tests/embedding/test_tls.py",
+    "tests/launch/embedding/test_tls.py",
     "tests/jetstream",
     "tests/mqtt/test_runs.py",
     "tests/mqtt/test_structures.py",

@@ -93,7 +93,7 @@ def test_mqtt_and_http(lab, tmp_path, router):  # noqa: F811
 @pytest.mark.skipif(sys.platform != "linux", reason="workers need Linux")
 @pytest_twisted.ensureDeferred
 async def test_worker_without_jetstream_knows_the_streams(tmp_path):
-    from tests.workers.pair import Pair
+    from tests.launch.workers.pair import Pair
 
     pair = Pair(config(tmp_path))
     await pair.open()

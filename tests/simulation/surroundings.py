@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from pubsub.jetstream.store.files.disk import Disk
 from pubsub.parts import gateways, leafnodes, mqtt, routes, stores
-from pubsub.server_interfaces import ProcessUsage
+from pubsub.state.interfaces import ProcessUsage
 from pubsub.transport.listen import BoundAddress, Listeners
 from tests.jetstream.store.disk import TestDisk
 

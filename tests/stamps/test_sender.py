@@ -16,10 +16,10 @@ from hypothesis import strategies as st
 from zope.interface.verify import verifyObject
 
 from pubsub.config.build import configure
-from pubsub.configured import try_out
 from pubsub.embed import serve
 from pubsub.errors import ConfigError, MaximumPayloadViolation
 from pubsub.interfaces import Identity
+from pubsub.launch.configured import try_out
 from pubsub.part_interfaces import IServerPartPlugin
 from pubsub.server import PubSubServer
 from pubsub.stamps.headers import stamp_lines, with_stamps

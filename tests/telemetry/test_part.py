@@ -14,8 +14,8 @@ from twisted.internet import reactor
 from twisted.logger import globalLogPublisher
 
 from pubsub.config.build import configure
-from pubsub.configured import make_server
 from pubsub.errors import InvalidOption, PubSubError
+from pubsub.launch.configured import make_server
 from pubsub.steps import report_operation
 from pubsub.telemetry.part import TelemetryOptions, read_telemetry
 from pubsub.testing.child import ChildServer

@@ -114,7 +114,7 @@ def test_connect_can_be_cancelled() -> Any:
 
 @pytest_twisted.inlineCallbacks
 def test_each_address_of_a_name_is_tried(monkeypatch: pytest.MonkeyPatch) -> Any:
-    monkeypatch.setattr("pubsub.lookups._addresses", lambda _: ["::1", "127.0.0.1"])
+    monkeypatch.setattr("pubsub.runtime.lookups._addresses", lambda _: ["::1", "127.0.0.1"])
     servers = Talkers()
     listening, address = bind_tcp(reactor, "test", "127.0.0.1", 0, servers)
     client = yield connect_tcp(reactor, "hub", address.port, Talkers(), choose=lambda left: left[0])

@@ -13,8 +13,8 @@ from twisted.internet import reactor
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.error import DNSLookupError
 
-from pubsub import lookups
 from pubsub.config.options import TlsOptions
+from pubsub.runtime import lookups
 from pubsub.transport.http_agent import HttpsPolicy, create_agent
 from pubsub.transport.http_body import read_body
 from tests.certs import Authority

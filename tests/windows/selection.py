@@ -10,7 +10,7 @@ import pytest
 #: Directories and files below ``tests/``.
 TESTS = (
     "windows",
-    "embedding",
+    "launch/embedding",
     "testing",
     "client",
     "transport",
@@ -19,20 +19,20 @@ TESTS = (
 #: By reason: files, which are not even imported, and patterns for the names of tests.
 LEFT_OUT = {
     "Windows has no fork": (
-        "embedding/test_life.py::test_server_survives_a_fork_and_stops_at_the_exit",
-        "embedding/test_life.py::test_forked_process_keeps_neither_threads_nor_the_store",
+        "launch/embedding/test_life.py::test_server_survives_a_fork_and_stops_at_the_exit",
+        "launch/embedding/test_life.py::test_forked_process_keeps_neither_threads_nor_the_store",
         "testing/test_forkserver.py",
     ),
     "the server refuses JetStream in a cluster": (
-        "embedding/test_life.py::test_embedded_servers_replicate_a_stream",
-        "embedding/test_options.py::test_defaults_are_loopback_and_a_temporary_store",
+        "launch/embedding/test_life.py::test_embedded_servers_replicate_a_stream",
+        "launch/embedding/test_options.py::test_defaults_are_loopback_and_a_temporary_store",
         "jetstream/store/files/test_released_formats.py::test_only_a_server_outside_a_cluster_*",
         "testing/test_cluster.py",
         "testing/test_isolation.py::test_cluster_has_the_streams_and_listeners",
     ),
     "the server refuses the stores sqlite and postgresql": (
         "*[sqlite]",
-        "embedding/test_life.py::test_threads_of_postgresql_end_with_the_server",
+        "launch/embedding/test_life.py::test_threads_of_postgresql_end_with_the_server",
     ),
     "the server refuses Unix sockets and other endpoints of Twisted": (
         "transport/test_unix.py",
@@ -40,17 +40,17 @@ LEFT_OUT = {
         "transport/test_listen.py::test_unavailable_address_is_an_error[*unix:*",
     ),
     "the server refuses workers": (
-        "embedding/test_options.py::test_failed_start_*[keywords4-*",
+        "launch/embedding/test_options.py::test_failed_start_*[keywords4-*",
         "transport/test_bound.py",
     ),
     "Windows has another path or wording in the error": (
-        "embedding/test_options.py::test_failed_start_*[*/no/such.conf*",
+        "launch/embedding/test_options.py::test_failed_start_*[*/no/such.conf*",
         "jetstream/store/files/test_store.py::test_missing_directory_is_reported",
         "transport/test_certificates.py::test_directory_is_refused",
     ),
-    "the test needs signals between processes, or uvloop": ("embedding/test_hosts.py",),
+    "the test needs signals between processes, or uvloop": ("launch/embedding/test_hosts.py",),
     "Windows has no limit of descriptors to set": (
-        "embedding/test_life.py::test_files_of_streams_leave_most_descriptors_to_clients",
+        "launch/embedding/test_life.py::test_files_of_streams_leave_most_descriptors_to_clients",
         "transport/test_accepting.py::test_some_descriptors_are_spared_for_files",
     ),
     "with a small send buffer, Wine delivers other bytes than send() has accepted": (

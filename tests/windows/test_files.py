@@ -9,9 +9,9 @@ import threading
 
 import pytest
 
-from pubsub import portable_files
 from pubsub.jetstream.store.files.disk import Disk
-from pubsub.portable_files import files
+from pubsub.runtime import portable_files
+from pubsub.runtime.portable_files import files
 
 only_windows = pytest.mark.skipif(sys.platform != "win32", reason="python -m tests.windows runs it")
 

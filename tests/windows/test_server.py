@@ -27,8 +27,8 @@ from pubsub.process.signals import Signals
 from pubsub.testing.child import ChildServer, ServerFailed
 from pubsub.testing.logged import logged_exception
 from tests.certs import Authority
-from tests.embedding.clients import PONG, REFUSED, connected, log_in, store
 from tests.jetstream.store.files.damaged import Directory
+from tests.launch.embedding.clients import PONG, REFUSED, connected, log_in, store
 from tests.patience import PATIENCE, wait_for
 from tests.transport.tls_peer import client_context
 
@@ -193,7 +193,7 @@ def test_names_that_windows_confuses_are_refused(tmp_path):
 
 def test_stream_is_deleted_although_its_directory_cannot_move(tmp_path, monkeypatch):
     """That is so while one of its files is open, but not under Wine."""
-    from pubsub import portable_files
+    from pubsub.runtime import portable_files
 
     def rename(path, new, real=portable_files._rename_now):
         if portable_files.files.path.isdir(path):

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pubsub.gojson import go_json
+from pubsub.wire.gojson import go_json
 from pubsub.wire.info import InfoRenderer, ServerInfo, new_nonce
 from pubsub.wire.json_pieces import go_json_pieces
 from tests.finished import finished

@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pubsub.gojson import JsonObject, escape_html
 from pubsub.steps import Collected
+from pubsub.wire.gojson import JsonObject, escape_html
 from pubsub.wire.json_pieces import go_json_pieces
 from tests.finished import finished
 

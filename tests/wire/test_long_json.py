@@ -1,4 +1,4 @@
-"""JSON that is decoded in steps. The results are those of :func:`pubsub.gojson.decode`.
+"""JSON that is decoded in steps. The results are those of :func:`pubsub.wire.gojson.decode`.
 
 The error texts are those of Go 1.27, with which nats-server is released.
 """
@@ -13,8 +13,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pubsub.gojson import InvalidJson, JsonObject, decode
 from pubsub.steps import complete
+from pubsub.wire.gojson import InvalidJson, JsonObject, decode
 from pubsub.wire.long_json import (
     LONG,
     MOST_NAMES,

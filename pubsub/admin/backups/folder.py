@@ -19,8 +19,8 @@ from pubsub.admin.backups.interfaces import (
     PlaceUnavailable,
     check_name,
 )
-from pubsub.durable import sync_file
-from pubsub.portable_files import DIRECTORY, files
+from pubsub.runtime.durable import sync_file
+from pubsub.runtime.portable_files import DIRECTORY, files
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer, WriteableBuffer

@@ -15,7 +15,7 @@ from urllib.parse import SplitResult, unquote, urlsplit
 from pubsub.credentials.jwt import find_jwt, split_credentials
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.errors import UsageError
-from pubsub.text_files import read_file
+from pubsub.runtime.text_files import read_file
 
 __all__ = ["Endpoint", "connect_arguments", "find_endpoint", "find_endpoints"]
 

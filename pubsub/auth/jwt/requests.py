@@ -24,7 +24,7 @@ from pubsub.auth.jwt.validation import account_problems
 from pubsub.credentials.account_claims import AccountClaims
 from pubsub.credentials.jwt import decode_generic
 from pubsub.errors import CredentialsError
-from pubsub.gojson import go_json
+from pubsub.wire.gojson import go_json
 from pubsub.wire.gotime import rfc3339
 
 if TYPE_CHECKING:

@@ -8,8 +8,8 @@ from zope.interface import implementer
 from pubsub.config.blocks.oidc.namesakes import template_overlaps
 from pubsub.config.options import Options
 from pubsub.errors import InvalidOption, NotConfigured
-from pubsub.extensions import advice_for_extra
 from pubsub.interfaces import IAuthenticator, IAuthenticatorPlugin
+from pubsub.runtime.extensions import advice_for_extra
 
 __all__ = ["OidcPlugin"]
 

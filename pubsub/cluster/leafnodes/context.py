@@ -35,8 +35,8 @@ if TYPE_CHECKING:
     from pubsub.cluster.relay import MarkerRelay
     from pubsub.config.options import LeafNodeOptions, Options, TlsOptions
     from pubsub.connection.deadlines import Deadlines
+    from pubsub.health.overloads import Overloads
     from pubsub.interfaces import IAuthenticator, IRouter
-    from pubsub.overloads import Overloads
 
 __all__ = ["LeafContext", "LeafMembers"]
 

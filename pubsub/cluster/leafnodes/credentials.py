@@ -14,7 +14,7 @@ from pubsub.credentials.jwt import split_credentials
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.credentials.signatures import LEAF_NONCE
 from pubsub.errors import CredentialsError
-from pubsub.text_files import read_file
+from pubsub.runtime.text_files import read_file
 
 __all__ = ["credentials"]
 

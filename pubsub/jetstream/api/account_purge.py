@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from twisted.internet.defer import Deferred, FirstError, gatherResults, maybeDeferred
 from twisted.logger import Logger
 
-from pubsub.gojson import go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams import protection
 from pubsub.store_interfaces import StoreFailed
+from pubsub.wire.gojson import go_json
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:

@@ -13,8 +13,6 @@ from twisted.internet.defer import Deferred, fail, gatherResults
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from pubsub.end_of_turn import EndOfTurnCall
-from pubsub.gojson import InvalidJson, go_json, omit_empty
 from pubsub.grants.labels import LABELLED, original_subject
 from pubsub.grants.rights import NotGranted
 from pubsub.jetstream import errors
@@ -28,9 +26,11 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.service_rules import announce_change
 from pubsub.jetstream.streams.work import StreamWork
 from pubsub.jetstream.timeouts import REQUEST_TIMEOUT
+from pubsub.runtime.end_of_turn import EndOfTurnCall
 from pubsub.steps import NOTICEABLE, report_operation, result_of
 from pubsub.store_interfaces import StoreFailed
 from pubsub.values.jetstream import API_SUBJECTS
+from pubsub.wire.gojson import InvalidJson, go_json, omit_empty
 
 if TYPE_CHECKING:
     from pubsub.interfaces import IInternalClient, ILinkHandler, InternalMessage

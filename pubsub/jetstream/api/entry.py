@@ -10,21 +10,21 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger
 
-from pubsub.expiring import RecentEvents
-from pubsub.gojson import go_json
-from pubsub.health import API_OVERLOADED
+from pubsub.health.conditions import API_OVERLOADED
+from pubsub.health.overloads import LOG_INTERVAL, WARNING_DURATION
+from pubsub.health.recent_events import RecentEvents
 from pubsub.interfaces import PeerKind
 from pubsub.jetstream import errors
 from pubsub.jetstream.admission import RequestAdmission, RequestTicket
 from pubsub.jetstream.api.labelled import RELAY
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.status import status
-from pubsub.overloads import LOG_INTERVAL, WARNING_DURATION
+from pubsub.wire.gojson import go_json
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
-    from pubsub.health import HealthProblem
+    from pubsub.health.conditions import HealthProblem
     from pubsub.interfaces import InternalMessage, IRouter
     from pubsub.jetstream.api.requests import Row
     from pubsub.router_interfaces import IOutlet

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from pubsub.gojson import go_json
 from pubsub.jetstream.api.requests import ApiRequest, EncodedAnswer
+from pubsub.wire.gojson import go_json
 from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:

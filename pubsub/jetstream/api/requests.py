@@ -14,7 +14,6 @@ from functools import cached_property
 from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
 
-from pubsub.gojson import decode_plain
 from pubsub.jetstream import errors
 from pubsub.jetstream.advisories import describe_client
 from pubsub.jetstream.errors import ApiError
@@ -26,6 +25,7 @@ from pubsub.jetstream.streams.epochs import EPOCHS, read_epochs
 from pubsub.jetstream.streams.fetching import retrying
 from pubsub.jetstream.streams.headers import REQUIRED_API_LEVEL, add_headers
 from pubsub.values.marks import DECLARED_HEADER
+from pubsub.wire.gojson import decode_plain
 from pubsub.wire.headers import get_header
 from pubsub.wire.json_pieces import go_json_pieces
 from pubsub.wire.long_json import LONG, InvalidSyntax, decode_long, release

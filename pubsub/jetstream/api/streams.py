@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from twisted.logger import Logger
 
 from pubsub._release import NATS_VERSION
-from pubsub.gojson import go_json, omit_empty
 from pubsub.jetstream import errors
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.api import precedence
@@ -52,6 +51,7 @@ from pubsub.jetstream.streams.search import (
 from pubsub.jetstream.streams.text_search import SEARCH, TextSearch
 from pubsub.router.subjects import is_subset
 from pubsub.steps import Hurried, awaited
+from pubsub.wire.gojson import go_json, omit_empty
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:

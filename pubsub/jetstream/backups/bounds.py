@@ -7,8 +7,8 @@ takes, for what is kept in memory until the end, and for the work on what is not
 
 from __future__ import annotations
 
-from pubsub.gojson import JsonObject, decode_object
 from pubsub.jetstream.backups.contents import InvalidArchive
+from pubsub.wire.gojson import JsonObject, decode_object
 
 __all__ = ["LARGEST_JSON", "PER_DELIVERY", "Bounds", "TooLarge", "check_size", "decode_bounded"]
 
@@ -49,7 +49,7 @@ def decode_bounded(what: str, text: bytes) -> JsonObject:
     """Decode a JSON object that takes little time and memory.
 
     :raises TooLarge: it would not.
-    :raises pubsub.gojson.InvalidJson: it is invalid.
+    :raises pubsub.wire.gojson.InvalidJson: it is invalid.
     """
     check_size(what, len(text), LARGEST_JSON)
     if text.count(b"[") + text.count(b"{") > _MOST_OBJECTS or text.count(b",") > _MOST_VALUES:

@@ -11,7 +11,6 @@ from dataclasses import replace
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from pubsub.gojson import as_json_object, go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.backups.archive import MAGIC, ArchiveReader
 from pubsub.jetstream.backups.bounds import (
@@ -54,6 +53,7 @@ from pubsub.jetstream.streams.config import INCOMPLETE, LIMITS
 from pubsub.router.subjects import escape_line_breaks, is_publishable
 from pubsub.store_interfaces import ConsumerProgress, StoredMessage
 from pubsub.values.levels import LEVEL
+from pubsub.wire.gojson import as_json_object, go_json
 from pubsub.wire.long_json import decode_long, release
 
 if COMPILED:

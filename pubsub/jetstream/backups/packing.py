@@ -11,7 +11,6 @@ from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
-from pubsub.gojson import go_json
 from pubsub.jetstream.backups.archive import (
     CONSUMERS,
     END,
@@ -37,6 +36,7 @@ from pubsub.jetstream.store.server_records import InBackup, OwnRecord, all_recor
 from pubsub.jetstream.streams.fetching import retrying, time_now
 from pubsub.steps import awaited
 from pubsub.store_interfaces import StoredMessage, StoreFailed
+from pubsub.wire.gojson import go_json
 from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:

@@ -13,12 +13,12 @@ from array import array
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pubsub.gojson import InvalidJson
 from pubsub.jetstream.consumers.key_rule import is_mark
 from pubsub.jetstream.limits import MAX_DELIVERIES, MAX_SEQ
 from pubsub.router.large_dicts import SequenceDict
 from pubsub.steps import current_items, for_each
 from pubsub.store_interfaces import ConsumerProgress, PendingAck
+from pubsub.wire.gojson import InvalidJson
 
 if TYPE_CHECKING:
     from pubsub.steps import Steps

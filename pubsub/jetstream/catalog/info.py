@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from pubsub.consensus.interfaces import server_of
-from pubsub.gojson import omit_empty
 from pubsub.jetstream.fields import render_moment
 from pubsub.jetstream.names import HASH_LENGTH
 from pubsub.values.digests import short_hash
+from pubsub.wire.gojson import omit_empty
 
 if TYPE_CHECKING:
     from pubsub.jetstream.catalog.meta import MetaGroup

@@ -14,7 +14,6 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from pubsub.gojson import decode_object, go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog.records import GONE, FormerPlacement
 from pubsub.jetstream.catalog.state import share_of
@@ -22,6 +21,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.config import MEMORY, Placement, StreamConfig
 from pubsub.jetstream.streams.memory_share import out_of_memory
 from pubsub.jetstream.usage import no_space
+from pubsub.wire.gojson import decode_object, go_json
 
 if TYPE_CHECKING:
     from pubsub.jetstream.catalog.meta import MetaGroup

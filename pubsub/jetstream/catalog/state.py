@@ -13,7 +13,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pubsub.gojson import decode_object
 from pubsub.jetstream.catalog.quota import NO_QUOTA, Quota, Share, Shares
 from pubsub.jetstream.catalog.records import (
     Adopted,
@@ -31,6 +30,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.config import FILE, MEMORY, StreamConfig
 from pubsub.jetstream.usage import no_space
 from pubsub.values.levels import LEVEL_1, LEVEL_2
+from pubsub.wire.gojson import decode_object
 
 if TYPE_CHECKING:
     from pubsub.jetstream.catalog.records import Change

@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING
 from twisted.internet.defer import DeferredList
 from twisted.logger import Logger
 
-from pubsub.gojson import InvalidJson
 from pubsub.jetstream.catalog.moves import is_unmovable, replaced
 from pubsub.jetstream.catalog.state import share_of
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField
 from pubsub.steps import Slices
+from pubsub.wire.gojson import InvalidJson
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred

@@ -11,8 +11,8 @@ import enum
 from typing import NamedTuple
 
 from pubsub.config.durations import parse_duration
-from pubsub.gojson import InvalidJson, decode_object
 from pubsub.values.jetstream import WITHHELD
+from pubsub.wire.gojson import InvalidJson, decode_object
 from pubsub.wire.long_json import LONG
 
 __all__ = ["Ack", "AckKind", "Delivery", "read_ack", "read_delivery", "write_delivery"]

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, NamedTuple
 from twisted.internet.defer import Deferred
 
 from pubsub.errors import RequestTimeout
-from pubsub.gojson import InvalidJson, decode_object, go_json
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams.checks import UNWANTED
+from pubsub.wire.gojson import InvalidJson, decode_object, go_json
 from pubsub.wire.long_json import LONG
 
 if TYPE_CHECKING:

@@ -24,7 +24,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from twisted.internet.defer import CancelledError
 from twisted.logger import Logger
 
-from pubsub.gojson import omit_empty
 from pubsub.jetstream.consumers.acks import AckKind
 from pubsub.jetstream.consumers.config import ACK_EXPLICIT
 from pubsub.jetstream.consumers.dead_letter_headers import dead_letter_headers
@@ -44,6 +43,7 @@ from pubsub.jetstream.streams.config import LIMITS, WORK_QUEUE
 from pubsub.jetstream.streams.fetching import NotCached, is_unavailable, load_now
 from pubsub.jetstream.streams.space import stored_size
 from pubsub.store_interfaces import StoreFailed
+from pubsub.wire.gojson import omit_empty
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred

@@ -9,7 +9,6 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from pubsub.config.durations import format_duration
-from pubsub.gojson import InvalidJson, decode_object, go_json
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.compiled import Run
 from pubsub.jetstream.consumers.config import (
@@ -25,6 +24,7 @@ from pubsub.jetstream.status import LAST_CONSUMER, LAST_STREAM, pending_fields, 
 from pubsub.router.requester_info import read_requester
 from pubsub.router.restrictions import namespace_of
 from pubsub.steps import complete
+from pubsub.wire.gojson import InvalidJson, decode_object, go_json
 from pubsub.wire.long_json import LONG
 
 if TYPE_CHECKING:

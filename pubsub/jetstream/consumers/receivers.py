@@ -13,10 +13,10 @@ from dataclasses import dataclass, field
 from itertools import cycle, islice, repeat
 from typing import TYPE_CHECKING, Any
 
-from pubsub.gojson import omit_empty
 from pubsub.jetstream.fields import render_moment
 from pubsub.jetstream.subscribers import is_catch_all
 from pubsub.values.subscription_digests import subscription_digest
+from pubsub.wire.gojson import omit_empty
 
 if TYPE_CHECKING:
     from pubsub.jetstream.consumers.config import ConsumerConfig

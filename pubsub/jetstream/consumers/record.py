@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from pubsub.gojson import decode_object
 from pubsub.jetstream.consumers.config import ConsumerConfig
+from pubsub.wire.gojson import decode_object
 
 __all__ = ["MARKS", "ConsumerRecord"]
 

@@ -13,8 +13,8 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub.connection.limit_rejections import LimitRejections
-from pubsub.gojson import decode_plain
-from pubsub.health import DEAD_LETTERS_BLOCKED, PART_FAILED, STORE_FAULT, RecentProblems
+from pubsub.health.conditions import DEAD_LETTERS_BLOCKED, PART_FAILED, STORE_FAULT, RecentProblems
+from pubsub.health.overloads import Overloads
 from pubsub.jetstream import errors
 from pubsub.jetstream.claims import SubjectClaims
 from pubsub.jetstream.consumers.inbox import ConsumerInbox
@@ -44,8 +44,7 @@ from pubsub.jetstream.usage import (
     count_reserved,
     release,
 )
-from pubsub.overloads import Overloads
-from pubsub.plugin_objects import check_stored
+from pubsub.plugin_support.objects import check_stored
 from pubsub.router.internal import MessageSink
 from pubsub.steps import complete
 from pubsub.store_interfaces import (
@@ -56,6 +55,7 @@ from pubsub.store_interfaces import (
     StoreFailed,
 )
 from pubsub.values.levels import LEVEL
+from pubsub.wire.gojson import decode_plain
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pubsub.expiring import RecentEvents
-from pubsub.health import LATE_MESSAGES_DROPPED, HealthProblem
+from pubsub.health.conditions import LATE_MESSAGES_DROPPED, HealthProblem
+from pubsub.health.recent_events import RecentEvents
 
 __all__ = ["LateDrops"]
 

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any
 from twisted.internet.defer import Deferred
 from twisted.internet.task import LoopingCall
 
-from pubsub.gojson import decode_object, go_json
 from pubsub.jetstream.lifecycle.local import own_infos
 from pubsub.jetstream.names import random_name
 from pubsub.steps import awaited, collect
+from pubsub.wire.gojson import decode_object, go_json
 from pubsub.wire.json_pieces import go_json_pieces
 
 if TYPE_CHECKING:

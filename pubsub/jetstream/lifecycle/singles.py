@@ -15,14 +15,14 @@ from weakref import WeakValueDictionary
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from pubsub.gojson import InvalidJson
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import InvalidField
 from pubsub.jetstream.lifecycle.unserved import UnservedStream, UnservedStreams
 from pubsub.jetstream.store.capabilities import staleness
 from pubsub.jetstream.streams.config import INCOMPLETE
-from pubsub.plugin_objects import check_stored
+from pubsub.plugin_support.objects import check_stored
 from pubsub.store_interfaces import IReportingStore, IStreamStore, StoreFailed, StoreProblem
+from pubsub.wire.gojson import InvalidJson
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred

@@ -24,7 +24,7 @@ from posix.unistd cimport close, ftruncate, pwrite, read, unlink, usleep, write
 
 from twisted.logger import Logger
 
-from pubsub.threads import OwnedThread
+from pubsub.runtime.threads import OwnedThread
 
 cdef extern from *:
     """

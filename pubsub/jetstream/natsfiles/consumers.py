@@ -13,10 +13,10 @@ before 2.2, and has no sequence of the delivery.
 
 from __future__ import annotations
 
-from pubsub.gojson import go_json
 from pubsub.jetstream.backups.bounds import PER_DELIVERY, Bounds
 from pubsub.jetstream.backups.contents import InvalidArchive
 from pubsub.jetstream.natsfiles.numbers import Numbers
+from pubsub.wire.gojson import go_json
 
 __all__ = ["consumer_state"]
 

@@ -7,7 +7,6 @@ from array import array
 from collections.abc import Callable, Iterator
 from hashlib import sha256
 
-from pubsub.gojson import JsonObject
 from pubsub.jetstream.backups.bounds import (
     LARGEST_JSON,
     Bounds,
@@ -30,6 +29,7 @@ from pubsub.jetstream.natsfiles.indexes import (
     read_block_index,
     read_stream_index,
 )
+from pubsub.wire.gojson import JsonObject
 from pubsub.wire.highwayhash import highway_hash
 
 __all__ = ["StreamFiles", "check_config", "refuse_damage"]

@@ -13,7 +13,6 @@ from hashlib import sha256
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pubsub.gojson import decode_object
 from pubsub.jetstream.backups.progress import at_floor, copy_progress, has_marks
 from pubsub.jetstream.consumers.record import MARKS
 from pubsub.jetstream.fields import render_moment
@@ -21,6 +20,7 @@ from pubsub.jetstream.natsfiles.blocks import ERASED, LARGEST
 from pubsub.jetstream.store.server_records import client_consumers
 from pubsub.steps import for_each
 from pubsub.store_interfaces import StoredMessage, StoreFailed
+from pubsub.wire.gojson import decode_object
 from pubsub.wire.highwayhash import PART, HighwayHash
 from pubsub.wire.json_pieces import go_json_pieces
 

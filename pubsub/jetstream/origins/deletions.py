@@ -16,9 +16,9 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from pubsub.gojson import decode_object, go_json
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.steps import awaited, for_each
+from pubsub.wire.gojson import decode_object, go_json
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall

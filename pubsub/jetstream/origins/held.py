@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING, TypeAlias
 
-from pubsub.health import COPYING_BLOCKED
+from pubsub.health.conditions import COPYING_BLOCKED
 
 if TYPE_CHECKING:
-    from pubsub.health import HealthProblem
+    from pubsub.health.conditions import HealthProblem
 
 __all__ = ["Arrived", "BlockedOrigins", "HeldMessages"]
 

@@ -11,10 +11,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from pubsub.gojson import InvalidJson, decode_object, go_json
 from pubsub.jetstream.fields import render_moment
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.values.digests import short_hash
+from pubsub.wire.gojson import InvalidJson, decode_object, go_json
 
 if TYPE_CHECKING:
     from pubsub.store_interfaces import IStreamStore

@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pubsub.gojson import InvalidJson, decode_plain, go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.consumers.config import (
     ACK_NONE,
@@ -26,6 +25,7 @@ from pubsub.jetstream.origins.identity import IDENTITY
 from pubsub.jetstream.origins.rollback import AGREED, POSITION
 from pubsub.jetstream.streams.epochs import EPOCHS, Epochs, read_epochs, write_epochs
 from pubsub.jetstream.streams.headers import add_headers, read_number
+from pubsub.wire.gojson import InvalidJson, decode_plain, go_json
 from pubsub.wire.headers import get_header
 
 if TYPE_CHECKING:

@@ -15,7 +15,7 @@ from twisted.internet.defer import (
 )
 from twisted.internet.task import LoopingCall, deferLater
 
-from pubsub.health import CATCHING_UP
+from pubsub.health.conditions import CATCHING_UP
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog.records import Delete, StreamRecord
 from pubsub.jetstream.catalog.state import Conflict

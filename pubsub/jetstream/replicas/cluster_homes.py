@@ -12,7 +12,6 @@ from twisted.internet.defer import Deferred, ensureDeferred
 from zope.interface import implementer
 
 from pubsub.consensus.interfaces import ConsensusError
-from pubsub.gojson import InvalidJson, go_json, omit_empty
 from pubsub.jetstream import errors
 from pubsub.jetstream.catalog import moves
 from pubsub.jetstream.catalog.quota import NO_QUOTA, STREAMS, Quota, Share
@@ -33,6 +32,7 @@ from pubsub.jetstream.streams.memory_share import check_ring
 from pubsub.jetstream.usage import FIELDS
 from pubsub.steps import awaited
 from pubsub.store_interfaces import IStreamStore, StoreFailed
+from pubsub.wire.gojson import InvalidJson, go_json, omit_empty
 
 if TYPE_CHECKING:
     from twisted.python.failure import Failure

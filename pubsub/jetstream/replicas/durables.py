@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING
 
 from twisted.internet.task import deferLater
 
-from pubsub.gojson import go_json
 from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.consumers.record import ConsumerRecord
 from pubsub.jetstream.errors import ApiError
 from pubsub.steps import awaited
 from pubsub.store_interfaces import StoreFailed
+from pubsub.wire.gojson import go_json
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime

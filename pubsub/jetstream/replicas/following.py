@@ -5,12 +5,12 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from pubsub.gojson import InvalidJson, decode_object
 from pubsub.jetstream.fields import InvalidField
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.memory_budget import Holdings, MemoryShare
 from pubsub.jetstream.streams.notes import MessageNotes, as_long_as
 from pubsub.store_interfaces import ICompressingStore, StoreFailed
+from pubsub.wire.gojson import InvalidJson, decode_object
 
 if TYPE_CHECKING:
     from pubsub.jetstream.replicas.replica import ReplicaSite

@@ -1,4 +1,4 @@
-"""The faults of a replica, and their rows in the table of :mod:`pubsub.health`."""
+"""The faults of a replica, and their rows in the table of :mod:`pubsub.health.conditions`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger, LogLevel
 
-from pubsub import health
+from pubsub.health import conditions as health
 from pubsub.jetstream.replicas import info
 
 if TYPE_CHECKING:

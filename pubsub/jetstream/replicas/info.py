@@ -11,7 +11,6 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 from pubsub.consensus.interfaces import server_of
-from pubsub.gojson import InvalidJson, omit_empty
 from pubsub.jetstream.consumers.activity import read_activity
 from pubsub.jetstream.consumers.record import ConsumerRecord
 from pubsub.jetstream.fields import InvalidField, render_moment, render_progress
@@ -24,6 +23,7 @@ from pubsub.jetstream.store.server_records import (
 )
 from pubsub.jetstream.streams.stream import describe_state
 from pubsub.values.digests import short_hash
+from pubsub.wire.gojson import InvalidJson, omit_empty
 
 if TYPE_CHECKING:
     from pubsub.jetstream.replicas.replica import Replica, ReplicaSite

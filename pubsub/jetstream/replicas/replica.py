@@ -40,7 +40,6 @@ from twisted.logger import Logger, LogLevel
 from zope.interface import implementer
 
 from pubsub.consensus.interfaces import FORKED, IStateMachine, NotLeader, server_of
-from pubsub.gojson import InvalidJson
 from pubsub.jetstream.errors import ApiError, OutcomeUnknown
 from pubsub.jetstream.fields import InvalidField
 from pubsub.jetstream.interfaces import CHANGE_HANDOVER
@@ -57,6 +56,7 @@ from pubsub.jetstream.streams.config import FILE, StreamConfig
 from pubsub.jetstream.streams.notes import MessageNotes
 from pubsub.steps import awaited
 from pubsub.store_interfaces import StoreFailed
+from pubsub.wire.gojson import InvalidJson
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime

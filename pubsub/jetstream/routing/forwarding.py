@@ -22,10 +22,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from twisted.logger import Logger
 
-from pubsub.end_of_turn import EndOfTurnCall
-from pubsub.gojson import go_json
 from pubsub.interfaces import InternalMessage
 from pubsub.jetstream.routing.request import RoutedRequest
+from pubsub.runtime.end_of_turn import EndOfTurnCall
+from pubsub.wire.gojson import go_json
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime

@@ -21,10 +21,10 @@ from collections.abc import Callable, Container, Hashable
 from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
-from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.jetstream.routing.request import BEHIND_LIFECYCLE, BEHIND_MESSAGES, FORWARDED, HELD
 from pubsub.jetstream.subscribers import Subscribers
 from pubsub.jetstream.timeouts import GRACE, INTEREST_TIMEOUT, ORIGINAL_TIMEOUT, TRANSIT
+from pubsub.runtime.end_of_turn import EndOfTurnCall
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime

@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING
 from twisted.internet.defer import DeferredLock
 from twisted.internet.task import deferLater
 
-from pubsub.gojson import decode_object
 from pubsub.jetstream.claims import SubjectClaims
 from pubsub.jetstream.store.sharded import ShardedStore
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.steps import awaited
 from pubsub.store_interfaces import CatalogRecord, StoreFailed
+from pubsub.wire.gojson import decode_object
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime

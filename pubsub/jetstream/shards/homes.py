@@ -7,12 +7,12 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
-from pubsub.gojson import go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.lifecycle.local import LocalHomes
 from pubsub.jetstream.lifecycle.shared import SharedCatalog
 from pubsub.store_interfaces import CatalogRecord, StoreFailed
+from pubsub.wire.gojson import go_json
 
 if TYPE_CHECKING:
     from pubsub.jetstream.claims import SubjectClaims

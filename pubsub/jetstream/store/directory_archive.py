@@ -11,10 +11,10 @@ from typing import Any
 from twisted.plugin import IPlugin
 from zope.interface import implementer
 
-from pubsub.durable import sync_file
 from pubsub.errors import ConfigError
 from pubsub.jetstream.store.archive_interfaces import IListedArchive
-from pubsub.portable_files import DIRECTORY, files
+from pubsub.runtime.durable import sync_file
+from pubsub.runtime.portable_files import DIRECTORY, files
 from pubsub.store_interfaces import ISegmentArchivePlugin
 
 __all__ = ["DirectoryArchive", "DirectoryArchivePlugin"]

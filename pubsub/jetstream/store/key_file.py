@@ -9,8 +9,8 @@ from twisted.plugin import IPlugin
 from zope.interface import implementer
 
 from pubsub.errors import ConfigError
+from pubsub.runtime.text_files import as_utf8, read_as_saved
 from pubsub.store_interfaces import IEncryptionKeyPlugin
-from pubsub.text_files import as_utf8, read_as_saved
 
 __all__ = ["KeyFilePlugin"]
 

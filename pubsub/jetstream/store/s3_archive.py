@@ -29,8 +29,8 @@ from pubsub.jetstream.store.s3_client import (
     range_length,
     status_of,
 )
+from pubsub.runtime.threads import OwnedThread
 from pubsub.store_interfaces import IDistantArchive, ISegmentArchivePlugin
-from pubsub.threads import OwnedThread
 
 __all__ = ["S3Archive", "S3ArchivePlugin"]
 

@@ -18,7 +18,7 @@ from threading import Lock
 from typing import Any, TypeVar
 
 from pubsub.errors import ConfigError
-from pubsub.extensions import advice_for_extra
+from pubsub.runtime.extensions import advice_for_extra
 
 try:
     from botocore.config import Config

@@ -16,9 +16,9 @@ from base64 import b64decode, b64encode
 from enum import Enum, auto
 from typing import TYPE_CHECKING, NamedTuple
 
-from pubsub.gojson import decode_object
 from pubsub.jetstream.store.capabilities import capabilities
 from pubsub.store_interfaces import StoreFailed
+from pubsub.wire.gojson import decode_object
 
 if TYPE_CHECKING:
     from pubsub.store_interfaces import IConsumerStore, IStreamStore

@@ -26,11 +26,11 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.jetstream.errors import OutcomeUnknown
 from pubsub.jetstream.store.capabilities import capabilities
 from pubsub.jetstream.store.commit_queue import Commit, CommitQueue
 from pubsub.jetstream.streams.due_calls import DueCalls
+from pubsub.runtime.end_of_turn import EndOfTurnCall
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:

@@ -14,11 +14,11 @@ import re
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pubsub.gojson import InvalidJson, decode, go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams import headers as h
 from pubsub.store_interfaces import StoredMessage, StoreFailed
+from pubsub.wire.gojson import InvalidJson, decode, go_json
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.config import StreamConfig

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeAlias
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
-from pubsub.gojson import InvalidJson, decode_plain
+from pubsub.health.work_queue import WorkQueue
 from pubsub.jetstream import fields as f
 from pubsub.jetstream.compiled import compiled_pages
 from pubsub.jetstream.fields import InvalidField, JsonFields
@@ -46,9 +46,9 @@ from pubsub.jetstream.streams.snapshots import Snapshot
 from pubsub.router.subjects import has_wildcard
 from pubsub.steps import Hurried
 from pubsub.store_interfaces import StoredMessage, StoreFailed, SubjectState
+from pubsub.wire.gojson import InvalidJson, decode_plain
 from pubsub.wire.headers import get_header
 from pubsub.wire.long_json import read_payload
-from pubsub.work_queue import WorkQueue
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.commits import Commits

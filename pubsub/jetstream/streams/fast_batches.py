@@ -15,7 +15,6 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pubsub.gojson import go_json
 from pubsub.grants.batches import plain_batch_id
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
@@ -26,6 +25,7 @@ from pubsub.jetstream.streams.checks import Duplicate, check_max_msg_size, check
 from pubsub.jetstream.streams.open_batches import LONGEST_ID, BatchTable, OpenBatch
 from pubsub.router.requester_info import read_requester
 from pubsub.router.restrictions import namespace_of
+from pubsub.wire.gojson import go_json
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext

@@ -10,7 +10,6 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from pubsub.gojson import go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams import headers as h
@@ -19,6 +18,7 @@ from pubsub.jetstream.streams.checks import Duplicate, Staging
 from pubsub.jetstream.streams.config import INTEREST
 from pubsub.jetstream.streams.fast_batches import FastBatches, fast_reply
 from pubsub.jetstream.streams.space import NewMessage
+from pubsub.wire.gojson import go_json
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from twisted.logger import Logger
 
-from pubsub.gojson import go_json
 from pubsub.jetstream import errors
 from pubsub.jetstream.compiled import compiled_intake
 from pubsub.jetstream.errors import ApiError
@@ -34,6 +33,7 @@ from pubsub.jetstream.streams.space import Space
 from pubsub.jetstream.streams.traces import StreamTraces
 from pubsub.router.transforms import SubjectTransform
 from pubsub.steps import awaited, complete
+from pubsub.wire.gojson import go_json
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import Logger
 
-from pubsub.health import MEMORY_LOW
+from pubsub.health.conditions import MEMORY_LOW
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.memory_budget import MemoryBudget

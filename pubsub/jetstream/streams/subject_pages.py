@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pubsub.gojson import go_json
 from pubsub.jetstream.filters import make_filter
 from pubsub.jetstream.streams.search import count_subjects, release
+from pubsub.wire.gojson import go_json
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -9,7 +9,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote_to_bytes
 
-from pubsub.gojson import omit_empty
 from pubsub.jetstream import errors
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.fields import render_moment
@@ -17,6 +16,7 @@ from pubsub.jetstream.streams.fetching import NotCached, load_now, prefetch, ret
 from pubsub.jetstream.streams.search import is_lost_after
 from pubsub.steps import awaited
 from pubsub.store_interfaces import StoreFailed
+from pubsub.wire.gojson import omit_empty
 
 if TYPE_CHECKING:
     from pubsub.jetstream.streams.context import StreamContext

@@ -16,9 +16,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
-from pubsub.gojson import decode_object, go_json
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams.fetching import seq_at_now, time_now
+from pubsub.wire.gojson import decode_object, go_json
 
 if TYPE_CHECKING:
     from pubsub.store_interfaces import IStreamStore

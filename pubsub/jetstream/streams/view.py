@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
+from pubsub.health.overloads import OverloadLog
 from pubsub.jetstream.store.capabilities import capabilities
 from pubsub.jetstream.streams.timeline import Timeline
 from pubsub.jetstream.streams.work import StreamWork
-from pubsub.overloads import OverloadLog
 
 if TYPE_CHECKING:
     from pubsub.jetstream.interfaces import IStreamAccount

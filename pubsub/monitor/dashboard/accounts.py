@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
     from pubsub.monitor.query import Query
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
     from pubsub.steps import Steps
 
 __all__ = ["AccountRates", "AccountTable"]

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from pubsub.interfaces import LinkCounters
     from pubsub.monitor.dashboard.session import View
     from pubsub.monitor.query import Query
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
     from pubsub.steps import Steps
 
 __all__ = ["ClosedConnections", "ConnectionRates", "ConnectionTables", "OpenConnections"]

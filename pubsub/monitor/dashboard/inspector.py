@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from twisted.internet.protocol import Protocol, connectionDone
 
 from pubsub.errors import BadMonitorQuery
-from pubsub.gojson import decode_object
+from pubsub.wire.gojson import decode_object
 
 if TYPE_CHECKING:
     from twisted.python.failure import Failure

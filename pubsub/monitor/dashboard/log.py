@@ -11,7 +11,7 @@ from zope.interface import implementer
 
 from pubsub.logs.formats import message_of
 from pubsub.logs.levels import Level, level_of
-from pubsub.threads import current_owner
+from pubsub.runtime.threads import current_owner
 
 if TYPE_CHECKING:
     from pubsub.steps import Steps

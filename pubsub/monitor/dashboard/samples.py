@@ -11,12 +11,12 @@ from twisted.logger import Logger
 from pubsub.monitor.api_load import admission_figures
 from pubsub.monitor.combined import combined
 from pubsub.monitor.varz import varz
-from pubsub.traffic import slow_consumers
+from pubsub.state.traffic import slow_consumers
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
     from pubsub.steps import Slices
 
 __all__ = ["KEPT", "SAMPLE_SECONDS", "Sampler", "figures", "figures_of"]

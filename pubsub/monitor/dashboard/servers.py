@@ -6,7 +6,7 @@ from heapq import nsmallest
 from typing import TYPE_CHECKING, Any
 
 from pubsub._release import VERSION
-from pubsub.health import (
+from pubsub.health.conditions import (
     CATCHING_UP,
     MEMBER_OFFLINE,
     NOT_LISTENING,
@@ -24,7 +24,7 @@ from pubsub.steps import collect
 
 if TYPE_CHECKING:
     from pubsub.jetstream.service import JetStream
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
     from pubsub.steps import Steps
 
 __all__ = ["own_server"]

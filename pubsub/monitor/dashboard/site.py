@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from pubsub.client.context import ClientContext
     from pubsub.monitor.pages import Caller
     from pubsub.monitor.query import Query
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
     from pubsub.steps import Steps
 
 __all__ = ["LINGER", "MAX_VIEWERS", "Dashboard"]

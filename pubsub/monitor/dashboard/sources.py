@@ -9,7 +9,7 @@ from pubsub.monitor.copies import find_copy
 if TYPE_CHECKING:
     from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.monitor.query import Query
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
     from pubsub.steps import Steps
 
 __all__ = ["source_counts", "source_table"]

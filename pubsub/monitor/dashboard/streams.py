@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.jetstream.replicas.replica import Replica
     from pubsub.monitor.query import Query
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
     from pubsub.steps import Steps
 
 __all__ = ["ConsumerTable", "StreamRates", "StreamTable", "storage"]

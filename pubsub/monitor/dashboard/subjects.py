@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
     from pubsub.monitor.query import Query
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
 
 __all__ = ["SubjectTree"]
 

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from pubsub.monitor.dashboard.rates import RateMeter
     from pubsub.monitor.dashboard.session import View
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
 
 __all__ = ["Tables"]
 

@@ -8,7 +8,7 @@ from pubsub.monitor.dashboard.table import ROWS
 
 if TYPE_CHECKING:
     from pubsub.monitor.query import Query
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
     from pubsub.steps import Steps
 
 __all__ = ["WorkerConnections", "merged"]

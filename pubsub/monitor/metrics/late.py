@@ -5,7 +5,7 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from pubsub.threads import OwnedThread
+from pubsub.runtime.threads import OwnedThread
 
 if TYPE_CHECKING:
     from pubsub.steps import Steps

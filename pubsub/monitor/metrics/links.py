@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from pubsub.cluster.gateways.protocol import GatewayProtocol
     from pubsub.interfaces import LinkCounters
     from pubsub.monitor.metrics.table import Rows, Scrape
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
 
 __all__ = ["INBOUND", "LEAFS", "LEAF_COUNT", "OUTBOUND", "ROUTES"]
 

@@ -10,7 +10,7 @@ from pubsub.errors import UnfitPlugin
 from pubsub.monitor.metrics.table import SERVER
 
 if TYPE_CHECKING:
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
 
 __all__ = ["merged", "plugin_metrics"]
 

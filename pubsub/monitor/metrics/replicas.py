@@ -25,7 +25,7 @@ from pubsub.values.levels import LEVEL
 if TYPE_CHECKING:
     from pubsub.jetstream.replicas.replica import Replica
     from pubsub.monitor.metrics.table import Rows, Scrape
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
 
 __all__ = ["FOLLOWERS", "REPLICAS", "REPLICATION"]
 

@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING
 
 from pubsub._release import VERSION
 from pubsub.connection.limit_rejections import LIMIT_NAMES
-from pubsub.health import ALERT, CONDITIONS, HealthCheck
+from pubsub.health.conditions import ALERT, CONDITIONS, HealthCheck
+from pubsub.health.overloads import QUEUE_NAMES
 from pubsub.monitor.metrics.table import (
     COUNTER,
     SERVER,
@@ -22,11 +23,10 @@ from pubsub.monitor.metrics.table import (
     MetricGroup,
     field_of,
 )
-from pubsub.overloads import QUEUE_NAMES
 
 if TYPE_CHECKING:
     from pubsub.monitor.metrics.table import Rows, Scrape
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
 
 __all__ = ["ACCOUNTS", "CHECKS", "GENERAL", "HEALTH", "LEFT_OUT", "LIMITS", "QUEUES", "VERSIONS"]
 

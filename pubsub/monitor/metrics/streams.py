@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.lifecycle.host import HostedStream
     from pubsub.jetstream.streams.config import StreamSource
     from pubsub.monitor.metrics.table import Rows, Scrape
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
     from pubsub.steps import Steps
 
 __all__ = [

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from pubsub.histogram import Histogram
     from pubsub.monitor.healthz import HealthFinding
     from pubsub.monitor.metrics.pauses import PauseMeter
-    from pubsub.server_interfaces import IServerState
+    from pubsub.state.interfaces import IServerState
     from pubsub.steps import Steps
 
 __all__ = [

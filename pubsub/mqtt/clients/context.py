@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 from pubsub.client.context import ClientContext
 from pubsub.client.listeners import ListenerContext, listener_options
-from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.mqtt.clients.account import MqttAccount
 from pubsub.mqtt.clients.first_messages import FirstMessages
+from pubsub.runtime.end_of_turn import EndOfTurnCall
 
 if TYPE_CHECKING:
     from pubsub.config.options import Options

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING
 
+from pubsub.health.overloads import OverloadLog
 from pubsub.mqtt import names
 from pubsub.mqtt.store.bridge import (
     BRIDGES,
@@ -17,7 +18,6 @@ from pubsub.mqtt.store.bridge import (
     memory_of,
     publish_for_nats,
 )
-from pubsub.overloads import OverloadLog
 from pubsub.router.internal import InternalClient
 
 if TYPE_CHECKING:

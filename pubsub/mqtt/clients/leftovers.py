@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import LogLevel
 
-from pubsub.overloads import OverloadEvent
+from pubsub.health.overloads import OverloadEvent
 
 if TYPE_CHECKING:
     from pubsub.mqtt.clients.protocol import MqttProtocol

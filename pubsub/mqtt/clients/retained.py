@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import LogLevel
 
-from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.mqtt.channel import FROM_RETAINED, MOST_BYTES, NOTHING_RETAINED
 from pubsub.mqtt.encoding import decode, encode, pack_texts, unpack_texts
 from pubsub.mqtt.names import LONGEST_QUEUED
+from pubsub.runtime.end_of_turn import EndOfTurnCall
 from pubsub.steps import for_each
 from pubsub.wire.mqtt.headers import qos_of
 from pubsub.wire.mqtt.packets import RETAIN

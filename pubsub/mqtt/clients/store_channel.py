@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, NamedTuple
 from twisted.internet.defer import ensureDeferred
 from twisted.logger import Logger
 
-from pubsub.end_of_turn import EndOfTurnCall
 from pubsub.jetstream import errors
 from pubsub.jetstream.responses import ApiCallFailed
 from pubsub.mqtt import names
@@ -36,6 +35,7 @@ from pubsub.mqtt.channel import (
 from pubsub.mqtt.clients.streams import locate
 from pubsub.mqtt.encoding import decode, encode, unpack_rows
 from pubsub.mqtt.publisher import EVERYWHERE
+from pubsub.runtime.end_of_turn import EndOfTurnCall
 from pubsub.values.links import TURN
 
 if TYPE_CHECKING:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from pubsub.gojson import omit_empty
 from pubsub.mqtt.channel import FOREVER
+from pubsub.wire.gojson import omit_empty
 from pubsub.wire.gotime import rfc3339
 
 if TYPE_CHECKING:

@@ -6,7 +6,6 @@ from collections.abc import Collection
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from pubsub.gojson import go_json, omit_empty
 from pubsub.jetstream import errors
 from pubsub.jetstream.compiled import compiled_link
 from pubsub.jetstream.errors import ApiError
@@ -14,6 +13,7 @@ from pubsub.jetstream.streams.answers import Answers
 from pubsub.jetstream.streams.memory_share import out_of_memory
 from pubsub.mqtt.names import LONGEST_QUEUED, STATE_STREAM
 from pubsub.mqtt.store.queues import publisher_of
+from pubsub.wire.gojson import go_json, omit_empty
 
 if TYPE_CHECKING:
     from pubsub.mqtt.store.sessions import SessionStore

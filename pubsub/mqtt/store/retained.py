@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from zope.interface import implementer
 
+from pubsub.health.work_queue import WorkQueue
 from pubsub.jetstream.errors import OutcomeUnknown
 from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.interfaces import IStreamService
@@ -32,7 +33,6 @@ from pubsub.values.links import TURN
 from pubsub.wire.headers import get_header
 from pubsub.wire.mqtt.headers import expires_at, to_headers
 from pubsub.wire.mqtt.topics import Filter
-from pubsub.work_queue import WorkQueue
 
 if TYPE_CHECKING:
     from pubsub.interfaces import InternalMessage

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 from zope.interface import implementer
 
 from pubsub.errors import BackendUnavailable
-from pubsub.extensions import advice_for_build, are_enabled
 from pubsub.interfaces import IRouterBackend
+from pubsub.runtime.extensions import advice_for_build, are_enabled
 
 if TYPE_CHECKING:
     from pubsub.interfaces import IRouter, RouterSettings

@@ -22,7 +22,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy
 
 from pubsub import errors
-from pubsub.plugin_objects import is_accepted
+from pubsub.plugin_support.objects import is_accepted
 from pubsub.values.links import LONGEST_CACHED
 
 from pubsub.router.native.backpressure cimport is_congested, relief, report_client, report_sink

@@ -5,7 +5,7 @@ from cpython.ref cimport PyObject
 from libc.string cimport memcmp
 
 from pubsub import errors
-from pubsub.plugin_objects import is_accepted
+from pubsub.plugin_support.objects import is_accepted
 
 from pubsub.router.native.delivery cimport (
     count_server_message, map_subject, match_and_deliver, match_and_deliver_parsed, publish,

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, cast
 
 from pubsub.errors import ClientFault, PublishPermissionViolation, ReplyPermissionViolation
 from pubsub.interfaces import ILink, IPublishGuard, PeerKind
-from pubsub.plugin_objects import is_accepted
+from pubsub.plugin_support.objects import is_accepted
 from pubsub.router.python.backlog import deliver_long, match_and_deliver
 from pubsub.router.python.delivery import deliver_at_once, traced_payload
 from pubsub.router.python.gateway_replies import (

@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from pubsub.configured import try_out
 from pubsub.errors import ConfigError, LoginNotChecked
+from pubsub.launch.configured import try_out
 from pubsub.testing.child import ChildServer
 from tests.auth.oidc.provider import rsa_key
 from tests.auth.oidc.test_authenticator import BASE, Logins, config, options_of, public, token

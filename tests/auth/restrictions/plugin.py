@@ -9,8 +9,8 @@ from zope.interface import implementer
 
 from pubsub.auth.jwt.account import permissions_of
 from pubsub.credentials.claims import PermissionClaims
-from pubsub.gojson import Fields
 from pubsub.interfaces import IAuthenticatorPlugin, Identity, Permissions
+from pubsub.wire.gojson import Fields
 
 
 @implementer(IAuthenticatorPlugin)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pubsub.traffic import routed_traffic
+from pubsub.state.traffic import routed_traffic
 from tests.cluster.leafnodes.world import World
 
 

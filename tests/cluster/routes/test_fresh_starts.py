@@ -26,7 +26,7 @@ ADDRESSES = ["127.0.0.1", "127.0.0.2", "127.0.0.3"]
 #: a server with a resolver of its own
 PROGRAM = f"""
 import random, runpy
-from pubsub import lookups
+from pubsub.runtime import lookups
 lookups._addresses = lambda host: random.sample({ADDRESSES}, 3)
 runpy.run_module("pubsub", run_name="__main__")
 """

@@ -6,7 +6,6 @@ import json
 
 import pytest
 
-from pubsub.gojson import decode_object
 from pubsub.jetstream.backups.contents import (
     Content,
     InvalidArchive,
@@ -21,6 +20,7 @@ from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.steps import complete
 from pubsub.store_interfaces import IStreamStore, StoredMessage
 from pubsub.values.jetstream import NO_LIMITS
+from pubsub.wire.gojson import decode_object
 
 _PLACE = {"consumer_seq": 0, "stream_seq": 0}
 

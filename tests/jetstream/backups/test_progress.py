@@ -9,7 +9,6 @@ from typing import Any
 
 import pytest
 
-from pubsub.gojson import InvalidJson, decode_object
 from pubsub.jetstream.backups.progress import (
     ProgressCopy,
     copy_progress,
@@ -20,6 +19,7 @@ from pubsub.jetstream.backups.progress import (
 from pubsub.jetstream.store.memory import MemoryStream
 from pubsub.steps import Steps
 from pubsub.store_interfaces import ConsumerProgress, PendingAck
+from pubsub.wire.gojson import InvalidJson, decode_object
 from tests.finished import finished
 
 _PROGRESS = ConsumerProgress(

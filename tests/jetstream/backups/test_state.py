@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from pubsub.gojson import go_json
 from pubsub.jetstream.backups.contents import SavedConsumer
 from pubsub.jetstream.backups.formats import BackupReader
 from pubsub.jetstream.backups.packing import PACKERS
 from pubsub.jetstream.natsfiles.writing import exported_consumers
 from pubsub.values.jetstream import NO_LIMITS
+from pubsub.wire.gojson import go_json
 from tests.jetstream.backups.copies import restore
 from tests.jetstream.origins.test_survival import load, payloads, save
 from tests.jetstream.origins.worlds import add, wait

@@ -9,7 +9,7 @@ import pytest
 from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs, formatEvent
 
-from pubsub.health import DEAD_LETTERS_BLOCKED, classified
+from pubsub.health.conditions import DEAD_LETTERS_BLOCKED, classified
 from pubsub.jetstream.consumers import dead_letters, progress
 from pubsub.jetstream.consumers.dead_letter_headers import dead_letter_headers
 from pubsub.jetstream.consumers.dead_letter_target import DeadLetterTarget

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from pubsub.gojson import go_json
 from pubsub.jetstream.consumers.config import ConsumerConfig
 from pubsub.jetstream.fields import render_moment
+from pubsub.wire.gojson import go_json
 from tests.jetstream.consumers.servers import (
     BREAKS,
     HOUR,

@@ -6,7 +6,7 @@ from importlib.util import find_spec
 
 import pytest
 
-from pubsub.extensions import are_enabled
+from pubsub.runtime.extensions import are_enabled
 
 
 @pytest.mark.parametrize("first", ["extensions", "service"])

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from pubsub.extensions import are_enabled
 from pubsub.jetstream import sequence_sets, subject_tree
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store import index, memory
 from pubsub.jetstream.store.files import records, runs
 from pubsub.jetstream.streams import batches, headers, prefixes, retention
+from pubsub.runtime.extensions import are_enabled
 
 #: the sources: an installed package does not contain all of them
 FOLDER = Path(__file__).parents[3] / "pubsub" / "jetstream" / "native"

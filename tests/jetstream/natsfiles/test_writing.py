@@ -10,7 +10,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
 
-from pubsub.gojson import go_json
 from pubsub.jetstream.backups.contents import SavedConsumer, SequenceRange
 from pubsub.jetstream.natsfiles import writing
 from pubsub.jetstream.natsfiles.directory import StreamDirectory
@@ -24,6 +23,7 @@ from pubsub.store_interfaces import (
     StoredMessage,
     StoreFailed,
 )
+from pubsub.wire.gojson import go_json
 from tests.jetstream.natsfiles.writing import make_record
 
 

@@ -13,7 +13,7 @@ from twisted.internet.task import deferLater
 from pubsub.cluster.fences import ReceivedFences
 from pubsub.connection.keepalive import send_ping
 from pubsub.consensus.group import RaftGroup
-from pubsub.health import HealthCheck
+from pubsub.health.conditions import HealthCheck
 from pubsub.jetstream.lifecycle.fence import Fence
 from pubsub.jetstream.replicas.handover import Handover
 from pubsub.jetstream.replicas.handover_buffer import HandoverBuffer

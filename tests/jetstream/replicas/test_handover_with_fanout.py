@@ -10,7 +10,7 @@ from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 
 from pubsub.cluster.deliveries import InterruptedDeliveries
-from pubsub.health import HANDOVER_FAILED, RecentProblems
+from pubsub.health.conditions import HANDOVER_FAILED, RecentProblems
 from tests.consensus.kit import needs_engine
 from tests.jetstream.replicas.test_invisible_handover import assert_clean, warnings
 from tests.simulation.cluster import Cluster

@@ -12,7 +12,7 @@ from twisted.internet.task import deferLater
 
 from pubsub.cluster.routes.markers import RouteMarkers
 from pubsub.consensus.group import RaftGroup
-from pubsub.health import HealthCheck
+from pubsub.health.conditions import HealthCheck
 from pubsub.jetstream.consumers.pull import PullRequests
 from pubsub.jetstream.disk_watch import DiskWatch
 from pubsub.jetstream.lifecycle.members import CatalogMembers

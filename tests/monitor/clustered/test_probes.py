@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from pubsub.config.build import configure
-from pubsub.health import CHANGE_REJECTED, PART_FAILED, HealthCheck
+from pubsub.health.conditions import CHANGE_REJECTED, PART_FAILED, HealthCheck
 from pubsub.jetstream.catalog import absences, operations
 from pubsub.jetstream.replicas import lag_watch
 from pubsub.monitor.dashboard.servers import own_server

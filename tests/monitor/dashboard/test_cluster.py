@@ -9,7 +9,7 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from pubsub.health import HUB_DISCONNECTED
+from pubsub.health.conditions import HUB_DISCONNECTED
 from pubsub.testing.child import ChildServer
 from tests.consensus.kit import needs_engine
 from tests.monitor.dashboard.page import Application, Page

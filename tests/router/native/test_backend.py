@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from pubsub.errors import BackendUnavailable
-from pubsub.extensions import advice_for_build
 from pubsub.interfaces import RouterSettings
 from pubsub.router.native import backend
 from pubsub.router.native.backend import NativeBackend
+from pubsub.runtime.extensions import advice_for_build
 
 ENGINE = "pubsub.router.native.engine"
 

@@ -28,11 +28,11 @@ from twisted.logger import Logger
 from pubsub.credentials.account_claims import AccountClaims
 from pubsub.credentials.jwt import MAX_TOKEN_SIZE, decode_account, written_claims
 from pubsub.credentials.nkeys import KeyKind, is_key_id
-from pubsub.durable import sync_file
 from pubsub.errors import CredentialsError, OutdatedJwt
-from pubsub.gojson import InvalidJson
-from pubsub.planted import refuse_planted
-from pubsub.text_files import as_utf8
+from pubsub.runtime.durable import sync_file
+from pubsub.runtime.planted import refuse_planted
+from pubsub.runtime.text_files import as_utf8
+from pubsub.wire.gojson import InvalidJson
 
 __all__ = ["AccountDirectory", "Deletion"]
 

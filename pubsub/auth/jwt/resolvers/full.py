@@ -18,8 +18,8 @@ from pubsub.auth.jwt.requests import FULL, Dialect, DirectoryRequests
 from pubsub.auth.jwt.resolvers.directory import AccountDirectory
 from pubsub.auth.jwt.resolvers.packs import PackExchange
 from pubsub.errors import AccountEnded, CredentialsError
+from pubsub.health.overloads import OverloadLog, overloads_of
 from pubsub.interfaces import IAccountBook, IAccountResolver, InternalMessage, IServerAccess
-from pubsub.overloads import OverloadLog, overloads_of
 
 __all__ = ["DirectoryResolver", "FullResolver"]
 

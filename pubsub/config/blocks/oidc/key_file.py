@@ -6,7 +6,7 @@ import json
 from typing import Any
 
 from pubsub.errors import CredentialsError
-from pubsub.text_files import read_file
+from pubsub.runtime.text_files import read_file
 
 __all__ = ["MAX_DOCUMENT_BYTES", "read_key_file"]
 

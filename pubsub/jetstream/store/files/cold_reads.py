@@ -18,10 +18,10 @@ from typing import TYPE_CHECKING, Any, TypeAlias, cast
 from twisted.internet.interfaces import IReactorFromThreads
 from twisted.logger import Logger
 
-from pubsub.descriptors import add_cache
-from pubsub.health import DISK_SLOW
+from pubsub.health.conditions import DISK_SLOW
+from pubsub.health.overloads import OverloadLog
 from pubsub.jetstream.store.threads import PatientThreads
-from pubsub.overloads import OverloadLog
+from pubsub.runtime.descriptors import add_cache
 from pubsub.steps import NOTICEABLE, Hurried, report_operation
 from pubsub.store_interfaces import StoreFailed
 

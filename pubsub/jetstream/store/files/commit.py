@@ -37,8 +37,7 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from pubsub.end_of_turn import EndOfTurnCall
-from pubsub.health import DISK_FULL, SYNC_FAILED, WRITE_FAILED, RecentProblems
+from pubsub.health.conditions import DISK_FULL, SYNC_FAILED, WRITE_FAILED, RecentProblems
 from pubsub.histogram import Histogram
 from pubsub.jetstream.store.files.backlog import WriteBacklog
 from pubsub.jetstream.store.files.disk import SyncFailed, is_shortage, store_failed, sync_paths
@@ -47,6 +46,7 @@ from pubsub.jetstream.store.files.jobs import CommitJob, LogWork
 from pubsub.jetstream.store.files.journal import FULL, remove_journal
 from pubsub.jetstream.store.files.pending import SMALL
 from pubsub.jetstream.store.files.reserve import Reserve
+from pubsub.runtime.end_of_turn import EndOfTurnCall
 from pubsub.steps import NOTICEABLE, Slices, report_operation
 from pubsub.store_interfaces import StoreFailed, StoreProblem
 

@@ -22,7 +22,7 @@ from pubsub.jetstream.store.files.damage import Fault, FileFindings, Finding
 from pubsub.jetstream.store.files.disk import Disk, is_full, store_failed
 from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.manifest import Manifest
-from pubsub.portable_files import name_fault
+from pubsub.runtime.portable_files import name_fault
 from pubsub.store_interfaces import StoreFailed
 
 __all__ = ["JOURNALS", "StreamDirectories", "id_of", "quote"]

@@ -17,10 +17,10 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Collection, Iterable
 from typing import TYPE_CHECKING, Any
 
-from pubsub import durable, portable_files
-from pubsub.descriptors import descriptor_limit, is_scarce
 from pubsub.jetstream.extensions import COMPILED
-from pubsub.portable_files import DIRECTORY, files
+from pubsub.runtime import durable, portable_files
+from pubsub.runtime.descriptors import descriptor_limit, is_scarce
+from pubsub.runtime.portable_files import DIRECTORY, files
 from pubsub.store_interfaces import StoreFailed
 
 if TYPE_CHECKING:

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.logger import Logger
 
-from pubsub.health import WRITE_FAILED
+from pubsub.health.conditions import WRITE_FAILED
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.disk import is_full, store_failed
 from pubsub.jetstream.store.files.placed import offset_of, place_at

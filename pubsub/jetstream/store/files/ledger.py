@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any
 from twisted.internet.interfaces import IReactorFromThreads
 from twisted.logger import Logger
 
-from pubsub.health import ARCHIVE_LEFTOVERS
+from pubsub.health.conditions import ARCHIVE_LEFTOVERS
 from pubsub.jetstream.store.fetched_archive import FetchedArchive
 from pubsub.jetstream.store.files.ownership import ArchiveOwnership, UsedCopies
 from pubsub.store_interfaces import StoreProblem

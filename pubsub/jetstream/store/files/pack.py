@@ -34,7 +34,7 @@ from pubsub.jetstream.store.files.references import (
     read_times,
 )
 from pubsub.jetstream.store.files.upkeep import Job
-from pubsub.portable_files import REPLACES_OPEN
+from pubsub.runtime.portable_files import REPLACES_OPEN
 
 if TYPE_CHECKING:
     from collections.abc import Generator

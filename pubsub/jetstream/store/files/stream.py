@@ -16,7 +16,7 @@ from twisted.internet.defer import fail, inlineCallbacks, succeed
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from pubsub.health import WRITE_FAILED
+from pubsub.health.conditions import WRITE_FAILED
 from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.commit_queue import Commit, CommitQueue

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from zope.interface import implementer
 
 from pubsub.jetstream.store.files.disk import Disk
-from pubsub.portable_files import files
+from pubsub.runtime.portable_files import files
 from pubsub.store_interfaces import ISegmentArchive
 
 __all__ = ["UnchangedArchive", "UnchangedDisk"]

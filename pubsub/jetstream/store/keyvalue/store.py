@@ -17,7 +17,7 @@ from pubsub.jetstream.store.keyvalue.scheduler import DatabaseScheduler
 from pubsub.jetstream.store.keyvalue.stream import KeyValueStream
 from pubsub.jetstream.store.keyvalue.thread import DatabaseThread
 from pubsub.jetstream.store.revocable import RevocableIndex
-from pubsub.portable_files import free_bytes, lock, unlock
+from pubsub.runtime.portable_files import free_bytes, lock, unlock
 from pubsub.store_interfaces import IReportingStore, IStore, IStreamStore, StoreProblem
 
 if TYPE_CHECKING:

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
+from pubsub.runtime.threads import OwnedThread
 from pubsub.store_interfaces import StoreFailed
-from pubsub.threads import OwnedThread
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorFromThreads

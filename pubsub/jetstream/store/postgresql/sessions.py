@@ -31,8 +31,8 @@ from pubsub.jetstream.store.postgresql.hosts import (
 )
 from pubsub.jetstream.store.postgresql.schemas import Schema
 from pubsub.jetstream.store.threads import PatientThreads
+from pubsub.runtime.threads import OwnedThread
 from pubsub.store_interfaces import StoreFailed
-from pubsub.threads import OwnedThread
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred

@@ -56,6 +56,7 @@ from pubsub.jetstream.store.postgresql.sessions import (
 )
 from pubsub.jetstream.store.postgresql.store import DatabaseStore
 from pubsub.jetstream.store.postgresql.writer import FencedWriter
+from pubsub.runtime.threads import OwnedThread
 from pubsub.store_interfaces import (
     IHurriedStore,
     IIdentifiedStore,
@@ -66,7 +67,6 @@ from pubsub.store_interfaces import (
     StoreFailed,
     StoreProblem,
 )
-from pubsub.threads import OwnedThread
 
 if TYPE_CHECKING:
     from psycopg import Connection

@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from twisted.logger import Logger
 
-from pubsub.health import SYNC_FAILED, WRITE_FAILED, RecentProblems
+from pubsub.health.conditions import SYNC_FAILED, WRITE_FAILED, RecentProblems
 from pubsub.store_interfaces import StoreFailed, StoreProblem
 
 __all__ = ["SUSPECT", "DatabaseFindings"]

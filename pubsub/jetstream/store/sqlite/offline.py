@@ -11,7 +11,6 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, NamedTuple
 
-from pubsub.gojson import go_json
 from pubsub.jetstream.store.sqlite.consumer import progress_rows
 from pubsub.jetstream.store.sqlite.errors import is_damage, store_failed
 from pubsub.jetstream.store.sqlite.findings import DatabaseFindings
@@ -32,6 +31,7 @@ from pubsub.jetstream.store.sqlite.store import report_unopened
 from pubsub.jetstream.store.sqlite.stream import SqliteStream
 from pubsub.jetstream.store.sqlite.wal import check_log
 from pubsub.store_interfaces import StoreFailed, StoreProblem
+from pubsub.wire.gojson import go_json
 
 if TYPE_CHECKING:
     from pubsub.jetstream.store.sqlite.reading import FoundStream

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from pubsub import durable
 from pubsub.jetstream.store.files import disk as disk_module
 from pubsub.jetstream.store.files.disk import Disk, OpenFiles, open_patiently, store_failed
 from pubsub.jetstream.store.files.marker import Marker
 from pubsub.jetstream.store.sqlite.opening import lock_database
+from pubsub.runtime import durable
 from pubsub.store_interfaces import StoreFailed
 
 
@@ -199,7 +199,7 @@ def test_only_a_lock_that_is_held_means_another_server(tmp_path, monkeypatch, nu
     def refuse(*_: int) -> None:
         raise OSError(number, os.strerror(number))
 
-    monkeypatch.setattr("pubsub.portable_files.lock", refuse)
+    monkeypatch.setattr("pubsub.runtime.portable_files.lock", refuse)
     with pytest.raises(StoreFailed, match=text):
         Marker(Disk(), str(tmp_path))
     with pytest.raises(StoreFailed, match=text):

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import pytest
 
-from pubsub.health import ARCHIVE_LEFTOVERS, STORE_FAULT, classified
+from pubsub.health.conditions import ARCHIVE_LEFTOVERS, STORE_FAULT, classified
 from pubsub.jetstream.store.files import ledger
 from pubsub.jetstream.store.files.cold_reads import ColdReads
 from pubsub.jetstream.store.files.ledger import ArchiveLedger

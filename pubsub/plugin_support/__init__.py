@@ -1,0 +1,1 @@
+"""What the server does for each plugin: it checks its objects, and lends it threads."""

@@ -1,0 +1,1 @@
+"""A server as signals, monitoring and the system account see it."""
