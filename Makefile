@@ -33,7 +33,7 @@ run: compile
 	@.venv/bin/python -c 'import sys, pubsub.runtime.extensions as e; sys.stderr.write(e.build_report())'
 	exec .venv/bin/pubsub-server --jetstream --store_dir data $(FLAGS)
 
-# tests/tiers.py defines the tiers.
+# tests/support/tiers.py defines the tiers.
 test: .venv/with-$(if $(TESTS),test,quick) compile
 	$(PYTEST) $(or $(TESTS),--tier=quick)
 

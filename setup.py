@@ -582,7 +582,7 @@ OIDC = ["PyJWT>=2.12,<3"]
 ALL = [*ARGON2, *OIDC, *OPENTELEMETRY, *POSTGRESQL, *S3]
 # `make` runs this file in the environment of the server; pyproject.toml has the same
 COMPILE = ["setuptools>=78.1.1", "Cython>=3.1"]
-# what `make test` needs: the quick tier of tests/tiers.py
+# what `make test` needs: the quick tier of tests/support/tiers.py
 QUICK = [
     *ALL,
     # a local server with the API of S3; flask is what its extra "server" needs for that

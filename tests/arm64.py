@@ -20,7 +20,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from tests.processors import usable_processors
+from tests.support.processors import usable_processors
 
 ROOT = Path(__file__).parents[1]
 BUILD = ROOT / "build" / "arm64"

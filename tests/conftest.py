@@ -34,16 +34,16 @@ def pytest_addoption(pluginmanager: pytest.PytestPluginManager) -> None:
     from tests.macos.imitation import imitate_if_asked
 
     imitate_if_asked()
-    pluginmanager.import_plugin("tests.tiers")
-    pluginmanager.import_plugin("tests.failures")
-    pluginmanager.import_plugin("tests.hints")
-    pluginmanager.import_plugin("tests.schedule")
+    pluginmanager.import_plugin("tests.support.tiers")
+    pluginmanager.import_plugin("tests.support.failures")
+    pluginmanager.import_plugin("tests.support.hints")
+    pluginmanager.import_plugin("tests.support.schedule")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     """Load the time limit, so that no test can block the run."""
-    config.pluginmanager.import_plugin("tests.timelimit")
-    config.pluginmanager.import_plugin("tests.resources")
+    config.pluginmanager.import_plugin("tests.support.timelimit")
+    config.pluginmanager.import_plugin("tests.support.resources")
     # pytest looks up the version of Twisted before each test, which takes longer than many tests
     config.add_cleanup(_remember_versions())
 
@@ -71,7 +71,7 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> int | None:
 
     In the tier ``rest``, more of them wait, for elections and timeouts: it runs four.
     """
-    from tests.processors import usable_processors
+    from tests.support.processors import usable_processors
 
     if os.environ.get("PYTEST_XDIST_AUTO_NUM_WORKERS"):
         return None
@@ -180,7 +180,7 @@ def logged_failures() -> Iterator[LoggedFailures]:
 @pytest.fixture(scope="session", autouse=True)
 def blocking_report(tmp_path_factory: pytest.TempPathFactory) -> None:
     """Let servers in other processes report to :func:`unblocked_reactor`."""
-    from tests import blocking
+    from tests.support import blocking
 
     os.environ[blocking.REPORT] = str(tmp_path_factory.mktemp("blocking") / "calls")
 
@@ -188,7 +188,7 @@ def blocking_report(tmp_path_factory: pytest.TempPathFactory) -> None:
 @pytest.fixture(autouse=True)
 def unblocked_reactor() -> Iterator[None]:
     """Fail a test in which a running server has waited for a disk in the reactor's thread."""
-    from tests import blocking
+    from tests.support import blocking
 
     yield
     if calls := blocking.take():
@@ -198,7 +198,7 @@ def unblocked_reactor() -> Iterator[None]:
 @pytest.fixture(scope="session", autouse=True)
 def patient_clients() -> None:
     """Increase the timeouts of nats-py."""
-    from tests.patience import make_nats_py_patient
+    from tests.support.patience import make_nats_py_patient
 
     make_nats_py_patient()
 
@@ -207,7 +207,7 @@ def patient_clients() -> None:
 def patient_clusters(request: pytest.FixtureRequest) -> Iterator[None]:
     """Let a ``ChildCluster`` ask its servers for all their streams less often while it waits,
     except in its own tests."""
-    from tests.patience import LONGEST_PAUSE
+    from tests.support.patience import LONGEST_PAUSE
 
     with pytest.MonkeyPatch.context() as patch:
         if request.path.parent.name != "testing":
@@ -245,7 +245,7 @@ def own_default_store() -> Iterator[None]:
 def free_port() -> Callable[[], int]:
     """A function that returns a free TCP port of 127.0.0.1, for tests that need the port before it
     is open."""
-    from tests import ports
+    from tests.support import ports
 
     return ports.free_port
 

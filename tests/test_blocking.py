@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from twisted.internet.defer import maybeDeferred
 
-from tests import blocking
 from tests.jetstream.store.stores import Threads
 from tests.jetstream.world import World, file_store
+from tests.support import blocking
 
 
 def test_a_sync_in_the_reactor_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -29,7 +29,7 @@ from pubsub.config.options import Options
 from pubsub.jetstream.catalog.snapshot import has_been_member
 from pubsub.jetstream.store.files.disk import Disk
 from pubsub.server import PubSubServer
-from tests.blocking import guard_process
+from tests.support.blocking import guard_process
 guard_process()
 PubSubServer(Options(dont_listen=True), Clock()).open()
 has_been_member(Disk(), ".")

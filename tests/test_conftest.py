@@ -45,10 +45,9 @@ _SUITE = """
 def like_ours(pytester: pytest.Pytester, suite: str) -> None:
     """Create a directory of tests with this project's conftest."""
     folder = pytester.mkdir("tests")
-    imported = ("blocking", "failures", "patience", "ports", "thorough", "tiers", "timelimit")
-    for name in ("conftest", "hints", "processors", "resources", "schedule", *imported):
-        shutil.copy(Path(__file__).with_stem(name), folder)
-    shutil.copytree(Path(__file__).with_name("macos"), folder / "macos", ignore=_TESTS)
+    shutil.copy(Path(__file__).with_stem("conftest"), folder)
+    for name in ("macos", "support"):
+        shutil.copytree(Path(__file__).with_name(name), folder / name, ignore=_TESTS)
     folder.joinpath("test_suite.py").write_text(dedent(suite))
 
 

@@ -8,8 +8,8 @@ import subprocess
 import pytest
 
 from pubsub.testing.child import ServerFailed
-from tests.failures import is_timeout
-from tests.patience import WaitTimedOut
+from tests.support.failures import is_timeout
+from tests.support.patience import WaitTimedOut
 from tests.test_conftest import like_ours
 
 _SUITE = """

@@ -24,7 +24,7 @@ import twisted
 from pubsub.testing.child import ChildServer
 from tests.docs.terminal import need
 from tests.docs.test_examples import PAGES
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 from tests.test_packaging import ROOT, copy_tree
 
 OFFLINE = {

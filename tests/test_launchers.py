@@ -17,8 +17,8 @@ import pytest
 
 from pubsub.consensus import library
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.patience import PATIENCE, wait_for
-from tests.ports import free_port
+from tests.support.patience import PATIENCE, wait_for
+from tests.support.ports import free_port
 
 TWISTD = (sys.executable, "-c", "from twisted.scripts.twistd import run; run()")
 each_launcher = pytest.mark.parametrize("launcher", ["server", "twistd", "daemon"], indirect=True)

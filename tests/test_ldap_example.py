@@ -18,10 +18,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.certs import Authority
-from tests.patience import PATIENCE, wait_for
-from tests.ports import free_port
 from tests.releases.surface import MODULES
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE, wait_for
+from tests.support.ports import free_port
 
 ldap3 = pytest.importorskip("ldap3")
 websockets = pytest.importorskip("websockets.sync.client")

@@ -19,8 +19,8 @@ from pubsub.router.native.backend import NativeBackend
 from pubsub.runtime.durable import sync_data, sync_file
 from pubsub.runtime.extensions import are_enabled
 from tests.macos.imitation import child_environment
-from tests.patience import PATIENCE
-from tests.tiers import TESTS
+from tests.support.patience import PATIENCE
+from tests.support.tiers import TESTS
 
 imitates = pytest.mark.skipif(os.uname().sysname != "Linux", reason="imitates macOS on Linux")
 

@@ -17,7 +17,7 @@ from pubsub.config.options import Options
 from pubsub.main import main, read_file
 from pubsub.process.early import EarlySignals
 from pubsub.runtime.extensions import build_report
-from tests.certs import Authority
+from tests.support.certs import Authority
 
 
 @pytest.fixture

@@ -21,7 +21,7 @@ import nats.errors
 import pytest
 
 from pubsub.testing.child import ChildServer
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 ROOT = Path(__file__).parent.parent
 EXAMPLE = ROOT / "examples" / "oidc_authenticator"
@@ -116,7 +116,7 @@ def environment(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="module")
 def endpoint() -> Iterator[str]:
     """The port of an introspection endpoint."""
-    program = Path(__file__).with_name("oidc_endpoint.py")
+    program = Path(__file__).with_name("support") / "oidc_endpoint.py"
     process = subprocess.Popen([sys.executable, program], stdout=subprocess.PIPE, text=True)
     assert process.stdout is not None
     try:

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.onefile import build, needed
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.slow
 

@@ -10,9 +10,9 @@ import pytest_twisted
 from nats.aio.client import Client
 from nats.aio.subscription import Subscription
 
-from tests import patience
-from tests.failures import MOST_RERUNS
-from tests.patience import PATIENCE, until, wait_for
+from tests.support import patience
+from tests.support.failures import MOST_RERUNS
+from tests.support.patience import PATIENCE, until, wait_for
 
 
 @pytest.fixture

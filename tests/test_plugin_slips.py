@@ -45,7 +45,7 @@ from pubsub.plugin_support.objects import check_stored
 from pubsub.store_interfaces import IStreamStore, StoreFailed
 from pubsub.values.accounts import AccountLimits, AccountOptions, StreamExport, UserOptions
 from tests.launch.embedding.clients import PONG, REFUSED, connected
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 SERVER = SimpleNamespace(clock=Clock(), client_of=lambda link: None, users=Users())
 LINK = SimpleNamespace(write=lambda data: None)

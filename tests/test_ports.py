@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 from pathlib import Path
 
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 
 def test_ports_are_given_once() -> None:

@@ -11,13 +11,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests import hints
-from tests.schedule import parse_shard, slowest_first
+from tests.support import hints
+from tests.support.schedule import parse_shard, slowest_first
 from tests.test_conftest import like_ours
 
 _SUITE = """
 import pytest
-from tests.hints import any_seed
+from tests.support.hints import any_seed
 
 @pytest.mark.slow
 def test_control():

@@ -17,9 +17,9 @@ from zope.interface.verify import verifyObject
 from pubsub.config.options import Options
 from pubsub.errors import ListenError
 from pubsub.service import PubSubService
-from tests.patience import PATIENCE
 from tests.server.conftest import router, serve
 from tests.server.peer import connect
+from tests.support.patience import PATIENCE
 
 __all__ = ["router", "serve"]
 

@@ -29,7 +29,7 @@ from pubsub.steps import (
     urgently,
 )
 from pubsub.values.links import TURN
-from tests.finished import finished
+from tests.support.finished import finished
 
 
 @pytest.fixture

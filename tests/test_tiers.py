@@ -7,8 +7,7 @@ import re
 import pytest
 import yaml
 
-from tests.test_conftest import like_ours
-from tests.tiers import (
+from tests.support.tiers import (
     GATE,
     NO_REPEATS,
     PACKAGING,
@@ -20,6 +19,7 @@ from tests.tiers import (
     may_contain,
     tier_of,
 )
+from tests.test_conftest import like_ours
 from tests.wheels import VERSIONS
 
 _SUITE = """

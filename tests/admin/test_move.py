@@ -17,10 +17,10 @@ from tests.consensus.kit import needs_engine
 from tests.interop.conftest import version_of
 from tests.jetstream.processes.clients import NO_RESPONDERS, Site, account_jwt, code
 from tests.mqtt.device import Device
-from tests.overload import Overload
-from tests.patience import wait_for
-from tests.ports import free_port
 from tests.server.auth_nsc import Key, Operator, creds_file, user_token
+from tests.support.overload import Overload
+from tests.support.patience import wait_for
+from tests.support.ports import free_port
 
 USERS = "authorization { user: a, password: p }\n"
 _NAMES = ["A_MIRROR", "ALL", "EMPTY", "INTEREST", "JOBS", "KV_b", "ORDERS", "SEALED"]

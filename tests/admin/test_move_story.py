@@ -14,7 +14,7 @@ import pytest
 from tests.admin.test_move import USERS, lines_with, move, site, start_clusters
 from tests.consensus.kit import needs_engine
 from tests.jetstream.processes.clients import code
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 __all__ = ["move", "site"]
 

@@ -17,8 +17,8 @@ from pubsub.admin.main import main
 from pubsub.testing.child import ChildServer
 from tests.jetstream.processes.clients import Site
 from tests.monitor.dashboard.page import Application
-from tests.overload import Overload
-from tests.patience import PATIENCE, wait_for
+from tests.support.overload import Overload
+from tests.support.patience import PATIENCE, wait_for
 
 CONFIG = """
 max_payload: 4096, no_auth_user: ann

@@ -16,7 +16,7 @@ import pytest
 
 from pubsub.testing.child import ChildServer
 from pubsub.testing.plugin import ServerFactory
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 EXAMPLE = Path(__file__).parent.parent.parent / "examples" / "auth_callout"
 

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from pubsub.auth.foreign import ForeignAuthenticator
 from pubsub.errors import AuthenticationFailed
 from pubsub.interfaces import Identity
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 
 def test_a_plugin_awaits_asyncio_in_one_loop_across_reloads():

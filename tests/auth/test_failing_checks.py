@@ -23,10 +23,10 @@ from tests.client.test_restriction import pub, site, user  # noqa: F401 (a fixtu
 from tests.cluster.test_authorization import RIGHT
 from tests.grants.shop import User, shop
 from tests.http_gateway.conftest import lab  # noqa: F401 (a fixture)
-from tests.patience import wait_for
-from tests.ports import free_port
 from tests.router.recording import native_backend
 from tests.server.auth_nsc import ACCOUNT_LIMITS, USER_LIMITS, Key, Operator
+from tests.support.patience import wait_for
+from tests.support.ports import free_port
 
 # ruff: noqa: F811
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.databases import missing
-from tests.patience import wait_for
+from tests.support.databases import missing
+from tests.support.patience import wait_for
 
 ROOT = Path(__file__).parents[2]
 CODE = f"""

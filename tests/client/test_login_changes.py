@@ -13,7 +13,7 @@ from pubsub.interfaces import ANONYMOUS, Identity, Permissions
 from pubsub.values.accounts import AccountOptions, UserOptions
 from pubsub.wire.connect import ConnectOptions
 from tests.auth.jwt.world import World
-from tests.certs import Authority
+from tests.support.certs import Authority
 
 
 def login(identity, listed=None, certificate=b"", **connect):

@@ -15,9 +15,9 @@ from urllib.request import urlopen
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.interop.conftest import newer_server, program
-from tests.patience import PATIENCE
-from tests.ports import free_port
 from tests.router.recording import native_backend
+from tests.support.patience import PATIENCE
+from tests.support.ports import free_port
 
 __all__ = [
     "ALL_PAIRS",

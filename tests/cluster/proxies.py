@@ -13,8 +13,8 @@ from collections.abc import Coroutine
 from types import TracebackType
 from typing import Any
 
-from tests.patience import PATIENCE
-from tests.ports import free_port
+from tests.support.patience import PATIENCE
+from tests.support.ports import free_port
 
 __all__ = ["Direction", "Proxies", "Proxy"]
 

@@ -21,8 +21,8 @@ from pubsub.credentials.nkeys import KeyPair
 from tests.auth.jwt.world import World
 from tests.cluster.processes import Cluster, until
 from tests.credentials.tokens import encode, format_credentials
-from tests.patience import PATIENCE
-from tests.ports import free_port
+from tests.support.patience import PATIENCE
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.compared
 

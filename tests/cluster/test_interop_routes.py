@@ -16,11 +16,11 @@ import pytest
 from nats.aio.client import Client
 from nats.aio.msg import Msg
 
-from tests.certs import Authority
 from tests.cluster.exchange import exchange_messages, until_delivered
 from tests.cluster.processes import Cluster, until
 from tests.interop.conftest import program, version_of
-from tests.patience import PATIENCE, wait_for
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE, wait_for
 
 pytestmark = pytest.mark.compared
 

@@ -20,7 +20,7 @@ from pubsub.consensus.library import RECORD, Command, Event, RaftEngine
 from pubsub.consensus.limits import HostLimits
 from tests.conftest import LoggedFailures
 from tests.consensus.kit import RaftCluster, needs_engine
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 pytestmark = needs_engine
 

@@ -19,7 +19,7 @@ from pubsub.consensus.log import RaftLog
 from tests.consensus.log_histories import HEAD, History, contents, files, open_log, outcome
 from tests.jetstream.store.disk import Crash, TestDisk
 from tests.jetstream.store.failing import Failing
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 
 def until_crash(history: History, calls: int, steps: int) -> bool:

@@ -11,7 +11,7 @@ from twisted.python.failure import Failure
 from pubsub.consensus.interfaces import NotLeader
 from pubsub.consensus.limits import HostLimits
 from tests.consensus.kit import ListMachine, RaftCluster, RaftNode, needs_engine
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 pytestmark = needs_engine
 

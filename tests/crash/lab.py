@@ -19,7 +19,7 @@ from nats.js.api import AckPolicy, ConsumerConfig
 from nats.js.errors import NotFoundError
 
 from tests.crash.child import CrashServer
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 __all__ = ["Broken", "Lab", "Results", "read_all", "fetch_pending"]
 

@@ -24,8 +24,8 @@ from tests.crash.clients import KINDS, Clients, Slot, Totals
 from tests.crash.lab import Broken
 from tests.crash.recording import Storage
 from tests.crash.requests import PATIENCE
-from tests.databases import database
-from tests.ports import free_port
+from tests.support.databases import database
+from tests.support.ports import free_port
 
 __all__ = ["BACKENDS", "ROUTERS", "Plan", "Scenario"]
 

@@ -46,7 +46,7 @@ from pubsub.jetstream.store.files import (
 )
 from pubsub.jetstream.store.files.disk import Disk
 from pubsub.testing import forkserver
-from tests import blocking
+from tests.support import blocking
 
 
 class _Unsynced:

@@ -20,8 +20,8 @@ from tests.crash.cluster.requests import Connections
 from tests.crash.cluster.workloads import OrderedQueue
 from tests.crash.lab import Broken
 from tests.crash.requests import read_stream
-from tests.patience import PATIENCE
-from tests.thorough import THOROUGH
+from tests.support.patience import PATIENCE
+from tests.support.thorough import THOROUGH
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 

@@ -20,8 +20,8 @@ from nats.errors import Error
 from pubsub.testing.child import ChildServer
 from tests.crash.child import CrashServer
 from tests.crash.lab import Broken
-from tests.patience import PATIENCE
-from tests.ports import free_port
+from tests.support.patience import PATIENCE
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 

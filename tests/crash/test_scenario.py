@@ -16,9 +16,9 @@ from tests.crash.clients import Totals
 from tests.crash.lab import Broken
 from tests.crash.recording import build_recorder
 from tests.crash.scenario import Plan, Scenario
-from tests.databases import missing
-from tests.hints import any_seed
 from tests.router.recording import native_backend
+from tests.support.databases import missing
+from tests.support.hints import any_seed
 
 pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="uses LD_PRELOAD"),

@@ -18,7 +18,7 @@ from nats.aio.client import Client
 
 from pubsub.testing.child import ChildServer
 from tests.crash.requests import Refused, api, ask, read_stream
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 #: the error for a message that does not fit
 FULL = 10023

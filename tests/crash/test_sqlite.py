@@ -21,7 +21,7 @@ from twisted.internet.task import Clock
 
 from pubsub.jetstream.store.sqlite.store import SqliteStore
 from tests.crash.recording import Control, Storage, build_recorder
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 ROOT = Path(__file__).parents[2]
 

@@ -13,7 +13,7 @@ import pytest
 
 from tests.crash.recording import Control, Storage, build_recorder
 from tests.jetstream.processes.clients import Client, Site, code
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="uses LD_PRELOAD"),

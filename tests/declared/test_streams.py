@@ -27,11 +27,11 @@ from tests.consensus.kit import needs_engine
 from tests.monitor.clustered import test_probes
 from tests.monitor.dashboard.page import Application
 from tests.mqtt.device import Nats
-from tests.overload import Overload
-from tests.patience import wait_for
-from tests.ports import free_port
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
+from tests.support.overload import Overload
+from tests.support.patience import wait_for
+from tests.support.ports import free_port
 
 SECOND = 10**9
 ORDERS = 'streams { S { subjects: ["S.>"], %s, consumers { c { %s } } } }\n'

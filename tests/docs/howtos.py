@@ -30,9 +30,9 @@ from docs.refresh.pages import COPY
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.testing.child import ChildServer
 from tests.auth.jwt.world import World
-from tests.certs import Authority
 from tests.credentials.tokens import encode, format_credentials
-from tests.patience import PATIENCE
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE
 
 ROOT = Path(__file__).parent.parent.parent
 DOCS = ROOT / "docs"

@@ -15,7 +15,7 @@ from types import TracebackType
 
 import pytest
 
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 __all__ = ["Terminal", "need"]
 

@@ -158,7 +158,7 @@ def schema_hook(blocks: list[str], start: Start) -> None:
 
 #: replaces the identity provider
 ENDPOINT = f"""
-python {ROOT / "tests" / "oidc_endpoint.py"} > port &
+python {ROOT / "tests/support/oidc_endpoint.py"} > port &
 while ! test -s port; do sleep 0.1; done
 sed -i "s|https://login.example.com|http://127.0.0.1:$(cat port)|" server.conf
 """

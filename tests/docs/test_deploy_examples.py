@@ -25,8 +25,8 @@ from tests.consensus.kit import needs_engine
 from tests.docs.terminal import need
 from tests.docs.test_examples import EXAMPLES
 from tests.jetstream.processes.clients import Site
-from tests.patience import PATIENCE, wait_for
-from tests.ports import free_port
+from tests.support.patience import PATIENCE, wait_for
+from tests.support.ports import free_port
 
 DEPLOY = EXAMPLES / "deploy"
 

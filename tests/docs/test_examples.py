@@ -24,8 +24,8 @@ from docs.refresh.pages import COPY
 from pubsub.consensus import library
 from pubsub.testing.child import ChildServer
 from pubsub.testing.plugin import ServerFactory
-from tests.certs import Authority
-from tests.patience import PATIENCE
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE
 
 ROOT = Path(__file__).parent.parent.parent
 EXAMPLES = ROOT / "examples"

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.certs import Authority
-from tests.patience import PATIENCE
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE
 
 SCRIPT = Path(__file__).parents[2] / "examples/deploy/healthcheck.py"
 

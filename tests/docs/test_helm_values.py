@@ -24,8 +24,8 @@ from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.consensus.kit import needs_engine
 from tests.docs.test_deploy_examples import DEPLOY, status
 from tests.jetstream.processes.clients import Client
-from tests.patience import wait_for
-from tests.ports import free_port
+from tests.support.patience import wait_for
+from tests.support.ports import free_port
 
 yaml = pytest.importorskip("yaml", reason="PyYAML is missing: pip install -e '.[test]'")
 

@@ -16,8 +16,8 @@ import pytest
 from nats.js.errors import BadRequestError
 
 from pubsub.testing.plugin import ServerFactory
-from tests.patience import PATIENCE
 from tests.router.recording import native_backend
+from tests.support.patience import PATIENCE
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 SCHEMA = EXAMPLES / "schema_hook"

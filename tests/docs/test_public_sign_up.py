@@ -23,7 +23,7 @@ from tests.auth.oidc.test_authenticator import public, token
 from tests.docs.howtos import ROOT
 from tests.mqtt.device import Device
 from tests.oracle.connection import Connection
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 PAGE = (ROOT / "docs/howto/public-sign-up.rst").read_text()
 CHECKLIST = textwrap.dedent(re.search(r":class: config\n((?:\n|   .*\n)+)", PAGE)[1])

@@ -15,7 +15,7 @@ from tests.consensus.kit import needs_engine
 from tests.docs.commands import commands
 from tests.docs.test_examples import EXAMPLES
 from tests.monitor.dashboard.page import Application
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 pytestmark = [needs_engine, pytest.mark.slow]
 EXAMPLE = EXAMPLES / "work_queue"

@@ -10,12 +10,12 @@ from contextlib import closing
 import pytest
 
 from pubsub.admin.main import main
-from tests.chromium import PROGRAM, Chromium
 from tests.consensus.kit import needs_engine
 from tests.docs.commands import commands
 from tests.docs.test_queue_workers import EXAMPLE, running
 from tests.monitor.dashboard.page import Application, Page
-from tests.patience import wait_for
+from tests.support.chromium import PROGRAM, Chromium
+from tests.support.patience import wait_for
 
 JOBS = 1000
 BROKEN = "def resize(picture): return {}['width']"

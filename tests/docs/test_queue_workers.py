@@ -22,7 +22,7 @@ import pytest
 from tests.docs.commands import documented
 from tests.docs.test_examples import BLOCKS, EXAMPLES
 from tests.monitor.dashboard.page import Application
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 pytestmark = pytest.mark.slow
 EXAMPLE = EXAMPLES / "work_queue"

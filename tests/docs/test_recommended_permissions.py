@@ -19,8 +19,8 @@ from pubsub.interfaces import Permissions
 from tests.docs.howtos import ROOT
 from tests.oracle.connection import Connection
 from tests.oracle.servers import Server
-from tests.patience import wait_for
-from tests.ports import free_port
+from tests.support.patience import wait_for
+from tests.support.ports import free_port
 
 _START = re.compile(
     r"permissions:? *\{(?! import, export)|\bpublish:\s*\[|\bPermissions\((?=\w+=\(\")"

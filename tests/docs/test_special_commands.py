@@ -19,8 +19,8 @@ import pytest
 from tests.docs.commands import documented
 from tests.docs.terminal import Terminal, need
 from tests.docs.test_examples import BLOCKS, EXAMPLES, ROOT
-from tests.patience import PATIENCE
 from tests.router.recording import native_backend
+from tests.support.patience import PATIENCE
 
 READY = "Server is ready"
 

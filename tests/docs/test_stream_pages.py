@@ -17,7 +17,7 @@ from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.testing.child import ChildServer
 from tests.docs.howtos import DOCS, HOWTO, Page, reachable, run
 from tests.docs.test_examples import BLOCKS
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 PAGES = (
     "../../tutorial/streams",

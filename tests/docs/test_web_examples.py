@@ -11,7 +11,7 @@ import pytest
 from tests.docs.commands import commands, documented, lines
 from tests.docs.terminal import Terminal, need
 from tests.docs.test_examples import EXAMPLES
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 pytestmark = pytest.mark.slow
 CUSTOMER = f"python {Path(__file__).with_name('django_customer.py')}"

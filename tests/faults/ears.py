@@ -11,7 +11,7 @@ from types import TracebackType
 
 from pubsub.testing.child import ChildServer
 from tests.hostile.peers import Peer, hello
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 __all__ = ["Ear", "Ears", "publish"]
 

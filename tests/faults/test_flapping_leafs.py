@@ -9,7 +9,7 @@ from tests.cluster.proxies import Proxies, Proxy
 from tests.faults.ears import Ears, publish
 from tests.hostile.peers import Peer
 from tests.hostile.servers import needs_proc
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 pytestmark = needs_proc
 

@@ -16,7 +16,7 @@ from tests.faults.doors import WELCOME, open_house
 from tests.faults.ears import Ears, publish
 from tests.hostile.peers import Peer, hello
 from tests.hostile.servers import needs_proc
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 pytestmark = needs_proc
 

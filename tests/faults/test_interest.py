@@ -11,7 +11,7 @@ from collections import Counter
 from tests.cluster.processes import Cluster
 from tests.cluster.proxies import Proxies
 from tests.faults.ears import Ear, Ears
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 NAMES = "abc"
 SUBJECTS = ["foo", "foo.bar", "foo.*", "foo.>", "bar q", "bar p", "bar.* q"]

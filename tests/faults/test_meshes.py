@@ -8,7 +8,7 @@ from contextlib import suppress
 from tests.cluster.processes import Cluster
 from tests.faults.ears import Ear, Ears
 from tests.hostile.peers import Peer
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 #: connections between two servers: the pool, and one for the system account
 CONNECTIONS = 4

@@ -21,7 +21,7 @@ import pytest
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.cluster.processes import Cluster
 from tests.faults.ears import Ears, publish
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 pytestmark = pytest.mark.slow
 

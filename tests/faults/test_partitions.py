@@ -13,7 +13,7 @@ import pytest
 from tests.cluster.processes import Cluster
 from tests.cluster.proxies import Proxies
 from tests.faults.ears import Ears, publish
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 #: detect a silent peer soon, or never, so that a busy machine does not cause it by chance
 SOON, NEVER = "ping_max: 2", "ping_max: 1000"

@@ -18,7 +18,7 @@ from pubsub.interfaces import IRouterBackend, LinkOptions, RouterSettings
 from pubsub.router.python.backend import PythonBackend
 from pubsub.router.python.link import PythonLink
 from tests.router.recording import World, native_backend
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 pytestmark = pytest.mark.thorough
 

@@ -10,8 +10,8 @@ import pytest
 from tests.jetstream.ways.restricted import use_grants
 from tests.jetstream.ways.topology import RESTRICTED, Way
 from tests.oracle.servers import Server
-from tests.patience import wait_for
-from tests.ports import free_port
+from tests.support.patience import wait_for
+from tests.support.ports import free_port
 
 _USERS = [{"user": "A", "password": "p"}, RESTRICTED]
 

@@ -17,7 +17,6 @@ from tests.http_gateway.caller import GATEWAY
 from tests.http_gateway.conftest import lab  # noqa: F401
 from tests.monitor.dashboard.page import Application
 from tests.mqtt.device import Device, LastWill, text
-from tests.patience import PATIENCE, wait_for
 from tests.server.auth_nsc import (
     ACCOUNT_LIMITS,
     USER_LIMITS,
@@ -28,6 +27,7 @@ from tests.server.auth_nsc import (
     token,
     user_token,
 )
+from tests.support.patience import PATIENCE, wait_for
 
 GRANT = "$GRANT.WRITE.KV_carts.$KV.carts.ann.>"
 CONFIG = (

@@ -24,9 +24,9 @@ from tests.grants.test_logins import CONFIG, Shop
 from tests.http_gateway.conftest import Lab
 from tests.jetstream.world import World, file_store
 from tests.mqtt.device import LastWill, expiry, text
-from tests.patience import wait_for
 from tests.router.recording import native_backend
-from tests.thorough import rounds
+from tests.support.patience import wait_for
+from tests.support.thorough import rounds
 
 _ENDS = ("a.1", "a.2", "a.>", "b.1", "c.1", "b.>", "*.1", "*.*", ">", "*.open", "a..1", ">.a")
 _CAPACITY = 20

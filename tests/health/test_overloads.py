@@ -17,7 +17,7 @@ from pubsub.system import requests
 from tests.launch.workers.server import running
 from tests.monitor.metrics.everything import samples
 from tests.mqtt.device import Nats
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 
 def test_refusals_are_logged_every_ten_seconds_and_shown_for_thirty():

@@ -12,7 +12,7 @@ from pubsub.testing.logged import logged_exception
 from tests.fuzz.test_fuzz_parser import CORPUS, mutate
 from tests.hostile.peers import Witness, hello
 from tests.hostile.servers import Starter, eventually
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 ROUNDS = int(os.environ.get("PUBSUB_FUZZ_ROUNDS", rounds(60, 300)))
 

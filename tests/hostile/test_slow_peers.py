@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from tests.certs import Authority
 from tests.hostile.peers import Peer, Witness
 from tests.hostile.servers import Server, Starter, eventually
+from tests.support.certs import Authority
 
 EXPIRED = b"-ERR 'Authentication Timeout'\r\n"
 STALE = b"-ERR 'Stale Connection'\r\n"

@@ -8,7 +8,7 @@ from http.client import HTTPConnection, HTTPSConnection
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 GATEWAY = (
     'http_gateway { listen: "127.0.0.1:-1", no_tls: true, allowed_origins: "https://a.test" }\n'

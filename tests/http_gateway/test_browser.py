@@ -15,11 +15,11 @@ from urllib.parse import urlsplit
 import pytest
 
 from pubsub.testing.cluster import ChildCluster
-from tests.chromium import PROGRAM, Chromium
 from tests.consensus.kit import needs_engine
 from tests.docs.test_examples import ROOT
 from tests.http_gateway.caller import GATEWAY
-from tests.patience import PATIENCE, wait_for
+from tests.support.chromium import PROGRAM, Chromium
+from tests.support.patience import PATIENCE, wait_for
 
 CONFIG = """
 authorization { token: s3cr3t }

@@ -8,7 +8,7 @@ import pytest
 
 from pubsub.wire.headers import parse_headers
 from tests.http_gateway.caller import GATEWAY, basic
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 CONFIG = """
 max_payload: 1MB, stamp_sender: "stamped"

@@ -20,11 +20,11 @@ from pubsub.launch.configured import try_out
 from pubsub.part_interfaces import IClientPort, IServerPartPlugin
 from pubsub.testing.child import ChildServer
 from tests.auth.jwt.world import World
-from tests.certs import Authority
 from tests.http_gateway.caller import GATEWAY, basic
 from tests.mqtt.device import Nats
-from tests.patience import PATIENCE, wait_for
-from tests.ports import free_port
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE, wait_for
+from tests.support.ports import free_port
 
 POST = b"POST /v1/publish/a HTTP/1.1\r\nHost: localhost\r\n"
 

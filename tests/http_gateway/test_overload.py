@@ -7,8 +7,8 @@ import pytest
 from pubsub.testing.child import ChildServer
 from tests.http_gateway.caller import GATEWAY
 from tests.http_gateway.test_gaps import take
-from tests.overload import Overload
-from tests.patience import wait_for
+from tests.support.overload import Overload
+from tests.support.patience import wait_for
 
 CONFIG = """
 streams { S {} }, buckets { b {} }

@@ -23,7 +23,7 @@ from typing import Any
 
 from pubsub.testing.child import ChildServer, ServerFailed
 from tests.interop.conversation import Conversation, Play, Step, read_chapter
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 __all__ = ["AccountsPlay", "configurations"]
 

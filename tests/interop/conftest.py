@@ -15,8 +15,8 @@ import pytest
 from pubsub._release import NATS_VERSION
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from pubsub.testing.plugin import ServerFactory
-from tests.certs import Authority
 from tests.router.recording import native_backend
+from tests.support.certs import Authority
 
 #: Starts servers with the router of the current test: ``start(config, args)``.
 Start = Callable[..., ChildServer]

@@ -45,7 +45,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 __all__ = ["Chapter", "Conversation", "Play", "Step", "read_chapter", "write_chapter"]
 

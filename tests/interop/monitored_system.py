@@ -19,8 +19,8 @@ from urllib.request import urlopen
 
 from pubsub.testing.child import ChildServer
 from tests.interop.json_differences import Names
-from tests.patience import PATIENCE, wait_for
-from tests.ports import free_port
+from tests.support.patience import PATIENCE, wait_for
+from tests.support.ports import free_port
 
 __all__ = ["PlainClient", "System", "read_page", "running"]
 

@@ -12,7 +12,7 @@ import nats
 from nats.aio.client import Client
 
 from pubsub.testing.child import ChildServer
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 __all__ = ["Recorder", "asynchronous", "connected", "settle", "texts"]
 

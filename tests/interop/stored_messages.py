@@ -7,7 +7,7 @@ from typing import Any
 
 from nats.aio.client import Client
 
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 __all__ = ["stored_messages"]
 

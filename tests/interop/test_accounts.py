@@ -22,8 +22,8 @@ from pubsub.testing.child import ChildServer
 from tests.interop.conftest import Start
 from tests.interop.nats_py import Recorder, asynchronous, connected, settle, texts
 from tests.interop.test_nats_cli import Commands
-from tests.patience import PATIENCE
 from tests.server.auth_nsc import Key, Operator, creds_file, user_token
+from tests.support.patience import PATIENCE
 
 #: a shop that exports, a customer that imports, and the system account
 CONFIG = """

@@ -20,9 +20,9 @@ from typing import Any
 import pytest
 
 from pubsub.testing.child import ChildServer
-from tests.chromium import PROGRAM, Chromium
 from tests.interop.conftest import Start
-from tests.patience import PATIENCE
+from tests.support.chromium import PROGRAM, Chromium
+from tests.support.patience import PATIENCE
 
 pytestmark = [
     pytest.mark.interop,

@@ -18,10 +18,10 @@ from pubsub.admin.move.login import Endpoint, connect_arguments
 from pubsub.config.options import TlsOptions
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from pubsub.transport.http_agent import HttpsPolicy
-from tests.certs import Authority
 from tests.interop.certificate_table import ROWS, issue
-from tests.patience import PATIENCE, wait_for
-from tests.ports import free_port
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE, wait_for
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.interop
 

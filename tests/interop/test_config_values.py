@@ -19,7 +19,7 @@ from pubsub.config.digest import config_digest
 from pubsub.config.parser import parse
 from pubsub.errors import ConfigError
 from tests.interop.conftest import program, version_of
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 pytestmark = pytest.mark.interop
 

@@ -23,8 +23,8 @@ from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.interop.conftest import program
 from tests.interop.monitored_system import PlainClient, running
 from tests.monitor import strangers
-from tests.patience import PATIENCE, wait_for
-from tests.ports import free_port
+from tests.support.patience import PATIENCE, wait_for
+from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]
 

@@ -20,9 +20,9 @@ from tests.interop.conftest import program
 from tests.interop.test_nats_go import go_program  # noqa: F401
 from tests.interop.test_nats_js import _environment, node  # noqa: F401
 from tests.mqtt.device import Nats
-from tests.patience import PATIENCE, wait_for
-from tests.ports import free_port
 from tests.releases.test_rolling_upgrade import previous  # noqa: F401
+from tests.support.patience import PATIENCE, wait_for
+from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]
 

@@ -16,7 +16,7 @@ from tests.interop.grouped_messages import FAST_PLAYS, PLAYS, Fast
 from tests.interop.jetstream_requests import Step, api, create, put
 from tests.interop.json_differences import Names, assert_alike
 from tests.interop.test_jetstream_api import VARIABLE, Requester, label
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.interop
 

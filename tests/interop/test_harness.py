@@ -17,9 +17,9 @@ import pytest
 
 from pubsub.testing.child import OWN_COMMAND
 from tests.interop.conftest import program
-from tests.patience import PATIENCE
-from tests.patience import wait_for as wait_until
-from tests.ports import free_port
+from tests.support.patience import PATIENCE
+from tests.support.patience import wait_for as wait_until
+from tests.support.ports import free_port
 
 #: One line of the log: process, time, level, text.
 LINE = re.compile(r"\[(\d+)\] \d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d{6} \[(INF|WRN|ERR|FTL)\] (.*)")

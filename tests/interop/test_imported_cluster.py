@@ -12,7 +12,7 @@ from pubsub.testing.child import OWN_COMMAND
 from pubsub.testing.cluster import ChildCluster
 from tests.consensus.kit import needs_engine
 from tests.jetstream.processes.clients import NO_RESPONDERS, Client, code
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 pytestmark = [needs_engine, pytest.mark.slow]
 

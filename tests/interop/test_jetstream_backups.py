@@ -14,7 +14,7 @@ from nats.aio.client import Client
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.docs.howtos import run
 from tests.interop.stored_messages import stored_messages
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.interop
 

@@ -21,7 +21,7 @@ from pubsub.testing.child import ChildServer
 from tests.auth.jwt.cases import CASES, Case, Scene
 from tests.auth.jwt.world import World
 from tests.interop.conftest import program, version_of
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.interop
 

@@ -13,9 +13,9 @@ import nats
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.patience import PATIENCE
-from tests.ports import free_port
 from tests.router.recording import native_backend
+from tests.support.patience import PATIENCE
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.interop
 

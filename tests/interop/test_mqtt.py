@@ -14,12 +14,12 @@ import pytest
 from paho.mqtt import client as paho
 
 from pubsub.admin.main import main as admin
-from tests.certs import Authority
 from tests.interop.conftest import program
 from tests.mqtt.conftest import Site, Start, start, unused_cluster  # noqa: F401  fixtures
 from tests.mqtt.device import PUBCOMP, PUBREC, PUBREL, LastWill
-from tests.overload import Overload
-from tests.patience import PATIENCE, wait_for
+from tests.support.certs import Authority
+from tests.support.overload import Overload
+from tests.support.patience import PATIENCE, wait_for
 
 # ruff: noqa: F811
 

@@ -15,7 +15,7 @@ from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 
 from tests.mqtt.conftest import Site, Start, cluster, start, unused_cluster  # noqa: F401  fixtures
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 # ruff: noqa: F811
 

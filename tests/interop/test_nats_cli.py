@@ -16,7 +16,7 @@ import pytest
 
 from pubsub.testing.child import ChildServer
 from tests.interop.conftest import program
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.interop
 

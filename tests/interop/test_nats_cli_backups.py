@@ -24,7 +24,7 @@ from tests.interop.various_streams import (
     new_stream,
     publish,
 )
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.interop
 

@@ -23,8 +23,8 @@ import pytest
 from tests.consensus.kit import needs_engine
 from tests.interop.conftest import program
 from tests.jetstream.processes.clients import Site
-from tests.patience import PATIENCE, WaitTimedOut, wait_for
-from tests.ports import free_port
+from tests.support.patience import PATIENCE, WaitTimedOut, wait_for
+from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, needs_engine]
 

@@ -20,8 +20,8 @@ import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.interop.conftest import program
-from tests.patience import PATIENCE
 from tests.router.recording import native_backend
+from tests.support.patience import PATIENCE
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]
 

@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.child import ChildServer
-from tests.certs import Authority
 from tests.interop.conftest import Start, program
+from tests.support.certs import Authority
 
 pytestmark = pytest.mark.interop
 

@@ -18,7 +18,7 @@ from nats.errors import TimeoutError as NatsTimeout
 from pubsub.testing.child import ChildServer
 from tests.interop.conftest import Start
 from tests.interop.nats_py import Recorder, asynchronous, connected, settle, texts
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 
 @asynchronous

@@ -22,10 +22,10 @@ from nats.aio.msg import Msg
 from nats.errors import Error, NoServersError, SlowConsumerError
 
 from pubsub.testing.child import ChildServer
-from tests.certs import Authority
 from tests.interop.conftest import Start
 from tests.interop.nats_py import Recorder, asynchronous, connected, settle, texts
-from tests.patience import PATIENCE
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE
 
 # --- authentication ----------------------------------------------------------------------
 

@@ -23,7 +23,7 @@ from nats.errors import Error
 from pubsub.testing.child import ChildServer
 from pubsub.testing.plugin import ServerFactory
 from tests.interop.conftest import program
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 pytestmark = pytest.mark.interop
 

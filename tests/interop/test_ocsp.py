@@ -16,12 +16,12 @@ import pytest
 from cryptography.x509.ocsp import load_der_ocsp_response
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer, ServerFailed
-from tests.certs import Authority, Issued
 from tests.interop.json_differences import differences
-from tests.ocsp_responder import OcspResponder
-from tests.patience import PATIENCE, wait_for
-from tests.ports import free_port
-from tests.status_client import visit
+from tests.support.certs import Authority, Issued
+from tests.support.ocsp_responder import OcspResponder
+from tests.support.patience import PATIENCE, wait_for
+from tests.support.ports import free_port
+from tests.support.status_client import visit
 from tests.transport.tls_peer import client_context
 
 pytestmark = pytest.mark.interop

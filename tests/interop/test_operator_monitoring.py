@@ -12,12 +12,12 @@ from typing import Any
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.certs import Authority
 from tests.interop.json_differences import Allowed, Names, assert_alike
 from tests.interop.monitored_system import PlainClient, read_page
-from tests.patience import PATIENCE, wait_for
-from tests.ports import free_port
 from tests.server.auth_nsc import Key, Operator, user_token
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE, wait_for
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.interop
 

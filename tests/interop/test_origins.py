@@ -19,8 +19,8 @@ from nats.aio.client import Client
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.docs.howtos import run
 from tests.interop.conftest import program
-from tests.patience import PATIENCE, wait_for
-from tests.ports import free_port
+from tests.support.patience import PATIENCE, wait_for
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.interop
 

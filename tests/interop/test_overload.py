@@ -13,8 +13,8 @@ import pytest
 from pubsub.testing.child import ChildServer
 from tests.interop.test_nats_go import go_program  # noqa: F401
 from tests.interop.test_nats_js import _environment, node  # noqa: F401
-from tests.overload import Overload
-from tests.patience import PATIENCE, WaitTimedOut, wait_for
+from tests.support.overload import Overload
+from tests.support.patience import PATIENCE, WaitTimedOut, wait_for
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]
 

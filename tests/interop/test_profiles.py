@@ -11,8 +11,8 @@ import pytest
 
 from pubsub.testing.child import ChildServer
 from tests.interop.conftest import program
-from tests.patience import PATIENCE
-from tests.ports import free_port
+from tests.support.patience import PATIENCE
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.interop
 

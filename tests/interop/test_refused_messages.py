@@ -13,8 +13,8 @@ import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.mqtt.device import Nats
-from tests.patience import PATIENCE
 from tests.router.recording import native_backend
+from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.interop
 

@@ -14,7 +14,7 @@ import pytest
 from pubsub.testing.child import ChildServer
 from tests.interop.test_nats_go import go_program  # noqa: F401
 from tests.interop.test_nats_js import _environment, node  # noqa: F401
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]
 

@@ -14,7 +14,7 @@ from nats.js import api
 
 from tests.consensus.kit import needs_engine
 from tests.interop.test_nats_go import go_program  # noqa: F401
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, needs_engine]
 

@@ -25,8 +25,8 @@ import pytest
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.interop.conftest import newer_server, program, version_of
 from tests.interop.conversation import Chapter, Conversation, Play, read_chapter, write_chapter
-from tests.patience import PATIENCE
 from tests.router.recording import native_backend
+from tests.support.patience import PATIENCE
 
 Answer = tuple[str, bytes]
 

@@ -16,7 +16,7 @@ from pubsub.testing.child import ChildServer
 from tests.interop.conftest import program
 from tests.interop.test_nats_go import go_program  # noqa: F401
 from tests.monitor.dashboard.page import Application
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.interop
 

@@ -25,7 +25,7 @@ from nats.errors import NoRespondersError
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.interop.conftest import Start, program
 from tests.interop.nats_py import asynchronous
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 from tests.wire.peer_frames import CLOSE, PING, REQUEST, masked
 
 pytestmark = pytest.mark.interop

@@ -9,7 +9,7 @@ from nats.aio.client import Client
 from nats.js.api import AckPolicy, ConsumerConfig
 
 from tests.interop.stored_messages import stored_messages
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 __all__ = ["ask", "create_streams", "describe", "describe_streams", "new_stream", "publish"]
 

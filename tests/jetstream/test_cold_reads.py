@@ -1,4 +1,4 @@
-"""Readers whose messages are not in the page cache. ``tests/blocking.py`` checks each test, too."""
+"""Readers whose messages are not in the page cache. ``blocking.py`` checks each test, too."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from pubsub.jetstream.store.files.store import FileStore
 from pubsub.jetstream.streams.fetching import load_now, retrying
 from pubsub.steps import complete
 from pubsub.store_interfaces import EncryptionKeys, StoreExtras
-from tests import blocking
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.interleavings import use_small_segments
 from tests.jetstream.store.stores import ArchiveInMemory, DistantArchiveInMemory, Threads
 from tests.jetstream.world import Received, World
 from tests.router.recording import native_backend
+from tests.support import blocking
 
 SECOND = 10**9
 GET, API_GET = "DIRECT.GET.S", "STREAM.MSG.GET.S"

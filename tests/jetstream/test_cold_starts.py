@@ -1,4 +1,4 @@
-"""Starts and publishers that need uncached messages. ``tests/blocking.py`` checks each test."""
+"""Starts and publishers that need uncached messages. ``blocking.py`` checks each test."""
 
 from __future__ import annotations
 

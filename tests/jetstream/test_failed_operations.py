@@ -31,7 +31,7 @@ from tests.jetstream.store.failing import AFFECTED, Failing
 from tests.jetstream.store.stores import Threads
 from tests.jetstream.test_unserved import give
 from tests.jetstream.world import World, example_store
-from tests.thorough import THOROUGH
+from tests.support.thorough import THOROUGH
 
 
 @pytest.fixture(autouse=True)

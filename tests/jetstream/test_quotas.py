@@ -23,7 +23,7 @@ from tests.jetstream.store.stores import Threads
 from tests.jetstream.streams.test_space import limit
 from tests.jetstream.world import World, example_store, file_store
 from tests.router.recording import native_backend
-from tests.thorough import THOROUGH
+from tests.support.thorough import THOROUGH
 
 DELETE, ROLLUP = "KV-Operation: DEL", "Nats-Rollup: sub"
 NAME = "KV_B"

@@ -15,7 +15,7 @@ import pytest
 from pubsub.logs.files import FileDestination, StreamDestination
 from pubsub.logs.levels import Level
 from pubsub.testing.child import ChildServer
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 
 class Lines:

@@ -23,7 +23,7 @@ from pubsub.logs.syslog import (
     SyslogDestination,
     parse_remote_syslog,
 )
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 #: 2026-08-01 14:50:11 UTC
 WHEN = 1785595811.5

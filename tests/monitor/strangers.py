@@ -12,8 +12,8 @@ from urllib.parse import urlsplit
 
 from pubsub.testing.child import ChildServer
 from tests.mqtt.device import Device, Nats
-from tests.patience import PATIENCE, wait_for
-from tests.ports import free_port
+from tests.support.patience import PATIENCE, wait_for
+from tests.support.ports import free_port
 
 #: part of each user's name, subject, client id and payload
 SECRET = "k7f3"

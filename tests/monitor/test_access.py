@@ -19,7 +19,7 @@ from pubsub.monitor import access
 from pubsub.monitor.access import HttpUsers
 from pubsub.monitor.pages import Caller
 from pubsub.transport import tls_details
-from tests.certs import Authority
+from tests.support.certs import Authority
 
 HASHED = bcrypt.hashpw(b"secret", bcrypt.gensalt(4)).decode()
 

@@ -12,8 +12,8 @@ from pubsub.errors import BadMonitorQuery, ClosedState
 from pubsub.monitor import answers
 from pubsub.monitor.gatewayz import GatewayzOptions
 from pubsub.monitor.requests import page_requests
-from tests.finished import finished
 from tests.monitor.fakes import FakeServer
+from tests.support.finished import finished
 
 
 def request_page(server: FakeServer, page: str, **options: Any) -> Any:

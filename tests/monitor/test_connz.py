@@ -15,8 +15,8 @@ from pubsub.monitor.query import Query
 from pubsub.steps import complete
 from pubsub.values.subscription_digests import subscription_digest
 from pubsub.wire.json_pieces import go_json_pieces
-from tests.finished import finished
 from tests.monitor.fakes import START, FakeServer, fields, sub
+from tests.support.finished import finished
 
 #: What nats-server 2.15.2 shows of the page and of a connection, in its order.
 KEYS = fields("server_id now num_connections total offset limit connections")

@@ -12,7 +12,7 @@ import pytest
 
 from pubsub.errors import PubSubError
 from pubsub.monitor.cpu_samples import OTHER_THREADS, PERIOD, CpuSamples
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 
 @pytest.fixture

@@ -16,8 +16,8 @@ from pubsub.monitor.query import Query
 from pubsub.monitor.stacks import Call
 from pubsub.monitor.stalls import Stall
 from pubsub.steps import Slices
-from tests.finished import finished
 from tests.monitor.fakes import START, FakeServer
+from tests.support.finished import finished
 
 
 @implementer(IReactorFDSet)

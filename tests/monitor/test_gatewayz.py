@@ -13,8 +13,8 @@ from pubsub.monitor.gatewayz import GatewayzOptions, gateway_block, gatewayz
 from pubsub.monitor.query import Query
 from tests.cluster.gateways.raw import OLD_INFO, command, inbound, outbound
 from tests.cluster.gateways.world import Server, World
-from tests.finished import finished
 from tests.monitor.fakes import FakeServer
+from tests.support.finished import finished
 
 #: what nats-server 2.15.2 shows of a connection
 CONNECTION = [

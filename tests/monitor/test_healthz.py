@@ -16,10 +16,10 @@ from pubsub.state.interfaces import ProcessUsage
 from pubsub.store_interfaces import StoreProblem
 from pubsub.wire.gotime import rfc3339
 from tests.auth.jwt.world import World as Operators
-from tests.finished import finished
 from tests.jetstream.world import World
 from tests.monitor.fakes import FakeServer
 from tests.monitor.metrics.everything import page_of, samples
+from tests.support.finished import finished
 
 
 def health(server: FakeServer, query: bytes = b"") -> Health:

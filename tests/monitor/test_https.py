@@ -21,10 +21,10 @@ from pubsub.config.options import (
     OcspPeerOptions,
     TlsOptions,
 )
-from tests.certs import Authority, Issued
-from tests.ocsp_responder import OcspResponder
-from tests.patience import PATIENCE
 from tests.server.conftest import Serve, Served, serve
+from tests.support.certs import Authority, Issued
+from tests.support.ocsp_responder import OcspResponder
+from tests.support.patience import PATIENCE
 
 __all__ = ["serve"]
 

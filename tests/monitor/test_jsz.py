@@ -9,9 +9,9 @@ import pytest
 from pubsub.errors import BadMonitorQuery
 from pubsub.monitor.jsz import JszOptions, jsz, jsz_account
 from pubsub.monitor.query import Query
-from tests.finished import finished
 from tests.jetstream.world import World
 from tests.monitor.fakes import FakeAccounts, FakeServer
+from tests.support.finished import finished
 
 
 def test_jsz_says_that_jetstream_is_disabled(server: FakeServer) -> None:

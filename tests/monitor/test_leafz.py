@@ -21,8 +21,8 @@ from pubsub.monitor.query import Query
 from pubsub.router.python.backend import PythonBackend
 from pubsub.state.traffic import routed_traffic
 from tests.cluster.leafnodes.world import Server, World
-from tests.finished import finished
 from tests.monitor.fakes import FakeServer
+from tests.support.finished import finished
 
 FIELDS = [
     "id", "name", "is_spoke", "is_isolated", "account", "ip", "port", "rtt", "in_msgs", "out_msgs",

@@ -12,7 +12,7 @@ from pubsub.monitor import live_objects as module
 from pubsub.monitor.live_objects import live_objects
 from pubsub.monitor.stacks import Call
 from pubsub.steps import Collected
-from tests.finished import finished
+from tests.support.finished import finished
 
 
 class Kept:

@@ -14,8 +14,8 @@ from twisted.logger import Logger, formatEvent
 
 from pubsub.connection.rate_limited_log import LINES_PER_PEER, RateLimitedLog
 from pubsub.monitor.pages import ANYONE, Caller, Pages, normal_base_path
-from tests.finished import finished
 from tests.monitor.fakes import FakeServer
+from tests.support.finished import finished
 
 
 class Got(NamedTuple):

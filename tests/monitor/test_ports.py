@@ -25,9 +25,9 @@ from pubsub.config.options import HttpUser, Options, TlsOptions
 from pubsub.errors import InvalidOption, ListenError
 from pubsub.monitor.ports import MAX_CONNECTIONS, REQUEST_SECONDS, MonitoringPorts
 from pubsub.transport.tls import ServerTls
-from tests.certs import Authority, Issued
 from tests.monitor.fakes import FakeServer
-from tests.patience import PATIENCE
+from tests.support.certs import Authority, Issued
+from tests.support.patience import PATIENCE
 
 
 class Opener:

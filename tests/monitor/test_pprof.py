@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 
 from pubsub.monitor.pprof import Profile, encode, profile_text
 from pubsub.monitor.stacks import Call
-from tests.finished import finished
+from tests.support.finished import finished
 
 MAIN = Call("main", "/a.py", 300)
 WORK = Call("work", "/a.py", 7)

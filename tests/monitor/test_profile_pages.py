@@ -13,9 +13,9 @@ from pubsub.monitor import live_objects
 from pubsub.monitor.pages import Answer
 from pubsub.monitor.profile_pages import ProfilePages
 from pubsub.steps import Slices
-from tests.finished import finished
 from tests.monitor.fakes import FakeServer
 from tests.monitor.test_index import Links
+from tests.support.finished import finished
 
 
 def get(server: FakeServer, path: str, query: bytes = b"") -> Answer:

@@ -13,8 +13,8 @@ from pubsub.monitor import live_objects
 from pubsub.monitor.cpu_samples import CpuSamples
 from pubsub.monitor.profilez import PROFILES, ProfilezOptions, profilez
 from pubsub.steps import Slices
-from tests.finished import finished
 from tests.monitor.fakes import FakeServer
+from tests.support.finished import finished
 
 CPU = ProfilezOptions("cpu", duration=2_500_000_000)
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from pubsub.config.options import MqttOptions, Options
 from pubsub.monitor.answers import ANSWERS
 from pubsub.monitor.requests import page_requests
-from tests.finished import finished
 from tests.monitor.fakes import FakeServer
+from tests.support.finished import finished
 
 
 def test_each_request_declares_its_options() -> None:

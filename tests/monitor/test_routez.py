@@ -14,8 +14,8 @@ from pubsub.monitor.query import Query
 from pubsub.monitor.routez import RoutezOptions, cluster_block, routez
 from tests.cluster.network import Network
 from tests.cluster.raw import member
-from tests.finished import finished
 from tests.monitor.fakes import START, FakeServer
+from tests.support.finished import finished
 
 FIELDS = [
     "rid", "remote_id", "remote_name", "did_solicit", "is_configured", "ip", "port", "start",

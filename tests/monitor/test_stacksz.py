@@ -8,8 +8,8 @@ from twisted.internet.task import LoopingCall
 
 from pubsub.monitor.stacks import Call, ThreadStack
 from pubsub.monitor.stacksz import function_name, stacks_text, stacksz
-from tests.finished import finished
 from tests.monitor.fakes import FakeServer
+from tests.support.finished import finished
 
 
 class Timer:

@@ -23,11 +23,11 @@ from pubsub.monitor.public import fields, health_text, reduced
 from pubsub.monitor.public_pages import SHAPES
 from pubsub.monitor.server import monitor_site
 from pubsub.server import PubSubServer
-from tests.finished import finished
 from tests.monitor.metrics.everything import linked_server, samples
 from tests.monitor.strangers import PROXIED, SECRET, USER, read, used_server
 from tests.monitor.test_server import Browser
-from tests.patience import PATIENCE, wait_for
+from tests.support.finished import finished
+from tests.support.patience import PATIENCE, wait_for
 
 LOGINS = "authorization { user: a, password: b }"
 EVENTS = "dashboard/events?table="

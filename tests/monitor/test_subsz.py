@@ -8,8 +8,8 @@ from pubsub.errors import BadMonitorQuery
 from pubsub.monitor.query import Query
 from pubsub.monitor.subsz import SubszOptions, subsz
 from pubsub.values.accounts import AccountOptions
-from tests.finished import finished
 from tests.monitor.fakes import FakeServer, fields, sub
+from tests.support.finished import finished
 
 #: What nats-server 2.15.2 shows, in its order.
 KEYS = fields("""

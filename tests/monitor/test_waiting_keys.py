@@ -7,8 +7,8 @@ import pytest
 from pubsub.jetstream.consumers.key_rule import LIMIT
 from pubsub.monitor.dashboard.streams import ConsumerTable
 from pubsub.monitor.query import Query
-from tests.finished import finished
 from tests.monitor.metrics.everything import Everything, page_of, samples
+from tests.support.finished import finished
 
 
 @pytest.fixture

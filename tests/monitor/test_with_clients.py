@@ -19,8 +19,8 @@ from pubsub.interfaces import RouterSettings
 from pubsub.monitor.pages import Pages
 from pubsub.router.python.router import PythonRouter
 from pubsub.wire.info import InfoRenderer
-from tests.finished import finished
 from tests.monitor.fakes import START, FakeServer
+from tests.support.finished import finished
 
 
 class Running(FakeServer):

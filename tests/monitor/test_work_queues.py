@@ -19,10 +19,10 @@ from pubsub.monitor.healthz import HealthzOptions, healthz
 from pubsub.monitor.metrics.page import MetricsPage
 from pubsub.monitor.query import Query
 from pubsub.values.jetstream import JetStreamLimits
-from tests.finished import finished
 from tests.jetstream.replicas.failover import failover
 from tests.jetstream.world import World
 from tests.monitor.metrics.everything import Everything, page_of, samples
+from tests.support.finished import finished
 
 
 def test_metrics_and_dashboard_count_retries_and_dead_letters() -> None:

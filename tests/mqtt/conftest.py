@@ -17,7 +17,7 @@ from pubsub.consensus.library import missing
 from pubsub.testing.child import ChildServer
 from pubsub.testing.logged import logged_exception
 from tests.mqtt.device import Device, Nats
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 
 class Site:

@@ -8,7 +8,7 @@ import ssl
 import struct
 from typing import Any, NamedTuple
 
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 CONNACK, PUBLISH, PUBACK, PUBREC, PUBREL, PUBCOMP = range(2, 8)
 SUBACK, UNSUBACK, PINGRESP, DISCONNECT, AUTH = 9, 11, 13, 14, 15

@@ -9,7 +9,7 @@ from itertools import cycle
 from threading import Event, Thread
 
 from tests.mqtt.device import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, Device
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 #: so few that they are used again and again
 _IDS = range(1, 21)

@@ -20,17 +20,17 @@ from pubsub.config.options import LeafNodeOptions, MqttOptions
 from pubsub.embed import serve as serve_in_thread
 from pubsub.errors import AuthenticationFailed, Challenge
 from pubsub.interfaces import ConnectionAttempt, IChallengeAuthenticator, Identity
-from tests.certs import Authority
 from tests.mqtt.conftest import Start
 from tests.mqtt.device import AUTH, CONNACK, Device, sized, text
-from tests.ocsp_responder import OcspResponder
-from tests.patience import PATIENCE
 from tests.server.auth_kinds import PASSWORDS, Kind, Place, Visit, Welcome
 from tests.server.auth_kinds_keys import KEYS
 from tests.server.auth_kinds_services import SERVICES
 from tests.server.auth_rows import Row
 from tests.server.conftest import Serve, serve
-from tests.status_client import visit
+from tests.support.certs import Authority
+from tests.support.ocsp_responder import OcspResponder
+from tests.support.patience import PATIENCE
+from tests.support.status_client import visit
 
 __all__ = ["serve"]
 

@@ -14,7 +14,7 @@ from pubsub.monitor.metrics.mqtt import MQTT
 from pubsub.testing.interfaces import ServerFactory
 from tests.mqtt.conftest import Site, Start
 from tests.mqtt.device import CONNACK, PUBACK, SUBACK, LastWill, sized, text
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 
 @pytest.mark.parametrize("router", ["auto", "python"])

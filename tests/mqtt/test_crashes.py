@@ -13,7 +13,7 @@ from tests.crash.child import CrashServer
 from tests.mqtt.conftest import Site, Start
 from tests.mqtt.device import PUBREC
 from tests.mqtt.fleet import Fleet
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 _FILTERS = {
     "once": ("t", 2),

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 
 @pytest.mark.parametrize("retain", [False, True])

@@ -12,7 +12,7 @@ from pubsub.embed import serve
 from pubsub.wire.mqtt import topics
 from tests.mqtt.conftest import Site, Start
 from tests.mqtt.device import Device, text
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 _NAMES = (
     "*", ">", "a", "a b", " ", "/", ".", "a.b", "a/b", "a//b", "../..", "/2A", "%20", '"<b>\\',

@@ -13,7 +13,7 @@ from pubsub.mqtt.pieces import Pieces, cut
 from pubsub.mqtt.store import retained
 from tests.jetstream.test_queues import Hanging
 from tests.mqtt.device import sized, text
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 
 @pytest.mark.parametrize(("timeout", "answered"), [(5, 2), (30, 10)])

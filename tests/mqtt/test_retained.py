@@ -6,7 +6,7 @@ import base64
 
 from tests.mqtt.conftest import Site, Start
 from tests.mqtt.device import SUBACK, sized, text
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 
 def test_a_session_gets_what_was_retained_just_before_it_subscribes(site: Site) -> None:

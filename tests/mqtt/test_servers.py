@@ -12,10 +12,10 @@ import pytest
 
 from pubsub.consensus.library import missing
 from pubsub.testing.child import OWN_COMMAND
-from tests import databases
 from tests.mqtt.conftest import Site, Start
 from tests.mqtt.device import PUBACK, PUBREC, PUBREL, SUBACK, LastWill
-from tests.patience import wait_for
+from tests.support import databases
+from tests.support.patience import wait_for
 
 
 def _check_one_broker(sites: list[Site]) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from tests.mqtt.conftest import Site, Start
 from tests.mqtt.device import PINGRESP, PUBACK, PUBCOMP, PUBREC, PUBREL, LastWill, expiry
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 
 def _stored(site: Site) -> int:

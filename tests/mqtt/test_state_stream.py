@@ -13,8 +13,8 @@ from twisted.internet.task import Clock
 from pubsub.jetstream.store.files.store import FileStore
 from tests.mqtt.conftest import Site, Start
 from tests.mqtt.device import PUBACK, LastWill
-from tests.overload import Overload
-from tests.patience import wait_for
+from tests.support.overload import Overload
+from tests.support.patience import wait_for
 
 
 def _update(site: Site, stream: str = "$MQTT_state", **changes: object) -> Any:

@@ -26,7 +26,7 @@ from pubsub.mqtt.store import queues, sweeper
 from pubsub.router.mqtt_interfaces import IMqttHandler
 from pubsub.state.interfaces import IMqttState
 from tests.mqtt.device import PUBREC, PUBREL, Device, LastWill, Nats, sized, text
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 _ONE, _TWO = b"NATS/1.0\r\nNmqtt-Pub:1\r\n\r\n", b"NATS/1.0\r\nNmqtt-Pub:2\r\n\r\n"
 

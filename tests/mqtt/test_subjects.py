@@ -10,8 +10,8 @@ import pytest
 
 from tests.mqtt.conftest import Site
 from tests.mqtt.device import Device, LastWill, text
-from tests.patience import wait_for
-from tests.ports import free_port
+from tests.support.patience import wait_for
+from tests.support.ports import free_port
 
 _HUB = """router: {router}, jetstream {{ domain: hub }}, leafnodes {{ listen: 127.0.0.1:{port} }}
 accounts {{

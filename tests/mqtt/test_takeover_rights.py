@@ -11,7 +11,7 @@ from pubsub.mqtt.clients import store_channel
 from pubsub.mqtt.takeover_rights import may_take_over, takeover_rights
 from tests.mqtt.device import LastWill
 from tests.mqtt.test_store import _running
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 _ALLOWED = {"ann": "ann.>", "heir": "ann.>", "eve": "eve.>", "admin": ">"}
 USERS = [

@@ -9,7 +9,7 @@ from pubsub.mqtt.clients import retained
 from pubsub.mqtt.names import STATE_STREAM
 from pubsub.mqtt.store import readings
 from tests.mqtt.test_store import _running
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 QUOTA = 0x97
 _OWN = '{ publish: ["d.{{name()}}.>", "$GRANT.NONE"], subscribe: "d.{{name()}}.>" }'

@@ -10,7 +10,7 @@ from twisted.internet.task import Clock
 
 from pubsub.ocsp.responses import OcspError
 from tests.accounts.conftest import log
-from tests.certs import Authority
+from tests.support.certs import Authority
 
 __all__ = ["log"]
 

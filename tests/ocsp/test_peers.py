@@ -13,9 +13,9 @@ from pubsub.config.options import OcspCacheOptions, OcspPeerOptions
 from pubsub.ocsp.cache import ResponseCache
 from pubsub.ocsp.peers import PeerChecks
 from pubsub.wire.s2 import frames
-from tests.certs import Authority, Issued
 from tests.ocsp.conftest import Answers, WallClock
-from tests.ocsp_responder import make_response
+from tests.support.certs import Authority, Issued
+from tests.support.ocsp_responder import make_response
 
 REFUSAL = "client not OCSP valid"
 

@@ -15,8 +15,8 @@ from twisted.web.client import ResponseFailed
 
 from pubsub.ocsp.responders import ResponderClient
 from pubsub.ocsp.responses import MAX_RESPONSE, OcspError, create_request, read_response
-from tests.certs import Authority, Issued
-from tests.ocsp_responder import OcspResponder
+from tests.support.certs import Authority, Issued
+from tests.support.ocsp_responder import OcspResponder
 
 
 @pytest.fixture

@@ -18,8 +18,8 @@ from pubsub.ocsp.responses import (
     read_response,
     responders,
 )
-from tests.certs import Authority, Issued
-from tests.ocsp_responder import make_response
+from tests.support.certs import Authority, Issued
+from tests.support.ocsp_responder import make_response
 
 
 @pytest.fixture(scope="module")

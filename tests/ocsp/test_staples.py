@@ -11,9 +11,9 @@ from twisted.internet.defer import Deferred, ensureDeferred
 from pubsub.ocsp.responses import OcspError, fingerprint
 from pubsub.ocsp.staples import Staple, StapledCertificate, find_issuer
 from pubsub.transport.certificates import LoadedCertificate, load_pair
-from tests.certs import Authority, Issued
 from tests.ocsp.conftest import Answers, WallClock
-from tests.ocsp_responder import make_response
+from tests.support.certs import Authority, Issued
+from tests.support.ocsp_responder import make_response
 
 
 def loaded(issued: Issued) -> LoadedCertificate:

@@ -31,7 +31,7 @@ from tests.operations.deployment import (
 )
 from tests.operations.runner import Row, Runner
 from tests.operations.slow_readers import fall_behind
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 #: each page of the index with each of its examples, and the pages that the index does not show
 PATHS = [

@@ -28,7 +28,7 @@ from paho.mqtt.properties import Properties
 
 from tests.cluster.processes import until
 from tests.operations.deployment import HUB, PASSWORD, SERVERS, Deployment
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 #: seconds after which an activity begins a round of its own accord
 _PAUSE = 3.0

@@ -31,11 +31,11 @@ import bcrypt
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.monitor.ports import REQUEST_SECONDS
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.certs import Authority, Issued
 from tests.cluster.processes import until
 from tests.credentials.tokens import encode, format_credentials
-from tests.patience import PATIENCE
-from tests.ports import free_port
+from tests.support.certs import Authority, Issued
+from tests.support.patience import PATIENCE
+from tests.support.ports import free_port
 
 HUB = ("n1", "n2", "n3")
 SERVERS = (*HUB, "leaf", "far")

@@ -26,7 +26,7 @@ from tests.operations.deployment import (
     user_jwt,
     user_key,
 )
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 #: By kind of login, the server. A kind is not spread, since a server's limits apply to all of it.
 KINDS = {

@@ -9,8 +9,8 @@ from pubsub.wire.mqtt.fields import prefixed
 from tests.operations.application import connect
 from tests.operations.deployment import PASSWORD, Deployment
 from tests.operations.runner import Runner
-from tests.patience import PATIENCE
 from tests.router.devices import packet
+from tests.support.patience import PATIENCE
 
 #: The watcher gets each job twice. That is more than its sockets hold, and less than
 #: ``max_pending``.

@@ -13,7 +13,7 @@ from urllib.request import urlopen
 from pubsub.testing.child import START_TIMEOUT, ChildServer, ServerFailed
 from tests.oracle.connection import Connection
 from tests.oracle.setups import Site
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 
 class Server(ChildServer):

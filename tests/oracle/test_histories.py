@@ -17,7 +17,7 @@ from tests.oracle.run import Programs
 from tests.oracle.setups import Setup
 from tests.oracle.steps import HOUR, SECOND, Message, Step, Until, api, request, send
 from tests.oracle.ways import WAYS
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 __all__ = ["followed_server"]
 

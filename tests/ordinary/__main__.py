@@ -18,13 +18,13 @@ from pathlib import Path
 
 from bench.go_programs import build
 from pubsub.testing.child import OWN_COMMAND
-from tests.machines import why_no_machines
 from tests.ordinary.conditions import SLOW_SYNC, Conditions, why_no_throttling
 from tests.ordinary.deployments import LAYOUTS, NATS_SERVER
 from tests.ordinary.rows import ROWS
 from tests.ordinary.runner import run
 from tests.ordinary.tools import PROGRAMS
 from tests.ordinary.verdict import faults
+from tests.support.machines import why_no_machines
 
 #: HAProxy needs two for each of its 4,000 connections.
 _DESCRIPTORS = 10_000

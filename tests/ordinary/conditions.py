@@ -7,7 +7,7 @@ from pathlib import Path
 from tempfile import mkdtemp
 from typing import NamedTuple
 
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 #: Seconds of a sync on a slow disk, such as a throttled network volume.
 SLOW_SYNC = 0.06

@@ -14,12 +14,12 @@ from urllib.request import urlopen
 import bcrypt
 
 from pubsub.testing.child import ChildServer
-from tests.certs import Authority
 from tests.cluster.proxies import Proxies
-from tests.machines import Machines
 from tests.ordinary import logins
-from tests.patience import wait_for
-from tests.ports import free_port
+from tests.support.certs import Authority
+from tests.support.machines import Machines
+from tests.support.patience import wait_for
+from tests.support.ports import free_port
 
 #: Bytes per second of a slow link.
 SLOW_LINK = 20_000_000

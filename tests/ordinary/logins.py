@@ -8,7 +8,7 @@ import json
 from urllib.request import urlopen
 
 from tests.config import minted
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 #: ``app`` does the work, and ``sys`` is for tools that watch the servers.
 USERS = {

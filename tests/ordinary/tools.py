@@ -15,8 +15,8 @@ from urllib.request import Request, urlopen
 import nats
 
 from tests.ordinary.logins import LOGIN, SYSTEM_LOGIN
-from tests.patience import PATIENCE
-from tests.ports import free_port
+from tests.support.patience import PATIENCE
+from tests.support.ports import free_port
 
 PROGRAMS = ("nats", "nats-surveyor", "nats-top", "prometheus-nats-exporter")
 #: Those of the official Helm chart, and the startup probe of our values for it.

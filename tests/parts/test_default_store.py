@@ -24,7 +24,7 @@ from pubsub.parts import default_store as module
 from pubsub.parts.default_store import check_default_store, default_store, move_default_store
 from pubsub.parts.stores import open_store
 from pubsub.testing.child import ChildServer
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="needs links and owners")
 

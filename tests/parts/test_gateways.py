@@ -17,8 +17,8 @@ from pubsub.config.options import Options
 from pubsub.errors import InvalidOption, ListenError, ReloadRefused
 from pubsub.server import PubSubServer
 from pubsub.values.accounts import AccountOptions
-from tests.certs import Authority, Issued
-from tests.patience import until
+from tests.support.certs import Authority, Issued
+from tests.support.patience import until
 
 
 def options_of(name: str, *others: str, extra: str = "", top: str = "") -> Options:

@@ -17,9 +17,9 @@ from pubsub.errors import InvalidOption, ListenError, ReloadRefused
 from pubsub.monitor.connz import ConnzOptions, connz
 from pubsub.monitor.query import Query
 from pubsub.server import PubSubServer
-from tests.certs import Authority
-from tests.finished import finished
-from tests.patience import until
+from tests.support.certs import Authority
+from tests.support.finished import finished
+from tests.support.patience import until
 
 
 def server(text: str) -> PubSubServer:

@@ -11,7 +11,7 @@ from pubsub.connection.handshake_settings import TlsDetails
 from pubsub.parts.link_tls import LinkTls, details_of, with_status_checks
 from pubsub.transport.tls import ServerTls
 from pubsub.transport.tls_details import describe_certificate
-from tests.certs import Authority
+from tests.support.certs import Authority
 
 
 def test_each_direction_is_verified_with_its_own_options(tmp_path: Path) -> None:

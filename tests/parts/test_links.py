@@ -17,7 +17,7 @@ from pubsub.errors import ClosedState, ListenError
 from pubsub.monitor.varz import varz
 from pubsub.server import PubSubServer
 from tests.auth.jwt.world import World
-from tests.certs import Authority
+from tests.support.certs import Authority
 
 EVERYTHING = """
     listen: "127.0.0.1:-1"

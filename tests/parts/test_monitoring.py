@@ -20,7 +20,7 @@ from pubsub.parts.monitoring import Monitoring
 from pubsub.parts.tls import ClientListenerTls
 from pubsub.state.interfaces import IServerState
 from tests.monitor.fakes import FakeServer
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 
 def monitoring(**options: Any) -> Monitoring:

@@ -31,10 +31,10 @@ from pubsub.ocsp.responses import OcspError
 from pubsub.part_interfaces import Reload
 from pubsub.server import PubSubServer
 from tests.accounts.conftest import log
-from tests.certs import Authority, Issued
 from tests.ocsp.conftest import Answers
-from tests.ocsp_responder import make_response
-from tests.patience import PATIENCE
+from tests.support.certs import Authority, Issued
+from tests.support.ocsp_responder import make_response
+from tests.support.patience import PATIENCE
 
 __all__ = ["log"]
 

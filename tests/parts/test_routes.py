@@ -24,8 +24,8 @@ from pubsub.errors import ListenError, ReloadRefused
 from pubsub.parts import routes
 from pubsub.parts.routes import client_urls
 from pubsub.server import PubSubServer
-from tests.certs import Authority
-from tests.patience import until
+from tests.support.certs import Authority
+from tests.support.patience import until
 
 
 @pytest.mark.parametrize(

@@ -29,7 +29,7 @@ from pubsub.parts.links import ServerLinks
 from pubsub.parts.standalone import NoLinks, may_be_linked
 from pubsub.server import PubSubServer
 from pubsub.system.statsz import server_stats
-from tests.finished import finished
+from tests.support.finished import finished
 
 #: a server that could have leaf nodes, but has none
 LINKED = "leafnodes {}"

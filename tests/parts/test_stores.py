@@ -21,7 +21,7 @@ from pubsub.jetstream.store.files.references import make_reference
 from tests.jetstream.store.s3 import KEYS, names, s3_server
 from tests.jetstream.store.test_s3_faults import DENIED, RIGHT, STORED, service  # noqa: F401
 from tests.parts.test_jetstream import Reloaded, api_request, server
-from tests.patience import until
+from tests.support.patience import until
 
 
 @pytest_twisted.inlineCallbacks

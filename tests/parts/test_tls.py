@@ -15,7 +15,7 @@ from pubsub.errors import InvalidOption
 from pubsub.part_interfaces import Reload
 from pubsub.parts.tls import ClientListenerTls
 from pubsub.server import PubSubServer
-from tests.certs import Authority
+from tests.support.certs import Authority
 
 
 @pytest.fixture

@@ -25,12 +25,12 @@ from pubsub.monitor.connz import ConnzOptions, connz
 from pubsub.monitor.query import Query
 from pubsub.parts.websocket import WebSockets
 from pubsub.server import PubSubServer
-from tests.certs import Authority
 from tests.config.minted import ACCOUNT, jwt
-from tests.finished import finished
-from tests.patience import PATIENCE
 from tests.server.browser import browser
 from tests.server.peer import connect
+from tests.support.certs import Authority
+from tests.support.finished import finished
+from tests.support.patience import PATIENCE
 from tests.wire.peer_frames import CLOSE, REQUEST, masked
 
 reactor: Any = installed

@@ -13,7 +13,7 @@ from twisted.python.failure import Failure
 
 from pubsub.plugin_support import threads as plugin_threads
 from pubsub.plugin_support.threads import MAX_THREADS, PluginThreads
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 
 class Reactor(Clock):

@@ -12,7 +12,7 @@ from twisted.logger import capturedLogs, formatEvent
 from pubsub.config.options import Options
 from pubsub.process.global_reactor import GlobalReactor
 from pubsub.server import TICK, PubSubServer
-from tests.finished import finished
+from tests.support.finished import finished
 
 NAME = "twisted.internet.reactor"
 

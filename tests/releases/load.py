@@ -12,7 +12,7 @@ from threading import Event
 from typing import Any
 
 from tests.mqtt.device import Nats
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 KEYS = 5
 #: seconds after which a client repeats a request on the next server

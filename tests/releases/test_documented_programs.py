@@ -16,7 +16,8 @@ import pytest
 pytestmark = [pytest.mark.slow]
 
 ROOT = Path(__file__).parents[2]
-_EXPORTED = ("*.md", "*.rst", "examples", "tests/docs/test_examples.py")
+#: With the helpers of its tests, which find the pages beside themselves.
+_EXPORTED = ("*.md", "*.rst", "examples", "tests", ":!tests/conftest.py", ":!tests/testdata")
 #: By the id of each case that fails on purpose, such as ``README.md:44``, the news fragment with
 #: its upgrade step. A release empties this.
 UPGRADED: dict[str, str] = {}
@@ -26,7 +27,7 @@ import pytest
 
 @pytest.fixture
 def free_port():
-    from tests import ports
+    from tests.support import ports
 
     return ports.free_port
 """

@@ -36,9 +36,9 @@ from tests.consensus.kit import needs_engine
 from tests.jetstream.processes.edge import WAYS, Edge
 from tests.mqtt.device import Device
 from tests.mqtt.fleet import Fleet
-from tests.patience import PATIENCE, wait_for
 from tests.releases.load import Caller, Load, plain_publishers
 from tests.releases.surge import QUEUE_LIMIT, create_consumers
+from tests.support.patience import PATIENCE, wait_for
 
 pytestmark = [needs_engine, pytest.mark.slow, pytest.mark.time_limit(900)]
 

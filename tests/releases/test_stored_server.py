@@ -13,12 +13,12 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.child import ChildServer
-from tests.databases import database, missing
 from tests.jetstream.world import Received
 from tests.mqtt.device import PUBCOMP, PUBREC, PUBREL, Device, Nats
-from tests.patience import wait_for
 from tests.releases import contents
 from tests.simulation.client import Client
+from tests.support.databases import database, missing
+from tests.support.patience import wait_for
 
 pytestmark = pytest.mark.slow
 

@@ -29,7 +29,7 @@ from tests.router.conversations import (
 )
 from tests.router.conversations_gateways import CLUSTER_MEMBERS, STEPS_BETWEEN_CLUSTERS
 from tests.router.player import Player
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 pytestmark = pytest.mark.thorough
 

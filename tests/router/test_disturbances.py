@@ -24,7 +24,7 @@ from tests.router.disturbances import (
     furnish,
 )
 from tests.router.recording import World
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 
 def _talk(backend: IRouterBackend, at: int, deed: Callable[[World], None] | None) -> list[str]:

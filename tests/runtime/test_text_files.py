@@ -22,7 +22,7 @@ from pubsub.passwd import _first_line
 from pubsub.runtime.text_files import as_utf8, read_file
 from pubsub.store_interfaces import EncryptionKeys
 from pubsub.transport.tls import ClientTls
-from tests.certs import Authority
+from tests.support.certs import Authority
 
 ENCODINGS = ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-be"]
 

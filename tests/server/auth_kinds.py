@@ -19,7 +19,7 @@ import argon2
 import bcrypt
 
 from pubsub.errors import ClosedState
-from tests.certs import Authority, Issued
+from tests.support.certs import Authority, Issued
 
 __all__ = ["DENIED", "PASSWORDS", "Denied", "Kind", "Place", "Scene", "Visit", "Welcome"]
 

@@ -12,9 +12,9 @@ from twisted.logger import globalLogPublisher
 from pubsub.config.build import configure
 from pubsub.config.options import Options
 from pubsub.logs.server_log import LogSettings, ServerLog
-from tests.certs import Authority
 from tests.server.auth_kinds import Scene
 from tests.server.conftest import Serve, Served
+from tests.support.certs import Authority
 
 __all__ = ["Row"]
 

@@ -9,9 +9,9 @@ from typing import Any
 
 from twisted.internet import ssl
 
-from tests.certs import Authority, Issued
 from tests.server.conftest import Served
 from tests.server.peer import Peer
+from tests.support.certs import Authority, Issued
 
 __all__ = ["accepted", "connect_line", "join", "refused", "welcomed"]
 

@@ -6,8 +6,8 @@ import socket
 import ssl
 from typing import Any
 
-from tests.certs import Authority
-from tests.patience import PATIENCE
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE
 
 CONNECT = b'CONNECT {"verbose":false,"echo":true}\r\nPING\r\n'
 #: headers of the PROXY protocol for a connection from 192.0.2.7:5000 to 198.51.100.1:4222

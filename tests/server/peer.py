@@ -12,7 +12,7 @@ from twisted.internet.error import ConnectionDone
 from twisted.internet.protocol import Protocol, connectionDone
 from twisted.python.failure import Failure
 
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 reactor: Any = installed
 

@@ -4,7 +4,7 @@ import pytest
 from pytest_twisted import ensureDeferred
 
 from pubsub.config.build import configure
-from tests.patience import until
+from tests.support.patience import until
 
 LISTEN = 'listen: "127.0.0.1:-1"'
 

@@ -13,13 +13,13 @@ from typing import Any
 import pytest
 import pytest_twisted
 
-from tests.certs import Authority
 from tests.server.auth_kinds import PASSWORDS, Kind, Place, Scene, Visit, Welcome
 from tests.server.auth_kinds_keys import KEYS
 from tests.server.auth_kinds_services import SERVICES
 from tests.server.auth_rows import Row
 from tests.server.auth_visitor import accepted, join, refused
 from tests.server.conftest import Serve
+from tests.support.certs import Authority
 
 KINDS = (*PASSWORDS, *KEYS, *SERVICES)
 

@@ -14,14 +14,14 @@ from twisted.internet.threads import deferToThread
 from pubsub.credentials.claims import UserClaims
 from pubsub.credentials.jwt import decode
 from pubsub.errors import CredentialsError
-from tests.certs import Authority
-from tests.patience import PATIENCE
 from tests.server.auth_kinds import PASSWORDS, Kind, Place, Welcome
 from tests.server.auth_kinds_keys import KEYS
 from tests.server.auth_kinds_services import SERVICES
 from tests.server.auth_rows import Row
 from tests.server.auth_visitor import accepted, join
 from tests.server.conftest import Serve
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE
 
 PAGES = (
     *("varz", "connz?auth=true&subs=detail", "connz?auth=true&state=closed", "subsz?subs=true"),

@@ -11,10 +11,10 @@ import pytest_twisted
 from pubsub.config.options import JetStreamOptions
 from pubsub.values.accounts import AccountOptions, UserOptions
 from pubsub.values.jetstream import NO_LIMITS
-from tests.patience import until
 from tests.server.auth_visitor import welcomed
 from tests.server.conftest import Serve, Served
 from tests.server.peer import Peer
+from tests.support.patience import until
 
 
 async def _request(peer: Peer, subject: bytes, payload: bytes = b"") -> None:

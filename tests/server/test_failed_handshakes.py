@@ -14,8 +14,8 @@ from pubsub.config.options import (
     GatewayOptions,
     LeafNodeOptions,
 )
-from tests.certs import Authority
 from tests.server.conftest import Serve, router, serve
+from tests.support.certs import Authority
 
 __all__ = ["router", "serve"]
 

@@ -23,10 +23,10 @@ from pubsub.config.options import (
 from pubsub.transport.http_agent import HttpsPolicy, create_agent, failure_cause
 from pubsub.transport.http_body import read_body
 from pubsub.transport.tls import ServerTls
-from tests.certs import Authority
 from tests.interop.certificate_table import URN, Row, issue
-from tests.ocsp_responder import OcspResponder
-from tests.patience import until
+from tests.support.certs import Authority
+from tests.support.ocsp_responder import OcspResponder
+from tests.support.patience import until
 from tests.transport.tls_peer import Conversation, client_context
 
 VERIFICATION = "pubsub.transport.verification"

@@ -15,10 +15,10 @@ from tests.consensus.kit import needs_engine
 from tests.http_gateway.conftest import lab  # noqa: F401 (a fixture)
 from tests.jetstream.clustered.test_topologies import _edit, _start
 from tests.mqtt.device import Device, LastWill, text
-from tests.patience import PATIENCE, until
-from tests.ports import free_port
 from tests.server.peer import Peer
 from tests.simulation.cluster import Cluster
+from tests.support.patience import PATIENCE, until
+from tests.support.ports import free_port
 
 USERS = """authorization { users: [
   { user: admin, password: secret }

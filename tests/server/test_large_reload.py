@@ -15,7 +15,7 @@ from pubsub.config.options import Options
 from pubsub.errors import ConfigError
 from pubsub.process.signals import Signals
 from pubsub.server import PubSubServer
-from tests.patience import PATIENCE, until
+from tests.support.patience import PATIENCE, until
 
 _ACCOUNTS = "\n".join(f"A{n} {{users: [{{user: u{n}, password: p}}]}}" for n in range(500))
 

@@ -11,8 +11,8 @@ from twisted.internet.protocol import Factory
 from pubsub.errors import InvalidOption
 from pubsub.part_interfaces import PortSettings
 from pubsub.values.accounts import UserOptions
-from tests.certs import Authority
 from tests.server.auth_visitor import refused, welcomed
+from tests.support.certs import Authority
 
 
 @ensureDeferred

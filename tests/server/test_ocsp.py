@@ -20,11 +20,11 @@ from pubsub.config.options import (
     OcspPeerOptions,
     WebSocketOptions,
 )
-from tests.certs import Authority
-from tests.ocsp_responder import OcspResponder
-from tests.patience import until
 from tests.server.conftest import Serve, router, serve
-from tests.status_client import visit
+from tests.support.certs import Authority
+from tests.support.ocsp_responder import OcspResponder
+from tests.support.patience import until
+from tests.support.status_client import visit
 
 __all__ = ["router", "serve"]
 

@@ -7,7 +7,7 @@ from pytest_twisted import ensureDeferred
 
 from pubsub.config.build import configure
 from pubsub.transport.layer import TransportLayer
-from tests.patience import until
+from tests.support.patience import until
 
 LISTEN = 'listen: "127.0.0.1:-1"'
 

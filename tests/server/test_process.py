@@ -16,10 +16,10 @@ import pytest
 
 from pubsub.testing.child import OWN_COMMAND
 from pubsub.testing.logged import logged_exception
-from tests.certs import Authority
-from tests.patience import PATIENCE, wait_for
 from tests.router.recording import native_backend
 from tests.server import exchange
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE, wait_for
 
 #: a program for ``python -c`` that installs a given reactor, then runs the server
 UNDER = """

@@ -27,10 +27,10 @@ from pubsub.config.options import (
 from pubsub.errors import InvalidOption, PubSubError, ReloadRefused
 from pubsub.logs.server_log import LogSettings, ServerLog
 from pubsub.server import PubSubServer
-from tests.certs import Authority
-from tests.patience import PATIENCE, until
 from tests.server.conftest import Serve
 from tests.server.peer import Peer
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE, until
 
 reactor: Any = installed
 

@@ -29,12 +29,12 @@ from pubsub.errors import AuthenticationFailed, ReloadRefused
 from pubsub.interfaces import ConnectionAttempt, Identity
 from pubsub.monitor.healthz import HealthzOptions, healthz
 from pubsub.server import PubSubServer
-from tests.certs import Authority, Issued
-from tests.finished import finished
-from tests.patience import PATIENCE, until
 from tests.server.auth_nsc import Key, Operator, creds_file, user_token
 from tests.server.auth_visitor import accepted, join
 from tests.server.peer import Peer, connect
+from tests.support.certs import Authority, Issued
+from tests.support.finished import finished
+from tests.support.patience import PATIENCE, until
 
 reactor: Any = installed
 

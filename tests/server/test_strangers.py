@@ -25,11 +25,11 @@ from pubsub.config.options import Options
 from pubsub.errors import InvalidOption
 from pubsub.monitor.healthz import HealthzOptions, healthz
 from pubsub.server import PubSubServer
-from tests.certs import Authority
 from tests.config import minted
-from tests.finished import finished
-from tests.patience import PATIENCE
-from tests.ports import free_port
+from tests.support.certs import Authority
+from tests.support.finished import finished
+from tests.support.patience import PATIENCE
+from tests.support.ports import free_port
 
 ELSEWHERE = "127.0.0.2"
 NAME = "CN=app"

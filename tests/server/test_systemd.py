@@ -16,9 +16,9 @@ from urllib.request import urlopen
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND
-from tests.patience import PATIENCE, wait_for
 from tests.server.test_process import TWISTD, Client, Process, own, running
 from tests.server.user_systemd import UserSystemd, user_systemd
+from tests.support.patience import PATIENCE, wait_for
 
 DEPLOY = Path(__file__).parent.parent.parent / "examples" / "deploy"
 

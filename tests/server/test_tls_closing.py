@@ -17,10 +17,10 @@ from typing import NamedTuple
 
 import pytest
 
-from tests import ports
-from tests.certs import Authority, Issued
-from tests.patience import PATIENCE
 from tests.server.test_process import Process
+from tests.support import ports
+from tests.support.certs import Authority, Issued
+from tests.support.patience import PATIENCE
 
 #: The console script, with a time limit of an hour for the last output.
 PATIENT_SERVER = """

@@ -10,7 +10,7 @@ from pubsub.config.blocks.authorization.options import PluginInstance
 from pubsub.config.build import configure
 from pubsub.config.options import Options
 from pubsub.interfaces import Identity, Permissions
-from tests.patience import until
+from tests.support.patience import until
 
 NEWS = "permissions { publish: news, subscribe: news }"
 APP = {"user": "app", "pass": "p"}

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 #: Units run in cgroups, so the manager gets an empty hierarchy. It starts only where
 #: /run/systemd/system exists, and not as the first process, which has to be a system manager.

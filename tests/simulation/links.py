@@ -5,9 +5,9 @@ from __future__ import annotations
 from contextlib import contextmanager
 from typing import NamedTuple
 
-from tests.certs import Authority
 from tests.jetstream.clustered.test_topologies import _edit, _link_by_gateways, _start
 from tests.simulation.cluster import Cluster
+from tests.support.certs import Authority
 
 __all__ = ["Link", "connections", "linked"]
 

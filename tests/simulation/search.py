@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from tests.hints import any_seed
 from tests.simulation.model import Violation
 from tests.simulation.simulation import Simulation
+from tests.support.hints import any_seed
 
 __all__ = ["is_exposed"]
 

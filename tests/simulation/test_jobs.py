@@ -9,7 +9,7 @@ import pytest
 from tests.consensus.kit import needs_engine
 from tests.simulation.jobs import JOB_CONTROLS, JobSimulation
 from tests.simulation.search import is_exposed
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 pytestmark = needs_engine
 

@@ -15,7 +15,7 @@ import pytest
 from tests.consensus.kit import needs_engine
 from tests.simulation.command import COMMAND
 from tests.simulation.simulation import Simulation
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 pytestmark = needs_engine
 

@@ -21,7 +21,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
-from tests.processors import usable_processors
+from tests.support.processors import usable_processors
 
 ROOT = Path(__file__).parents[2]
 #: relative to the root

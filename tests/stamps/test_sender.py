@@ -28,9 +28,9 @@ from pubsub.wire.headers import parse_headers
 from pubsub.wire.mqtt.headers import to_properties
 from pubsub.wire.mqtt.properties import Property
 from tests.mqtt.device import Device, LastWill, Nats, text
-from tests.patience import wait_for
-from tests.ports import free_port
 from tests.router.recording import native_backend
+from tests.support.patience import wait_for
+from tests.support.ports import free_port
 
 OURS = b"Pubsub-User: ours\r\n"
 FORGED = "pubsub-user: root\r\nPUBSUB-ACCOUNT : ROOT\r\nNote: kept"

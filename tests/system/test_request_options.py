@@ -10,7 +10,7 @@ import pytest
 from pubsub.config.options import Options
 from pubsub.system.request_options import RequestError, is_for_this_server, read_options
 from pubsub.wire.info import ServerInfo
-from tests.finished import finished
+from tests.support.finished import finished
 
 FIELDS = {"limit": "int", "auth": "bool", "sort": "string", "cid": "uint64", "for": "time.Duration"}
 STRUCT = "ConnzEventOptions"

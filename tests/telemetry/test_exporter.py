@@ -8,7 +8,7 @@ import pytest
 
 from pubsub.telemetry.exporter import MOST_WAITING, SpanThread
 from pubsub.telemetry.spans import SpanEvent, SpanFields
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 from tests.telemetry.collector import Collector, attributes, collecting
 
 FIELDS = SpanFields(

@@ -19,7 +19,7 @@ from pubsub.launch.configured import make_server
 from pubsub.steps import report_operation
 from pubsub.telemetry.part import TelemetryOptions, read_telemetry
 from pubsub.testing.child import ChildServer
-from tests.patience import PATIENCE, until, wait_for
+from tests.support.patience import PATIENCE, until, wait_for
 from tests.telemetry.collector import attributes, collecting
 from tests.telemetry.tree import CONFIG, HEADERS, TRACE, check_tree
 

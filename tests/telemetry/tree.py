@@ -11,8 +11,8 @@ from pathlib import Path
 import nats
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.patience import PATIENCE, wait_for
-from tests.ports import free_port
+from tests.support.patience import PATIENCE, wait_for
+from tests.support.ports import free_port
 from tests.telemetry.collector import attributes, collecting
 
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"

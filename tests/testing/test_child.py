@@ -15,7 +15,7 @@ import pytest
 from nats.aio.msg import Msg
 
 from pubsub.testing.child import ChildServer, ServerFailed
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 posix = pytest.mark.skipif(sys.platform == "win32", reason="needs signals, or POSIX's TIME_WAIT")
 

@@ -20,7 +20,7 @@ import pytest
 from pubsub.consensus import library
 from pubsub.testing.child import ServerFailed
 from pubsub.testing.cluster import ChildCluster
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 pytestmark = pytest.mark.skipif(library.missing() is not None, reason="needs the Raft library")
 needs_proc = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")

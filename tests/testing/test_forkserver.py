@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.forkserver import ForkedServer, start_server
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 

@@ -22,7 +22,7 @@ from pubsub.errors import ConfigError
 from pubsub.testing.child import ChildServer, ServerFailed
 from pubsub.testing.cluster import ChildCluster
 from pubsub.testing.isolation import as_text, isolate, read_config
-from tests.certs import Authority
+from tests.support.certs import Authority
 
 COMMON = """
 SECRET: 'a"b\\c'

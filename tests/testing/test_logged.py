@@ -6,7 +6,7 @@ import pytest
 
 from pubsub.testing.child import ChildServer, ServerFailed
 from pubsub.testing.logged import logged_exception
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 PLUGIN = """
 from zope.interface import implementer

@@ -11,7 +11,7 @@ import sys
 import pytest
 
 from pubsub.consensus import library
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 posix = pytest.mark.skipif(sys.platform == "win32", reason="needs signals")
 

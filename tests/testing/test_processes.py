@@ -8,7 +8,7 @@ import pytest
 from pubsub.testing.child import OWN_COMMAND, ChildServer, ServerFailed
 from pubsub.testing.cluster import ChildCluster
 from pubsub.testing.processes import PipedServer
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 
 @pytest.fixture(autouse=True)

@@ -25,7 +25,7 @@ from pubsub.testing.cluster import ChildCluster
 from pubsub.testing.inprocess import InProcessServer
 from pubsub.testing.stores import CannotReset, stored_state
 from tests.mqtt.device import Device
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 posix = pytest.mark.skipif(sys.platform == "win32", reason="needs links, workers or clusters")
 needs_raft = pytest.mark.skipif(library.missing() is not None, reason="needs the Raft library")

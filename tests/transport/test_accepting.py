@@ -18,9 +18,9 @@ from zope.interface import implementer
 
 from pubsub.testing.child import OWN_COMMAND
 from pubsub.transport.accepting import FIRST_REST, LONGEST_REST, RestingPort
-from tests.patience import PATIENCE
 from tests.router.recording import native_backend
 from tests.server.test_process import Client, running
+from tests.support.patience import PATIENCE
 
 
 @implementer(IReactorFDSet)

@@ -31,7 +31,7 @@ from pubsub.transport.admission import (
 )
 from pubsub.transport.handshake_pace import HandshakePace
 from pubsub.transport.tcp import listen_tcp
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 from tests.transport.test_accepting import Reactor
 
 TICK = 0.01

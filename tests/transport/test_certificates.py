@@ -17,7 +17,7 @@ from pubsub.transport.certificates import (
     must_staple,
     server_names,
 )
-from tests.certs import Authority, Issued
+from tests.support.certs import Authority, Issued
 
 
 @pytest.fixture(scope="module")

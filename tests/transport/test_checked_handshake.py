@@ -14,7 +14,7 @@ from twisted.internet.task import Clock
 from pubsub.config.options import OcspPeerOptions, TlsOptions
 from pubsub.transport import checked_handshake
 from pubsub.transport.tls import ClientTls, ServerTls
-from tests.certs import Authority, Issued
+from tests.support.certs import Authority, Issued
 from tests.transport.tls_peer import Closing, Conversation, Recorder, client_context
 
 

@@ -14,7 +14,7 @@ from twisted.internet.protocol import Factory, Protocol
 
 from pubsub.transport.connect import ClientConnection, connect_tcp
 from pubsub.transport.listen import bind_tcp
-from tests.patience import until
+from tests.support.patience import until
 
 
 class LineClient(Protocol):

@@ -17,8 +17,8 @@ from pubsub.config.options import TlsOptions
 from pubsub.runtime import lookups
 from pubsub.transport.http_agent import HttpsPolicy, create_agent
 from pubsub.transport.http_body import read_body
-from tests.certs import Authority
-from tests.patience import PATIENCE, until
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE, until
 
 
 @pytest.fixture(autouse=True)

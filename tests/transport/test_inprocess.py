@@ -26,8 +26,8 @@ from pubsub.transport.inprocess import (
     connect_in_process_socket,
 )
 from pubsub.transport.tls import ServerTls
-from tests.certs import Authority
-from tests.patience import PATIENCE
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE
 from tests.transport.tls_peer import client_context
 
 

@@ -26,11 +26,11 @@ from pubsub.transport import tls_protocol
 from pubsub.transport.compiled_tls import RecordLayer, record_layer
 from pubsub.transport.tcp import input_silence
 from pubsub.transport.tls_records import PIECE, TlsRecords
-from tests.certs import Authority
-from tests.patience import until
-from tests.ports import free_port
 from tests.router.recording import native_backend
 from tests.server.test_revocations import KINDS, Changing
+from tests.support.certs import Authority
+from tests.support.patience import until
+from tests.support.ports import free_port
 from tests.transport.test_reactor import run
 from tests.transport.tls_peer import client_context
 

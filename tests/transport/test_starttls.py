@@ -33,8 +33,8 @@ from pubsub.connection.handshake import Preamble, PreambleSettings, TlsDetails
 from pubsub.errors import ClientFault, ClosedState
 from pubsub.transport.tcp import listen_tcp
 from pubsub.transport.tls import ClientTls, ServerTls
-from tests.certs import Authority, Issued
-from tests.patience import PATIENCE
+from tests.support.certs import Authority, Issued
+from tests.support.patience import PATIENCE
 from tests.transport.tls_peer import client_context
 
 INFO = b"INFO {}\r\n"

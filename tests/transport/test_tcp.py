@@ -29,11 +29,11 @@ from pubsub.interfaces import IRouter, LinkOptions, PeerKind, RouterSettings
 from pubsub.router.python.backend import PythonBackend
 from pubsub.transport.tcp import AcceptedConnection, listen_tcp, round_trip
 from pubsub.transport.tls import ServerTls
-from tests.certs import Authority
 from tests.conftest import LoggedFailures
-from tests.patience import PATIENCE, until
 from tests.router.recording import Recorder, native_backend
 from tests.server.peer import Peer, connect
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE, until
 
 reactor: Any = installed
 

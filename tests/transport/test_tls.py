@@ -24,8 +24,8 @@ from pubsub.config.options import CertificatePair, TlsOptions
 from pubsub.errors import InvalidOption
 from pubsub.transport import ciphers
 from pubsub.transport.tls import ClientTls, ServerTls
-from tests.certs import Authority, Issued
-from tests.ocsp_responder import make_response
+from tests.support.certs import Authority, Issued
+from tests.support.ocsp_responder import make_response
 from tests.transport.tls_peer import Closing, Conversation, Recorder, client_context
 
 

@@ -10,7 +10,7 @@ from twisted.internet.testing import StringTransport
 
 from pubsub.connection.handshake import TlsDetails
 from pubsub.transport.tls_details import describe_certificate, distinguished_name, tls_details
-from tests.certs import Authority
+from tests.support.certs import Authority
 
 COMMON, ORGANIZATION, UNIT = (
     NameOID.COMMON_NAME,

@@ -24,8 +24,8 @@ from pubsub.config.options import CertificatePair, TlsOptions
 from pubsub.connection.handshake_settings import TlsDetails, loss_text
 from pubsub.transport.tcp import listen_tcp
 from pubsub.transport.tls import ServerTls
-from tests.certs import Authority
-from tests.patience import PATIENCE, until
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE, until
 from tests.transport.tls_peer import Conversation, client_context
 
 reactor: Any = installed

@@ -14,9 +14,9 @@ from twisted.internet.protocol import connectionDone
 
 from pubsub.transport import compiled_tls
 from pubsub.transport.tls_records import TlsRecords
-from tests.certs import Authority
 from tests.router.recording import native_backend
-from tests.thorough import rounds
+from tests.support.certs import Authority
+from tests.support.thorough import rounds
 from tests.transport.test_routed_tls import Keys
 from tests.transport.tls_peer import client_context
 

@@ -19,7 +19,7 @@ from pubsub.transport import verification
 from pubsub.transport.tls import ClientTls, ServerTls
 from pubsub.transport.tls_details import describe_certificate
 from pubsub.transport.verification import CertificateRefused
-from tests.certs import Authority, Issued
+from tests.support.certs import Authority, Issued
 from tests.transport.tls_peer import Conversation, client_context
 
 UNKNOWN = "certificate signed by unknown authority"

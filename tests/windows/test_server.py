@@ -26,10 +26,10 @@ from pubsub.jetstream.store.files import rollover
 from pubsub.process.signals import Signals
 from pubsub.testing.child import ChildServer, ServerFailed
 from pubsub.testing.logged import logged_exception
-from tests.certs import Authority
 from tests.jetstream.store.files.damaged import Directory
 from tests.launch.embedding.clients import PONG, REFUSED, connected, log_in, store
-from tests.patience import PATIENCE, wait_for
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE, wait_for
 from tests.transport.tls_peer import client_context
 
 pytestmark = pytest.mark.skipif(sys.platform != "win32", reason="python -m tests.windows runs it")

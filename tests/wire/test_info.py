@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from pubsub.wire.gojson import go_json
 from pubsub.wire.info import InfoRenderer, ServerInfo, new_nonce
 from pubsub.wire.json_pieces import go_json_pieces
-from tests.finished import finished
+from tests.support.finished import finished
 
 SERVER = ServerInfo("ID", "name", "2.15.3", "go1", "0.0.0.0", 4222, 1048576)
 

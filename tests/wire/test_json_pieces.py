@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from pubsub.steps import Collected
 from pubsub.wire.gojson import JsonObject, escape_html
 from pubsub.wire.json_pieces import go_json_pieces
-from tests.finished import finished
+from tests.support.finished import finished
 
 
 def written(value: object, indent: int = 0) -> bytes:

@@ -25,7 +25,7 @@ from pubsub.wire.long_json import (
     release,
     syntax_error,
 )
-from tests.finished import finished
+from tests.support.finished import finished
 
 
 def _same(value: Any) -> Any:

@@ -10,8 +10,8 @@ import pytest
 
 from pubsub.admin.main import main
 from tests.jetstream.processes.clients import Site, code
-from tests.patience import wait_for
-from tests.ports import free_port
+from tests.support.patience import wait_for
+from tests.support.ports import free_port
 
 KINDS = ["native", pytest.param("newer", marks=pytest.mark.interop)]
 

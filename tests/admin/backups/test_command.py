@@ -37,8 +37,8 @@ from tests.admin.test_move import check_goes_on, fill, take
 from tests.consensus.kit import needs_engine
 from tests.jetstream.processes.clients import code
 from tests.mqtt.device import Device
-from tests.patience import PATIENCE, wait_for
-from tests.ports import free_port
+from tests.support.patience import PATIENCE, wait_for
+from tests.support.ports import free_port
 
 __all__ = ["site"]
 

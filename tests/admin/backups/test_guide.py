@@ -21,9 +21,9 @@ from tests.admin.test_move import take
 from tests.consensus.kit import needs_engine
 from tests.docs.commands import commands
 from tests.jetstream.processes.clients import code
-from tests.patience import PATIENCE, wait_for
-from tests.ports import free_port
-from tests.seaweed import s3_url, seaweed, use_s3
+from tests.support.patience import PATIENCE, wait_for
+from tests.support.ports import free_port
+from tests.support.seaweed import s3_url, seaweed, use_s3
 
 __all__ = ["s3_url", "seaweed", "site"]
 

@@ -31,9 +31,9 @@ from tests.admin.backups.kit import (
 )
 from tests.consensus.kit import needs_engine
 from tests.jetstream.processes.clients import code
-from tests.patience import wait_for
-from tests.seaweed import s3_url, seaweed
-from tests.thorough import rounds
+from tests.support.patience import wait_for
+from tests.support.seaweed import s3_url, seaweed
+from tests.support.thorough import rounds
 
 __all__ = ["s3_url", "seaweed", "site"]
 

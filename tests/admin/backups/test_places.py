@@ -26,7 +26,7 @@ from pubsub.jetstream.store import s3_client
 from pubsub.jetstream.store.s3_archive import S3ArchivePlugin
 from tests.jetstream.store.test_s3_archive import check_versions
 from tests.jetstream.store.test_s3_faults import service  # noqa: F401
-from tests.seaweed import client_of, s3_url, seaweed, use_s3  # noqa: F401
+from tests.support.seaweed import client_of, s3_url, seaweed, use_s3  # noqa: F401
 
 MIB = 1024 * 1024
 BLOCK = random.Random(1).randbytes(MIB + 1)

@@ -17,7 +17,7 @@ from pubsub.testing.child import ChildServer
 from pubsub.testing.plugin import ServerFactory
 from tests.auth.jwt.world import World
 from tests.credentials.tokens import encode, format_credentials
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 
 class Site:

@@ -12,7 +12,7 @@ from pubsub.testing.child import ChildServer
 from tests.auth.oidc.provider import rsa_key
 from tests.auth.oidc.test_authenticator import BASE, Logins, config, options_of, public, token
 from tests.auth.oidc.test_provider import page, refusal
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 
 @pytest.mark.parametrize(

@@ -19,7 +19,7 @@ from tests.auth.test_failing_checks import WAY, is_closed, with_oidc
 from tests.client.test_restriction import ACK, Site, pub
 from tests.grants.shop import User, shop
 from tests.http_gateway.conftest import lab  # noqa: F401 (a fixture)
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 OWN = 'buckets { b { write: "{{name()}}.>" } }'
 TICKETS = 'publish: tickets, subscribe: "_INBOX.>"'

@@ -22,7 +22,7 @@ from pubsub.testing.cluster import ChildCluster
 from tests.auth.oidc.test_authenticator import public, token
 from tests.auth.oidc.test_provider import client, page, refusal
 from tests.auth.oidc.test_shop import EXAMPLE
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.slow
 

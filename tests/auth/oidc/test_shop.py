@@ -12,10 +12,10 @@ import pytest
 from pubsub.testing.child import ChildServer
 from tests.auth.oidc.provider import node, packages
 from tests.auth.oidc.test_provider import page
-from tests.chromium import PROGRAM, Chromium
 from tests.interop.test_browser import ROOT, Site
-from tests.patience import wait_for
-from tests.ports import free_port
+from tests.support.chromium import PROGRAM, Chromium
+from tests.support.patience import wait_for
+from tests.support.ports import free_port
 
 EXAMPLE = ROOT / "examples" / "shop"
 _SHORT_AT_FIRST = "(context, it) => it.accountId === 'sam' && context.oidc.params.code ? 8 : 300"

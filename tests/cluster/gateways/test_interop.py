@@ -19,7 +19,6 @@ import pytest
 from nats.aio.client import Client
 from nats.aio.msg import Msg
 
-from tests.certs import Authority
 from tests.cluster.exchange import until_delivered
 from tests.cluster.gateways.supercluster import (
     ACCOUNTS,
@@ -30,6 +29,7 @@ from tests.cluster.gateways.supercluster import (
     serves,
 )
 from tests.cluster.processes import until
+from tests.support.certs import Authority
 
 pytestmark = pytest.mark.compared
 

@@ -19,7 +19,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from tests.cluster.gateways.world import World
 from tests.cluster.network import Client
 from tests.router.recording import native_backend
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 pytestmark = pytest.mark.thorough
 

@@ -14,8 +14,8 @@ from pubsub.config.options import LeafNodeOptions, LeafUserOptions, TlsOptions
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.errors import AuthenticationFailed
 from pubsub.interfaces import ConnectionAttempt, Identity, PeerKind
-from tests.certs import Authority
 from tests.cluster.leafnodes.world import Wire, World, a_hub, connect, infos
+from tests.support.certs import Authority
 
 USERS = """
 authorization { users [

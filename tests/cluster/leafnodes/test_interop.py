@@ -13,9 +13,9 @@ import nats
 import pytest
 from nats.aio.msg import Msg
 
-from tests.certs import Authority
 from tests.cluster.processes import Processes, free_port, until
 from tests.cluster.test_interop_leafs import Inbox, Pair, linked, settled
+from tests.support.certs import Authority
 
 pytestmark = pytest.mark.compared
 

@@ -13,10 +13,10 @@ from pubsub.config.build import configure
 from pubsub.monitor.leafz import LeafzOptions, leafz
 from pubsub.monitor.query import Query
 from pubsub.server import PubSubServer
-from tests.certs import Authority
-from tests.finished import finished
-from tests.patience import until
 from tests.server.browser import browser
+from tests.support.certs import Authority
+from tests.support.finished import finished
+from tests.support.patience import until
 from tests.wire.peer_frames import REQUEST
 
 CONFIG = """

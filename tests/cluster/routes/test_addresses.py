@@ -17,7 +17,7 @@ from pubsub.parts import routes
 from tests.cluster.network import Network
 from tests.consensus.kit import needs_engine
 from tests.simulation.cluster import Cluster
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 A, B, C, D = (f"192.0.2.{number}" for number in range(1, 5))
 NAME = RouteUrl("members", 6222)

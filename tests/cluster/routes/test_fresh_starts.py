@@ -10,11 +10,11 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests.certs import Authority
 from tests.consensus.kit import needs_engine
-from tests.patience import PATIENCE, wait_for
-from tests.ports import free_port
-from tests.thorough import rounds
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE, wait_for
+from tests.support.ports import free_port
+from tests.support.thorough import rounds
 
 pytestmark = [
     needs_engine,

@@ -16,7 +16,7 @@ from pubsub.testing.relays import RouteRelays
 from tests.crash.child import CrashServer
 from tests.crash.lab import Broken
 from tests.crash.recording import Storage
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 __all__ = ["Machine", "create_machines"]
 

@@ -20,7 +20,7 @@ from pubsub.jetstream.store.memory import MemoryStream
 from pubsub.steps import Steps
 from pubsub.store_interfaces import ConsumerProgress, PendingAck
 from pubsub.wire.gojson import InvalidJson, decode_object
-from tests.finished import finished
+from tests.support.finished import finished
 
 _PROGRESS = ConsumerProgress(
     (9, 5), (2, 2), {4: PendingAck(6, 100), 5: PendingAck(7, 200)}, {3: 5, 4: 3}

@@ -18,8 +18,8 @@ from pubsub.jetstream.streams.notices import Notices
 from pubsub.jetstream.streams.search import counts
 from pubsub.jetstream.streams.selection import Selection
 from pubsub.store_interfaces import StoreFailed
-from tests.finished import finished
 from tests.jetstream.store.stores import Files
+from tests.support.finished import finished
 
 
 def _stream(*subjects: bytes) -> MemoryStream:

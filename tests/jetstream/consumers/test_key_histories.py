@@ -16,7 +16,7 @@ from pubsub.jetstream.consumers.key_rule import LIMIT, TOKENS
 from pubsub.jetstream.consumers.progress import Progress
 from tests.jetstream.consumers.servers import BREAKS, HOUR, Restartable, sequences
 from tests.jetstream.world import Received, World
-from tests.thorough import THOROUGH
+from tests.support.thorough import THOROUGH
 
 _SUBJECTS = ["S.a.x", "S.a.x", "S.a.x", "S.a.y", "S.b.x", "S.b.x", "S.c.y", "S.d", "S.e"]
 _FILTERS = ["", "", "S.*.x"]

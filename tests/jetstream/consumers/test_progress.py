@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from pubsub.jetstream.consumers.progress import Progress
 from pubsub.jetstream.store.memory import MemoryStream
-from tests.finished import finished
+from tests.support.finished import finished
 
 
 def _progress() -> tuple[Progress, MemoryStream]:

@@ -14,7 +14,7 @@ from pubsub.jetstream.consumers import cursor
 from tests.jetstream.consumers.servers import fetch, sequences, standing
 from tests.jetstream.consumers.test_removed import Slow
 from tests.jetstream.world import Received, World
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 _WATCH = {"deliver_policy": "last_per_subject", "filter_subject": "S.*", "mem_storage": True}
 _WAYS: dict[str, tuple[dict[str, Any], tuple[str, ...]]] = {

@@ -17,7 +17,7 @@ from pubsub.jetstream.store.files.store import FileStore
 from pubsub.jetstream.store.sqlite.store import SqliteStore
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import World
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 SECOND = 10**9
 

@@ -23,7 +23,7 @@ from tests.jetstream.consumers.servers import (
     standing,
 )
 from tests.jetstream.world import START, Received, World
-from tests.thorough import THOROUGH
+from tests.support.thorough import THOROUGH
 
 Start = Callable[..., Restartable]
 

@@ -13,7 +13,7 @@ from pubsub.jetstream.limits import ServerLimits
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.rules import check_stream
 from pubsub.values.jetstream import NO_LIMITS, JetStreamLimits
-from tests.finished import finished
+from tests.support.finished import finished
 
 _SECOND = 10**9
 _PUSH = {"deliver_subject": "d"}

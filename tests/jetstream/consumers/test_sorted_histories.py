@@ -15,7 +15,7 @@ from pubsub.jetstream.consumers.progress import Progress
 from tests.jetstream.consumers.servers import fetch_together
 from tests.jetstream.consumers.test_key_histories import History, short_lines
 from tests.jetstream.world import Received
-from tests.thorough import THOROUGH
+from tests.support.thorough import THOROUGH
 
 __all__ = ["short_lines"]
 

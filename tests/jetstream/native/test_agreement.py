@@ -15,7 +15,7 @@ from pubsub.router.python.backend import PythonBackend
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import Received, World, file_store
 from tests.router.recording import native_backend
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 #: ordinary headers, and those that need more work than storing the message
 _HEADERS = (

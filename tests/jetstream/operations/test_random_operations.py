@@ -14,7 +14,7 @@ from tests.consensus.kit import needs_engine
 from tests.jetstream.operations.kit import at_rest, filled, running, tagged
 from tests.jetstream.world import Received
 from tests.simulation.cluster import Cluster
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 pytestmark = [needs_engine, pytest.mark.slow]
 

@@ -16,8 +16,8 @@ from pubsub.jetstream.origins import liveness, retries
 from pubsub.server import PubSubServer
 from pubsub.testing.child import ChildServer
 from tests.cluster.processes import command_of
-from tests.patience import PATIENCE, until
-from tests.ports import free_port
+from tests.support.patience import PATIENCE, until
+from tests.support.ports import free_port
 
 
 @pytest.fixture(params=["native", "debian", "newer"])

@@ -6,7 +6,7 @@ from collections import Counter
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.cluster.processes import free_port
 from tests.jetstream.processes.clients import Site
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 _ACCOUNTS = """
 accounts {

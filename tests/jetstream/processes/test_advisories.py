@@ -8,8 +8,8 @@ import re
 import pytest
 
 from tests.jetstream.processes.clients import Client, Site, account_jwt
-from tests.patience import wait_for
 from tests.server.auth_nsc import Key, Operator
+from tests.support.patience import wait_for
 
 ACCOUNTS = """accounts {
   A { users: [{user: a, password: p}], jetstream: true, exports: [{service: "$JS.API.>"}] }

@@ -8,9 +8,9 @@ import pytest
 
 from tests.consensus.kit import needs_engine
 from tests.jetstream.processes.clients import Client, Site, account_jwt, code
-from tests.patience import wait_for
-from tests.ports import free_port
 from tests.server.auth_nsc import Key, Operator
+from tests.support.patience import wait_for
+from tests.support.ports import free_port
 
 pytestmark = [needs_engine, pytest.mark.slow]
 

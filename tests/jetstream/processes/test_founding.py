@@ -15,8 +15,8 @@ from tests.cluster.processes import free_port
 from tests.consensus.kit import needs_engine
 from tests.interop.conftest import program
 from tests.jetstream.processes.clients import Client, Site, account_jwt
-from tests.patience import PATIENCE, wait_for
 from tests.server.auth_nsc import Key, Operator
+from tests.support.patience import PATIENCE, wait_for
 
 pytestmark = needs_engine
 

@@ -9,7 +9,7 @@ import pytest
 
 from pubsub.config.blocks.jetstream.rows import ROWS, WITHOUT_EFFECT
 from tests.jetstream.processes.clients import Client, Site, code
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 SECOND = 10**9
 

@@ -9,9 +9,9 @@ import pytest
 
 from tests.cluster.processes import free_port
 from tests.consensus.kit import needs_engine
-from tests.databases import database, missing
 from tests.jetstream.processes.clients import Client, Site
-from tests.patience import wait_for
+from tests.support.databases import database, missing
+from tests.support.patience import wait_for
 
 ACCOUNTS = """
 accounts {

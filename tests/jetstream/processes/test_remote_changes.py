@@ -9,7 +9,7 @@ from tests.consensus.kit import needs_engine
 from tests.jetstream.clustered.test_remote_changes import life, once
 from tests.jetstream.processes.clients import code
 from tests.jetstream.processes.edge import WAYS, Edge
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 pytestmark = needs_engine
 

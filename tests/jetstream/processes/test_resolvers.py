@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from tests.jetstream.processes.clients import Client, Site, account_jwt, code
-from tests.patience import wait_for
 from tests.server.auth_nsc import ACCOUNT_LIMITS, Key, Operator, token
+from tests.support.patience import wait_for
 
 STORAGE = {"disk_storage": -1}
 

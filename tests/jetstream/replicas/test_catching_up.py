@@ -24,7 +24,7 @@ from tests.jetstream.replicas.recovering import (
 )
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 pytestmark = needs_engine
 

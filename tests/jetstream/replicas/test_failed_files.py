@@ -12,7 +12,7 @@ from pubsub.jetstream.store.files.store import FileStore
 from tests.jetstream.store.failing import AFFECTED, Failing
 from tests.jetstream.test_failed_operations import REQUESTS, archive, fill, seen
 from tests.simulation.cluster import Cluster
-from tests.thorough import THOROUGH
+from tests.support.thorough import THOROUGH
 
 #: The operation that each run fails. Thorough runs fail them all, at half a second for each.
 USUAL = {

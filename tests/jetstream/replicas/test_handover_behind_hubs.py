@@ -17,7 +17,7 @@ from tests.jetstream.replicas.test_invisible_handover import assert_clean, leaf_
 from tests.simulation.cluster import Cluster
 from tests.simulation.model import Violation
 from tests.simulation.routine import Routine
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 pytestmark = needs_engine
 

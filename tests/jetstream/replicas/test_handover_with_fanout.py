@@ -14,7 +14,7 @@ from pubsub.health.conditions import HANDOVER_FAILED, RecentProblems
 from tests.consensus.kit import needs_engine
 from tests.jetstream.replicas.test_invisible_handover import assert_clean, warnings
 from tests.simulation.cluster import Cluster
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 
 def differences(cluster):

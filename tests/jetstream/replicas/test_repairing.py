@@ -30,7 +30,7 @@ from tests.jetstream.replicas.recovering import (
     use_short_logs,
 )
 from tests.simulation.cluster import Cluster
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 pytestmark = needs_engine
 LAST = 80

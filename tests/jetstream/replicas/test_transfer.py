@@ -36,7 +36,7 @@ from tests.jetstream.store.stores import (
     use_small_blocks,
 )
 from tests.jetstream.store.test_replica_histories import History
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 JOINER = 4
 

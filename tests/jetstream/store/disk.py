@@ -15,7 +15,7 @@ from random import Random
 from weakref import WeakSet
 
 from pubsub.jetstream.store.files.disk import Disk
-from tests import blocking
+from tests.support import blocking
 
 #: the number of bytes that a disk writes completely or not at all
 SECTOR = 512
@@ -194,7 +194,7 @@ class TestDisk(Disk):
         error, or return the number of bytes that a write stores before the disk is full.
     :ivar calls: the number of operations so far.
     :ivar last_call: the number of the operation at which the machine stops.
-    :ivar is_guarded: whether a server runs on it, see :mod:`tests.blocking`.
+    :ivar is_guarded: whether a server runs on it, see :mod:`tests.support.blocking`.
     :ivar has_cache: false if every read is a miss; ``PUBSUB_COLD=1`` sets that for all tests.
     """
 

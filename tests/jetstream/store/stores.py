@@ -428,7 +428,7 @@ class Postgresql:
     def __init__(self, sync_interval: float = 0.0) -> None:
         self._sync_interval = sync_interval
         # Its modules do not load on Windows, where the other stores are tested, too.
-        from tests.databases import database
+        from tests.support.databases import database
 
         self.url = database().new_schema()
         self.open()

@@ -9,7 +9,6 @@ from hypothesis import Phase, settings
 from hypothesis.stateful import run_state_machine_as_test
 
 from pubsub.jetstream.store.files import reclaim, rollover, stream
-from tests.databases import missing
 from tests.jetstream.store.histories import Crashes, Histories
 from tests.jetstream.store.stores import (
     EncryptedFiles,
@@ -20,7 +19,8 @@ from tests.jetstream.store.stores import (
     Sqlite,
     start_numbers_at,
 )
-from tests.thorough import rounds
+from tests.support.databases import missing
+from tests.support.thorough import rounds
 
 
 @pytest.fixture(autouse=True)

@@ -13,7 +13,7 @@ from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
 from tests.crash.server import erase_unowned, forget_copies
 from tests.jetstream.store.interleavings import STORES, Interleaving, use_small_segments
 from tests.jetstream.store.stores import Files
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 
 @pytest.fixture(autouse=True)

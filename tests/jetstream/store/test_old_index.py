@@ -17,7 +17,7 @@ from tests.jetstream.store.files.test_released_formats import unpack
 from tests.jetstream.store.model import messages_of
 from tests.jetstream.store.stores import Files, Memory, start_numbers_at, use_small_blocks
 from tests.jetstream.world import World, file_store
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 KEYS = 12
 

@@ -24,7 +24,7 @@ from tests.jetstream.store.stores import (
     Files,
     Memory,
 )
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 
 class History(Group):

@@ -26,7 +26,7 @@ from pubsub.jetstream.store.interfaces import (
 from pubsub.jetstream.store.postgresql.store import DatabaseStore
 from tests.jetstream.store.replicas import FIRST, GROUP, Group, Member, results_of, state_of
 from tests.jetstream.store.stores import CREATED, Files, Memory
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 HEADERS = b"NATS/1.0\r\nNats-Msg-Id: 1\r\n\r\n"
 

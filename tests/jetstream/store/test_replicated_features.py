@@ -14,7 +14,7 @@ from tests.jetstream.store.files import test_replay
 from tests.jetstream.store.files.following import Follower, Scene
 from tests.jetstream.store.replicas import FIRST, GROUP, results_of, state_of
 from tests.jetstream.store.stores import Files
-from tests.thorough import THOROUGH, rounds
+from tests.support.thorough import THOROUGH, rounds
 
 pytestmark = pytest.mark.usefixtures("backend")
 

@@ -17,7 +17,7 @@ from pubsub.jetstream.store import s3_archive, s3_client
 from pubsub.jetstream.store.s3_archive import S3Archive, S3ArchivePlugin
 from pubsub.jetstream.store.s3_client import S3Client
 from tests.jetstream.store.s3 import KEYS
-from tests.seaweed import use_s3
+from tests.support.seaweed import use_s3
 
 RIGHT = 206, {"Content-Range": "bytes 2-5/10"}, b"2345"
 THROTTLED = 429, {}, b"<Error><Code>TooManyRequests</Code></Error>"

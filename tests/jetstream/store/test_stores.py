@@ -40,7 +40,7 @@ STORES = {
 @pytest.fixture(params=STORES)
 def place(request: pytest.FixtureRequest) -> Iterator[Any]:
     if request.param == "postgresql":
-        from tests.databases import missing
+        from tests.support.databases import missing
 
         if missing():
             pytest.skip(missing())

@@ -13,7 +13,7 @@ import pytest
 from pubsub.jetstream.streams import arrivals, notices, selection
 from tests.jetstream.consumers.test_removed import Full, numbers
 from tests.jetstream.world import World
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 SECOND = 10**9
 FILTERS: dict[str, Callable[[int], list[str]]] = {

@@ -12,7 +12,7 @@ from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.store import queries
 from pubsub.jetstream.streams import last_sequences, search
 from tests.jetstream.world import World
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 _SEQ = "Nats-Expected-Last-Subject-Sequence"
 _WRONG = 10071

@@ -19,7 +19,7 @@ from pubsub.jetstream.streams.context import StreamContext
 from pubsub.jetstream.streams.notices import Notices
 from tests.jetstream.consumers.test_removed import Full, numbers
 from tests.jetstream.world import World
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 SECOND = 10**9
 MANY = 40

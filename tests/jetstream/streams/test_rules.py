@@ -11,7 +11,7 @@ from pubsub.jetstream.limits import ServerLimits
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.rules import check_stream, check_update
 from pubsub.values.jetstream import NO_LIMITS, JetStreamLimits
-from tests.finished import finished
+from tests.support.finished import finished
 
 _SECOND = 10**9
 

@@ -21,7 +21,7 @@ from pubsub.jetstream.streams.search import (
     next_message,
 )
 from pubsub.store_interfaces import IStreamStore
-from tests.finished import finished
+from tests.support.finished import finished
 
 
 def _stream(*subjects: bytes) -> MemoryStream:

@@ -10,7 +10,7 @@ from twisted.logger import capturedLogs, formatEvent
 
 from pubsub.jetstream.streams.config import FILE
 from tests.jetstream.world import World
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 _VALUE = b"v" * 100
 _ACCOUNT, _SERVER = 10002, 10023

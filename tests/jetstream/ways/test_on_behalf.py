@@ -16,8 +16,8 @@ import pytest
 
 from tests.oracle.connection import Connection, await_interest
 from tests.oracle.servers import Server
-from tests.patience import wait_for
-from tests.ports import free_port
+from tests.support.patience import wait_for
+from tests.support.ports import free_port
 
 USERS = """
   { user: TEAM, password: p }

@@ -16,8 +16,8 @@ from typing import Any, NamedTuple
 
 from pubsub.testing.child import OWN_COMMAND
 from tests.oracle.servers import Server
-from tests.patience import wait_for
-from tests.ports import free_port
+from tests.support.patience import wait_for
+from tests.support.ports import free_port
 
 EAST = ("e1", "e2", "e3")
 API = "$JS.API"

@@ -12,7 +12,7 @@ from typing import BinaryIO
 
 import nats
 
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 #: the functions that run a coroutine, by the name of their event loop
 LOOPS = {"asyncio": asyncio.run}

@@ -16,7 +16,7 @@ import nats
 
 from pubsub.embed import serve
 from pubsub.testing.logged import logged_exception
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "embedded"
 

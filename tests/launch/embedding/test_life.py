@@ -23,9 +23,9 @@ from pubsub.embed import serve
 from pubsub.errors import PubSubError
 from pubsub.monitor.dashboard.log import LogTail
 from pubsub.server import PubSubServer
-from tests.certs import Authority
 from tests.launch.embedding.clients import LOOPS, PONG, connected, log_in, options_of, store
-from tests.patience import PATIENCE, wait_for
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE, wait_for
 
 
 def run_program(text: str, *arguments: object) -> str:
@@ -249,7 +249,7 @@ def test_memory_of_a_stopped_server_is_freed():
 
 @pytest.mark.slow
 def test_threads_of_postgresql_end_with_the_server():
-    from tests import databases
+    from tests.support import databases
 
     if reason := databases.missing():
         pytest.skip(reason)
@@ -360,7 +360,7 @@ def test_many_devices_leave_no_thread_behind():
     program = r"""
         import os, socket
         from pubsub.embed import serve
-        from tests.patience import wait_for
+        from tests.support.patience import wait_for
 
         before = os.listdir("/proc/self/task")
         with serve(jetstream=True, mqtt={"listen": "127.0.0.1:-1"}) as server:

@@ -30,7 +30,7 @@ from pubsub.interfaces import (
 from pubsub.launch.embedding.objects import ApplicationObjects
 from pubsub.server import PubSubServer
 from tests.launch.embedding.clients import LOOPS, PONG, REFUSED, TRY_AGAIN, connected, log_in, store
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 PATIENT = {"timeout": PATIENCE}
 
@@ -187,7 +187,7 @@ def test_example_authenticator_for_twisted_works_as_an_object(monkeypatch):
     from pubsub_oidc.settings import Settings
 
     monkeypatch.undo()
-    command = [sys.executable, "-m", "tests.oidc_endpoint"]
+    command = [sys.executable, "-m", "tests.support.oidc_endpoint"]
     with subprocess.Popen(command, cwd=root, stdout=subprocess.PIPE) as endpoint:
         try:
             url = f"http://127.0.0.1:{int(endpoint.stdout.readline())}/"

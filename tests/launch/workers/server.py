@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from pubsub.testing.child import ChildServer
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 __all__ = ["Client", "WorkerServer", "running"]
 

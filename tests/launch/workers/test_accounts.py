@@ -19,7 +19,7 @@ from pubsub.router.python.backend import PythonBackend
 from pubsub.values.accounts import AccountLimits
 from tests.client.fakes import Watching
 from tests.launch.workers.pair import Pair
-from tests.patience import until
+from tests.support.patience import until
 from tests.system.fakes import FakeAccounts
 
 

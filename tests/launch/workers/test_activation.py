@@ -16,7 +16,7 @@ import pytest
 
 from pubsub.testing.child import OWN_COMMAND
 from tests.launch.workers.server import Client
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 #: Makes its first arguments, descriptors, those from 3 on, and executes the others.
 _SYSTEMD = """

@@ -18,8 +18,8 @@ from tests.cluster.gateways.raw import INFO, OLD_INFO, a_server, command, outbou
 from tests.cluster.processes import command_of
 from tests.launch.workers.server import Client, WorkerServer, running
 from tests.launch.workers.test_leafnodes import arrives
-from tests.patience import wait_for
-from tests.ports import free_port
+from tests.support.patience import wait_for
+from tests.support.ports import free_port
 
 
 class _Wire:

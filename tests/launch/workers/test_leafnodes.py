@@ -13,8 +13,8 @@ import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.launch.workers.server import Client, WorkerServer, running
-from tests.patience import wait_for
-from tests.ports import free_port
+from tests.support.patience import wait_for
+from tests.support.ports import free_port
 
 #: the numbers of the messages of :func:`arrives`
 _PROBES = itertools.count()

@@ -7,7 +7,7 @@ from typing import Any
 import pytest_twisted
 
 from tests.launch.workers.pair import Pair
-from tests.patience import until
+from tests.support.patience import until
 
 
 @pytest_twisted.inlineCallbacks

@@ -14,7 +14,7 @@ from pubsub.launch.workers.pages import _add_match_stats
 from pubsub.monitor.subsz import SUBLIST_STATS
 from tests.launch.workers.server import WorkerServer, running
 from tests.monitor.metrics.everything import samples
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 USERS = """
     http: "127.0.0.1:-1"

@@ -10,7 +10,7 @@ import pytest_twisted
 from pubsub.connection.backpressure import FULL
 from pubsub.errors import ClosedState
 from tests.launch.workers.pair import Pair
-from tests.patience import until
+from tests.support.patience import until
 
 
 def routes_of(pair: Pair, index: int) -> Any:

@@ -12,7 +12,7 @@ import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer, ServerFailed
 from tests.launch.workers.server import running
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 
 def alive(pid: int) -> bool:

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from tests.launch.workers.server import Client, WorkerServer, running
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 BOTH_WAYS = pytest.mark.parametrize(("one", "other"), [(0, 1), (1, 0)])
 

@@ -6,8 +6,8 @@ import json
 from typing import TYPE_CHECKING, Any
 
 from pubsub.monitor.pages import Pages
-from tests.finished import finished
 from tests.monitor.metrics.everything import Samples, page_of, samples
+from tests.support.finished import finished
 
 if TYPE_CHECKING:
     from tests.simulation.machine import Machine

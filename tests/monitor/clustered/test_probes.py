@@ -16,11 +16,11 @@ from pubsub.jetstream.replicas import lag_watch
 from pubsub.monitor.dashboard.servers import own_server
 from pubsub.store_interfaces import StoreProblem
 from tests.consensus.kit import needs_engine
-from tests.finished import finished
 from tests.jetstream.catalog.kit import formed, logged
 from tests.jetstream.clustered.looking import clustered
 from tests.monitor.clustered.pages import error, get
 from tests.simulation.cluster import Cluster
+from tests.support.finished import finished
 
 if TYPE_CHECKING:
     from tests.simulation.machine import Machine

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 from pubsub.monitor.dashboard.streams import ConsumerTable, StreamRates, StreamTable
 from pubsub.monitor.metrics.replicas import FOLLOWERS, REPLICAS, REPLICATION
 from pubsub.monitor.query import Query
-from tests.finished import finished
 from tests.monitor.clustered.pages import get, metrics
+from tests.support.finished import finished
 
 if TYPE_CHECKING:
     from tests.simulation.cluster import Cluster

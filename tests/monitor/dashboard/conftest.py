@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.chromium import PROGRAM, Chromium
+from tests.support.chromium import PROGRAM, Chromium
 
 
 @pytest.fixture(scope="module")

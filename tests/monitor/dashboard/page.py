@@ -11,9 +11,9 @@ from urllib.parse import urlencode
 
 import nats
 
-from tests.browser import Browser
-from tests.chromium import Chromium
-from tests.patience import PATIENCE
+from tests.support.browser import Browser
+from tests.support.chromium import Chromium
+from tests.support.patience import PATIENCE
 
 __all__ = ["Application", "Page"]
 

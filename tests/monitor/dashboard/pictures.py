@@ -23,9 +23,9 @@ from typing import Any
 import nats
 
 from pubsub.testing.child import ChildServer
-from tests.chromium import Chromium
 from tests.monitor.dashboard.page import Application, Page
-from tests.ports import free_port
+from tests.support.chromium import Chromium
+from tests.support.ports import free_port
 
 PLACE = Path(__file__).parents[3] / "docs" / "topics" / "dashboard"
 #: seconds that the plots show

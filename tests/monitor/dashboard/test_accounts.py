@@ -9,8 +9,8 @@ import pytest
 from pubsub.monitor.dashboard.accounts import AccountRates, AccountTable
 from pubsub.monitor.query import Query
 from pubsub.steps import Steps
-from tests.finished import finished
 from tests.monitor.fakes import FakeServer
+from tests.support.finished import finished
 
 
 @pytest.fixture

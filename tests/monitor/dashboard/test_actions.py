@@ -6,7 +6,7 @@ import pytest
 
 from tests.monitor.dashboard.test_contents import app, page, server, tab
 from tests.monitor.dashboard.test_replays import COUNTS, fail, take
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 __all__ = ["app", "page", "server", "tab"]
 

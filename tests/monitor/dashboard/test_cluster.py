@@ -15,8 +15,8 @@ from tests.consensus.kit import needs_engine
 from tests.monitor.dashboard.page import Application, Page
 from tests.monitor.dashboard.three_servers import CONFIG, start
 from tests.mqtt.device import Device
-from tests.patience import PATIENCE, wait_for
-from tests.ports import free_port
+from tests.support.patience import PATIENCE, wait_for
+from tests.support.ports import free_port
 
 SCOPES = ".overview > .scope"
 STATES = "#health td:nth-child(2)"

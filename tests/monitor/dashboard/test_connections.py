@@ -14,9 +14,9 @@ from pubsub.monitor.dashboard.connections import (
     OpenConnections,
 )
 from pubsub.monitor.query import Query
-from tests.finished import finished
 from tests.monitor.dashboard.fakes import row_names
 from tests.monitor.fakes import FakeServer
+from tests.support.finished import finished
 
 
 def traffic(received: int, sent: int, pending: int = 0) -> LinkCounters:

@@ -22,11 +22,11 @@ from pubsub.consensus import library
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.testing.child import ChildServer
 from tests.auth.jwt.world import UNLIMITED, World
-from tests.certs import Authority
-from tests.chromium import Chromium
 from tests.monitor.dashboard.page import Application, Page
-from tests.overload import Overload
-from tests.patience import PATIENCE, wait_for
+from tests.support.certs import Authority
+from tests.support.chromium import Chromium
+from tests.support.overload import Overload
+from tests.support.patience import PATIENCE, wait_for
 
 PASSWORD = "s3cr3t-pä55"
 MARKUP = "<img/src=x/onerror=alert(1)><i>"

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.child import ChildServer
-from tests.chromium import Chromium
 from tests.monitor.dashboard.page import Page
 from tests.mqtt.device import Device
-from tests.patience import wait_for
+from tests.support.chromium import Chromium
+from tests.support.patience import wait_for
 
 MARKUP = '<img src="x" onerror="document.title=1"><b>bold</b>'
 

@@ -5,8 +5,8 @@ import pytest
 from pubsub.monitor.dashboard.incidents import failing_consumers, stuck_consumers
 from pubsub.monitor.dashboard.streams import ConsumerTable
 from pubsub.monitor.query import Query
-from tests.finished import finished
 from tests.jetstream.world import World
+from tests.support.finished import finished
 
 
 @pytest.fixture

@@ -7,8 +7,8 @@ from typing import Any
 
 from pubsub.interfaces import LinkCounters
 from pubsub.monitor.dashboard.links import LinkRates, Links
-from tests.finished import finished
 from tests.monitor.fakes import FakeLink, FakeServer
+from tests.support.finished import finished
 
 
 def connection(cid: int, **fields: Any) -> Any:

@@ -7,7 +7,7 @@ from twisted.logger import ILogObserver, Logger, LogPublisher
 from zope.interface.verify import verifyObject
 
 from pubsub.monitor.dashboard.log import KEPT_LINES, LogTail, NewLines
-from tests.finished import finished
+from tests.support.finished import finished
 
 
 @pytest.fixture

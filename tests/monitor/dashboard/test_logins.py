@@ -22,9 +22,9 @@ from pubsub.config.options import Options
 from pubsub.monitor.dashboard.admission import Visitor, login_refusal
 from pubsub.testing.child import OWN_COMMAND, ChildServer, ServerFailed
 from tests.auth.jwt.world import World
-from tests.certs import Authority
-from tests.patience import PATIENCE
 from tests.server.conftest import Serve, serve
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE
 
 __all__ = ["serve"]
 

@@ -11,11 +11,11 @@ import pytest
 
 from pubsub.monitor.dashboard.site import MAX_VIEWERS
 from pubsub.testing.child import ChildServer
-from tests import firefox, ports
 from tests.monitor.dashboard.page import Application, Page
 from tests.monitor.dashboard.test_in_chromium import Client
-from tests.nginx import nginx
-from tests.patience import wait_for
+from tests.support import firefox, ports
+from tests.support.nginx import nginx
+from tests.support.patience import wait_for
 
 pytestmark = pytest.mark.slow
 

@@ -6,9 +6,9 @@ from pubsub.monitor.dashboard.connections import ConnectionTables
 from pubsub.monitor.dashboard.overview import Overview
 from pubsub.monitor.dashboard.streams import StreamRates, StreamTable
 from pubsub.monitor.query import Query
-from tests.finished import finished
 from tests.jetstream.world import World
 from tests.monitor.fakes import FakeServer
+from tests.support.finished import finished
 
 
 def test_overview_has_the_busiest_connections_and_streams(server: FakeServer) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.internet.task import Clock
 
 from pubsub.monitor.dashboard.rates import RateMeter
-from tests.finished import finished
+from tests.support.finished import finished
 
 
 def test_rates_are_those_between_two_readings() -> None:

@@ -11,7 +11,7 @@ from websockets.sync.client import connect
 
 from pubsub.testing.logged import logged_exception
 from tests.monitor.dashboard.test_contents import DENIED, MARKUP, PASSWORD, app, page, server, tab
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 __all__ = ["app", "page", "server", "tab"]
 

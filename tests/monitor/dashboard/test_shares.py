@@ -6,8 +6,8 @@ import pytest
 
 from pubsub.errors import BadMonitorQuery
 from pubsub.monitor.requests import page_requests
-from tests.finished import finished
 from tests.monitor.dashboard.fakes import row_names
+from tests.support.finished import finished
 
 
 def test_counters_are_kept_only_while_requests_come(busy):

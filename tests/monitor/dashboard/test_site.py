@@ -18,9 +18,9 @@ from pubsub.monitor.dashboard.site import LINGER, MAX_VIEWERS, Dashboard
 from pubsub.monitor.pages import ANYONE, Caller
 from pubsub.monitor.query import Query
 from pubsub.steps import Steps
-from tests.finished import finished
 from tests.monitor.dashboard.fakes import OpenPage, row_names
 from tests.monitor.fakes import FakeServer
+from tests.support.finished import finished
 
 ROOT = Path(__file__).parents[3]
 STATIC = Path(site_module.__file__).with_name("static")

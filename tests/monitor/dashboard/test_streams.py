@@ -7,10 +7,10 @@ import pytest
 from pubsub.monitor.dashboard.incidents import stuck_consumers
 from pubsub.monitor.dashboard.streams import ConsumerTable, StreamRates, StreamTable
 from pubsub.monitor.query import Query
-from tests.finished import finished
 from tests.jetstream.world import World
 from tests.monitor.dashboard.fakes import row_names
 from tests.monitor.fakes import FakeServer
+from tests.support.finished import finished
 
 
 @pytest.fixture

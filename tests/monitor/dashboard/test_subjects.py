@@ -8,8 +8,8 @@ import pytest
 
 from pubsub.monitor.dashboard.subjects import SubjectTree
 from pubsub.monitor.query import Query
-from tests.finished import finished
 from tests.monitor.fakes import FakeServer, sub
+from tests.support.finished import finished
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from pubsub.monitor.dashboard.rates import RateMeter
 from pubsub.monitor.dashboard.table import ROWS, Row, Table
 from pubsub.monitor.query import Query
 from pubsub.steps import Steps
-from tests.finished import finished
+from tests.support.finished import finished
 
 
 class Letters(Table[str]):

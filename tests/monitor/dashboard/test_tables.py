@@ -10,8 +10,8 @@ from pubsub.errors import BadMonitorQuery
 from pubsub.monitor.dashboard.tables import Tables
 from pubsub.monitor.query import Query
 from pubsub.steps import Steps
-from tests.finished import finished
 from tests.monitor.fakes import FakeServer
+from tests.support.finished import finished
 
 
 def _no_accounts(names: None, unused: bool) -> Steps[list[Any]]:

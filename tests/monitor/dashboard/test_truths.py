@@ -11,7 +11,7 @@ from tests.consensus.kit import needs_engine
 from tests.monitor.dashboard.page import Application, Page
 from tests.monitor.dashboard.three_servers import start
 from tests.mqtt.device import Device
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 pytestmark = [needs_engine, pytest.mark.time_limit(240)]
 

@@ -10,8 +10,8 @@ from pubsub.errors import BadMonitorQuery
 from pubsub.monitor.dashboard.workers import WorkerConnections, merged
 from pubsub.monitor.query import Query
 from pubsub.steps import Steps
-from tests.finished import finished
 from tests.monitor.fakes import FakeServer
+from tests.support.finished import finished
 
 
 def table(*orders: int) -> dict[str, Any]:

@@ -3,7 +3,7 @@
 import json
 
 from pubsub.testing.child import ChildServer
-from tests.ports import free_port
+from tests.support.ports import free_port
 
 CONFIG = """
 http_port: -1, no_auth_user: ann, system_account: SYS, authorization { timeout: 60 }

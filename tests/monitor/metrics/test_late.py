@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pubsub.monitor.metrics.late import import_late
-from tests.finished import finished
+from tests.support.finished import finished
 
 
 def test_module_is_imported_in_steps(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

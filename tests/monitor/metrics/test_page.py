@@ -9,9 +9,9 @@ from twisted.internet.task import Clock
 from pubsub.monitor.metrics.mqtt import MQTT
 from pubsub.monitor.metrics.page import GROUPS, MetricsPage, divide
 from pubsub.monitor.metrics.replicas import FOLLOWERS, REPLICAS, REPLICATION
-from tests.finished import finished
 from tests.monitor.fakes import FakeServer
 from tests.monitor.metrics.everything import Everything, linked_server, page_of, samples
+from tests.support.finished import finished
 
 #: tests/monitor/clustered/ and tests/mqtt/ have the others
 SINGLE = [group for group in GROUPS if group not in (REPLICATION, REPLICAS, FOLLOWERS, MQTT)]

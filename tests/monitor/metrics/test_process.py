@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from pubsub.monitor.metrics.process import count_descriptors
-from tests.finished import finished
 from tests.monitor.fakes import FakeServer
 from tests.monitor.metrics.everything import page_of, samples
+from tests.support.finished import finished
 
 
 def test_memory_cpu_and_descriptors_have_the_usual_names(server: FakeServer) -> None:

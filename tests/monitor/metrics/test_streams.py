@@ -6,8 +6,8 @@ import pytest
 
 from pubsub.monitor.jsz import JszOptions, jsz
 from pubsub.values.accounts import AccountOptions
-from tests.finished import finished
 from tests.monitor.metrics.everything import Everything, page_of, samples
+from tests.support.finished import finished
 
 STREAM = ("A", "A", "A", "true", "S")
 

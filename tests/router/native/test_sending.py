@@ -9,9 +9,9 @@ from random import Random
 import pytest
 from twisted.internet.task import Clock
 
-from tests.patience import wait_for
 from tests.router.devices import OPTIONS
 from tests.router.native.sockets import Sockets
+from tests.support.patience import wait_for
 
 
 class Devices:

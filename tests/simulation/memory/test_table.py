@@ -25,7 +25,7 @@ from tests.simulation.cluster import Cluster
 from tests.simulation.memory import clients, consumers, devices, streams
 from tests.simulation.memory.app import App, Growth, Row, rows_of
 from tests.simulation.mqtt.connection import PORT
-from tests.thorough import THOROUGH
+from tests.support.thorough import THOROUGH
 
 pytestmark = needs_engine
 

@@ -23,13 +23,13 @@ from pubsub.mqtt.store.records import Records
 from pubsub.mqtt.store.service import SessionService
 from pubsub.mqtt.store.sessions import SessionStore
 from tests.consensus.kit import needs_engine
-from tests.hints import any_seed
 from tests.simulation.cluster import Cluster
 from tests.simulation.hooks import Hooks
 from tests.simulation.model import Violation
 from tests.simulation.mqtt.connection import PORT
 from tests.simulation.mqtt.continuity import CRASHES, Continuity
 from tests.simulation.mqtt.resident import Resident
+from tests.support.hints import any_seed
 
 pytestmark = needs_engine
 

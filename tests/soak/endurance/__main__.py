@@ -16,9 +16,9 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.patience import make_nats_py_patient
 from tests.soak.endurance.run import Run
 from tests.soak.endurance.usage import judge
+from tests.support.patience import make_nats_py_patient
 
 #: The certificates of the deployment are valid for a day.
 _MAX_MINUTES = 23 * 60

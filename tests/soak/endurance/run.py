@@ -25,7 +25,6 @@ from tests.operations.application import Application, connect
 from tests.operations.deployment import HUB, Deployment
 from tests.operations.logins import Deciders
 from tests.operations.runner import Runner
-from tests.patience import PATIENCE
 from tests.soak.endurance.ledger import (
     REQUEST_TIMEOUT,
     UNAVAILABLE,
@@ -36,6 +35,7 @@ from tests.soak.endurance.ledger import (
 )
 from tests.soak.endurance.schedule import WATCHED, Restart, Surge, schedule
 from tests.soak.endurance.usage import Sample, measure
+from tests.support.patience import PATIENCE
 
 _ROOT = Path(__file__).parents[3]
 #: The number of samples in a run of any length, unless they would be less than 5 s apart.

@@ -10,7 +10,7 @@ from pubsub.credentials.jwt import MAX_TOKEN_SIZE, decode_account
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.errors import CredentialsError, OutdatedJwt
 from tests.auth.jwt.world import NOW, World
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 
 class Clock:

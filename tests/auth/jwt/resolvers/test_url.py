@@ -21,8 +21,8 @@ from pubsub.config.options import TlsOptions
 from pubsub.errors import CredentialsError, InvalidOption
 from pubsub.interfaces import IAccountResolver
 from tests.auth.jwt.world import FakeServer, World
-from tests.certs import Authority
-from tests.patience import PATIENCE
+from tests.support.certs import Authority
+from tests.support.patience import PATIENCE
 
 
 class Accounts(Resource):

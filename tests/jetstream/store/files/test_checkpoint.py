@@ -16,7 +16,7 @@ from pubsub.store_interfaces import ConsumerProgress, PendingAck, StoreFailed
 from tests.jetstream.store.disk import Crash
 from tests.jetstream.store.files.test_recovery import small_segments
 from tests.jetstream.store.stores import Files
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 #: The seconds between two steps on the tests' clock.
 TURN = 0.001

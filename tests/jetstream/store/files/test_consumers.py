@@ -20,7 +20,7 @@ from pubsub.store_interfaces import ConsumerProgress, PendingAck, StoreFailed
 from tests.jetstream.store.files.test_checkpoint import state_of
 from tests.jetstream.store.model import progress_of
 from tests.jetstream.store.stores import Files
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 PROGRESS = ConsumerProgress((9, 7), (4, 3), {5: PendingAck(8, 100), 6: PendingAck(9, 101)}, {5: 3})
 

@@ -19,7 +19,7 @@ from tests.jetstream.store.disk import Crash
 from tests.jetstream.store.files.test_full_disk import MEGABYTE, rest, small
 from tests.jetstream.store.model import messages_of
 from tests.jetstream.store.stores import EncryptedFiles, Files
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 pytestmark = pytest.mark.parametrize("make", [Files, EncryptedFiles])
 JOURNAL = "/store/journal/00000001.journal"

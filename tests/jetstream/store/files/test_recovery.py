@@ -18,7 +18,7 @@ from tests.jetstream.store.disk import Crash, TestDisk
 from tests.jetstream.store.files.crashes import Life, check, contents
 from tests.jetstream.store.model import ModelStream, messages_of
 from tests.jetstream.store.stores import Files, Threads, use_small_blocks
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 
 @pytest.fixture(autouse=True)

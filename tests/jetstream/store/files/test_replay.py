@@ -20,7 +20,7 @@ from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.placed import segment_of
 from tests.jetstream.store.files.following import Disagreement, Scene, scene
-from tests.thorough import THOROUGH, rounds
+from tests.support.thorough import THOROUGH, rounds
 
 pytestmark = pytest.mark.usefixtures("backend")
 

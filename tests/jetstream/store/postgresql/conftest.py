@@ -9,8 +9,8 @@ import pytest
 import pytest_twisted
 from twisted.logger import globalLogPublisher
 
-from tests.databases import missing
 from tests.jetstream.store.postgresql.sites import Site
+from tests.support.databases import missing
 
 
 @pytest.fixture

@@ -17,10 +17,10 @@ from twisted.internet.task import deferLater
 from twisted.internet.threads import deferToThread
 from twisted.logger import LogLevel, formatEvent
 
-from tests.databases import Database
 from tests.jetstream.store.postgresql.relay import Relay
 from tests.parts.test_jetstream import server
-from tests.patience import PATIENCE
+from tests.support.databases import Database
+from tests.support.patience import PATIENCE
 
 __all__ = ["SHORT", "Node", "Site", "eventually"]
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.databases import database, missing
+from tests.support.databases import database, missing
 
 if missing():
     pytest.skip(missing(), allow_module_level=True)

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from tests.databases import database, missing
+from tests.support.databases import database, missing
 
 if missing():
     pytest.skip(missing(), allow_module_level=True)
@@ -31,7 +31,7 @@ from pubsub.jetstream.store.postgresql.disk import DatabaseDisk
 from pubsub.jetstream.store.postgresql.local_copy import LocalCopy
 from pubsub.jetstream.store.postgresql.sessions import Sessions, connection_options
 from pubsub.jetstream.store.postgresql.writer import FencedWriter
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 
 def files_in(directory: str) -> dict[str, bytes | None]:

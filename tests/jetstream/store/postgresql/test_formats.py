@@ -12,8 +12,8 @@ import pytest
 import pytest_twisted
 
 from pubsub.errors import ConfigError
-from tests.databases import database
 from tests.jetstream.store.postgresql.sites import Node, Site, eventually
+from tests.support.databases import database
 
 STORES = Path(__file__).parents[3] / "testdata" / "stores"
 KEY = 'encryption_key: "the key of the stored streams, 32+"'

@@ -10,9 +10,9 @@ import pytest_twisted
 from twisted.internet.defer import ensureDeferred
 
 from pubsub.errors import PubSubError
-from tests.databases import database
 from tests.jetstream.store.postgresql.sites import SHORT, Site
-from tests.patience import until
+from tests.support.databases import database
+from tests.support.patience import until
 
 
 def sessions_of(name: str) -> set[int]:

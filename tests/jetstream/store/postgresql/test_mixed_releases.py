@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.databases import database, missing
-from tests.patience import make_nats_py_patient, wait_for
 from tests.releases.test_rolling_upgrade import RELEASES, previous  # noqa: F401
+from tests.support.databases import database, missing
+from tests.support.patience import make_nats_py_patient, wait_for
 
 if missing():
     pytest.skip(missing(), allow_module_level=True)

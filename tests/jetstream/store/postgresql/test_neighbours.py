@@ -9,9 +9,9 @@ import pytest
 import pytest_twisted
 
 from pubsub.jetstream.store.files.store import FileStore
-from tests.databases import database
 from tests.jetstream.store.postgresql.sites import SHORT, Node, Site
-from tests.patience import wait_for
+from tests.support.databases import database
+from tests.support.patience import wait_for
 
 
 def identity(node: Node) -> str:

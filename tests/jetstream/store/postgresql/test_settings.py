@@ -8,8 +8,8 @@ import pytest
 import pytest_twisted
 
 from pubsub.errors import ConfigError
-from tests.databases import database
 from tests.jetstream.store.postgresql.sites import SHORT, Site, eventually
+from tests.support.databases import database
 
 #: It does not fit into an index, even if compressed.
 LONG = "".join(chr(0x4E00 + (number**3 + number) % 20_011) for number in range(2000))

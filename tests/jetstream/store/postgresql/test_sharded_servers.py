@@ -14,10 +14,10 @@ import pytest
 from nats.errors import Error as NatsError
 
 from pubsub.testing.child import ChildServer
-from tests.databases import database, missing
 from tests.jetstream.store.postgresql.test_takeover import connect, make_server
-from tests.patience import PATIENCE, make_nats_py_patient
-from tests.ports import free_port
+from tests.support.databases import database, missing
+from tests.support.patience import PATIENCE, make_nats_py_patient
+from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(missing()), reason=missing())]
 

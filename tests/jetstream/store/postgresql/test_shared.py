@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.databases import database, missing
+from tests.support.databases import database, missing
 
 if missing():
     pytest.skip(missing(), allow_module_level=True)
@@ -38,7 +38,7 @@ from pubsub.store_interfaces import (
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.model import messages_of
 from tests.jetstream.store.stores import CREATED, ArchiveInMemory, close_files
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 PATIENCE = 10.0
 

@@ -7,9 +7,9 @@ import socket
 import pytest
 import pytest_twisted
 
-from tests.databases import Database, database
 from tests.jetstream.store.postgresql.sites import SHORT, Site
-from tests.patience import until, wait_for
+from tests.support.databases import Database, database
+from tests.support.patience import until, wait_for
 
 WAITING = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 LOST = "the database has lost its last transactions"

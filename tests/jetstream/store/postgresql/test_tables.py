@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.databases import database, missing
+from tests.support.databases import database, missing
 
 if missing():
     pytest.skip(missing(), allow_module_level=True)
@@ -18,7 +18,7 @@ from pubsub.jetstream.store.postgresql import tables
 from pubsub.jetstream.store.postgresql.changes import FileBlock, FileChanges, FileName
 from pubsub.jetstream.store.postgresql.small_blocks import BlockRun
 from pubsub.store_interfaces import StoreFailed
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 
 @pytest.fixture

@@ -21,9 +21,9 @@ import pytest
 from nats.errors import Error as NatsError
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.databases import Database, database, missing
-from tests.patience import PATIENCE, make_nats_py_patient, wait_for
-from tests.ports import free_port
+from tests.support.databases import Database, database, missing
+from tests.support.patience import PATIENCE, make_nats_py_patient, wait_for
+from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(missing()), reason=missing())]
 

@@ -17,7 +17,7 @@ from zope.interface.verify import verifyObject
 
 from pubsub.store_interfaces import IReservingStore
 from tests.jetstream.store.stores import Sqlite
-from tests.patience import PATIENCE
+from tests.support.patience import PATIENCE
 
 ROOT = Path(__file__).parents[4]
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 __all__ = ["nginx"]
 

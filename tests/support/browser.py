@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 
 from websockets.sync.client import connect
 
-from tests.patience import PATIENCE, wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 __all__ = ["Browser"]
 

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from tests.browser import Browser
+from tests.support.browser import Browser
 
 __all__ = ["PROGRAM", "Chromium"]
 

@@ -15,7 +15,7 @@ from typing import TypeVar
 
 import pytest
 
-from tests.hints import recorded
+from tests.support.hints import recorded
 
 Test = TypeVar("Test")
 

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 
-from tests.certs import Authority, Issued
+from tests.support.certs import Authority, Issued
 
 STATUS = {
     "good": ocsp.OCSPCertStatus.GOOD,

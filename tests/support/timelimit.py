@@ -23,7 +23,7 @@ import greenlet
 import pytest
 import pytest_twisted
 
-from tests.thorough import rounds
+from tests.support.thorough import rounds
 
 #: seconds for each of a test's three phases; even on a busy machine, the slowest takes a tenth of
 #: this

@@ -1,6 +1,6 @@
 """The number of seeds and rounds of randomized tests: ``PUBSUB_THOROUGH`` raises it.
 
-``make soak`` sets the variable. The slow tests do not need it: see ``tests/tiers.py``.
+``make soak`` sets the variable. The slow tests do not need it: see ``tests/support/tiers.py``.
 """
 
 from __future__ import annotations

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.thorough import THOROUGH
+from tests.support.thorough import THOROUGH
 
-TESTS = Path(__file__).parent
+TESTS = Path(__file__).parents[1]
 TIERS = ("quick", "rest", "release")
 
 #: Directories, files and test functions. Their slow tests belong to ``rest``.

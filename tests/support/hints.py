@@ -26,7 +26,7 @@ _running: list[pytest.Item] = []
 @cache
 def recorded(table: str) -> dict[str, int]:
     """Return ``seconds`` by file, or ``seeds`` by test."""
-    path = Path(__file__).with_suffix(".json")
+    path = Path(__file__).parents[1] / "hints.json"
     return json.loads(path.read_text())[table] if path.exists() else {}
 
 

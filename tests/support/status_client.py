@@ -9,8 +9,8 @@ from typing import NamedTuple, TypeVar
 
 from OpenSSL import SSL
 
-from tests.certs import Authority, Issued
-from tests.patience import PATIENCE
+from tests.support.certs import Authority, Issued
+from tests.support.patience import PATIENCE
 
 _T = TypeVar("_T")
 

@@ -32,7 +32,7 @@ def is_timeout(error: BaseException, test: str) -> bool:
     """Whether a test has failed only because another process was too slow."""
     # late, since these install the reactor
     from pubsub.testing.child import ServerFailed
-    from tests.patience import WaitTimedOut
+    from tests.support.patience import WaitTimedOut
 
     earlier = error.__context__
     while earlier is not None:

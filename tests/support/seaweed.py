@@ -17,13 +17,13 @@ from typing import Any
 import pytest
 
 from pubsub.jetstream.store.s3_client import connect
-from tests.patience import wait_for
-from tests.ports import free_port
+from tests.support.patience import wait_for
+from tests.support.ports import free_port
 
 BUCKET = "backups"
 #: access keys, and what they may do; the secret key is ``NAME-secret``
 USERS = {"writer": ["Admin", "Read", "Write", "List"], "reader": ["Read", "List"]}
-_INSTALLED = Path(__file__).parent.parent / ".venv" / "seaweedfs" / "bin"
+_INSTALLED = Path(__file__).parents[2] / ".venv" / "seaweedfs" / "bin"
 
 
 def use_s3(monkeypatch: pytest.MonkeyPatch, endpoint: str, user: str = "writer") -> None:

@@ -8,7 +8,7 @@ from functools import cache
 from typing import Any
 
 from bench import databases
-from tests.patience import wait_for
+from tests.support.patience import wait_for
 
 __all__ = ["Database", "database", "missing"]
 

@@ -15,13 +15,13 @@ from twisted.internet import reactor as installed
 from twisted.internet.defer import Deferred, ensureDeferred
 from twisted.internet.task import deferLater
 
-from tests.failures import MOST_RERUNS
+from tests.support.failures import MOST_RERUNS
 
 __all__ = ["LONGEST_PAUSE", "PATIENCE", "WaitTimedOut", "make_nats_py_patient", "until", "wait_for"]
 
 reactor: Any = installed
 
-#: maximum seconds; less than the limit of a test (tests.timelimit), whose error is less specific
+#: maximum seconds; less than the limit of a test (timelimit.py), whose error is less specific
 PATIENCE = 60.0
 #: maximum seconds after more timeouts than are rerun: the run has failed, and should end soon
 _IMPATIENCE = 5.0
