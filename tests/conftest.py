@@ -28,6 +28,16 @@ os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 # over this checkout.
 sys.path.append(str(Path(__file__).parent.parent))
 
+# A failed assertion shows its values in helpers, too. Suites that are programs word their findings
+# themselves.
+pytest.register_assert_rewrite(
+    *(
+        f"tests.{each.name}"
+        for each in Path(__file__).parent.iterdir()
+        if each.is_dir() and not (each / "__main__.py").exists()
+    )
+)
+
 
 def pytest_addoption(pluginmanager: pytest.PytestPluginManager) -> None:
     """Load the plugins that have options. This is the first hook, so it also begins to imitate."""

@@ -11,7 +11,7 @@ from pubsub.health import work_queue
 from pubsub.health.work_queue import Growth
 from pubsub.jetstream import admission
 from pubsub.jetstream.admission import RequestAdmission, RequestTicket
-from tests.router.test_turns import Turns
+from tests.support.turns import Turns
 
 TICK, CAPACITY = 0.05, 200
 

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import shutil
 import socket
 from collections.abc import Callable
-from pathlib import Path
-from textwrap import dedent
 
 import pytest
 
-_TESTS = shutil.ignore_patterns("test_*", "__pycache__")
+from tests.support.inner_suite import like_ours
+
 _SUITE = """
     from twisted.internet.defer import fail
     from twisted.logger import Logger
@@ -40,15 +38,6 @@ _SUITE = """
         test_logs_a_failure()
         assert logged_failures.flush(KeyError) == []
 """
-
-
-def like_ours(pytester: pytest.Pytester, suite: str) -> None:
-    """Create a directory of tests with this project's conftest."""
-    folder = pytester.mkdir("tests")
-    shutil.copy(Path(__file__).with_stem("conftest"), folder)
-    for name in ("macos", "support"):
-        shutil.copytree(Path(__file__).with_name(name), folder / name, ignore=_TESTS)
-    folder.joinpath("test_suite.py").write_text(dedent(suite))
 
 
 def test_test_that_logs_a_failure_fails(pytester: pytest.Pytester) -> None:

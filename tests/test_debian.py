@@ -18,10 +18,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.docs.pages import BLOCKS
 from tests.docs.terminal import need
-from tests.docs.test_examples import BLOCKS
-from tests.test_install import run
-from tests.test_packaging import ENGINE, copy_tree
+from tests.support.distributions import ENGINE, copy_tree, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.time_limit(2400)]
 

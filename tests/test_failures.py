@@ -9,8 +9,8 @@ import pytest
 
 from pubsub.testing.child import ServerFailed
 from tests.support.failures import is_timeout
+from tests.support.inner_suite import like_ours
 from tests.support.patience import WaitTimedOut
-from tests.test_conftest import like_ours
 
 _SUITE = """
     import pathlib, pytest

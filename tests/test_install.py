@@ -22,10 +22,11 @@ from websockets.sync.client import connect
 
 import twisted
 from pubsub.testing.child import ChildServer
+from tests.docs.pages import PAGES
 from tests.docs.terminal import need
-from tests.docs.test_examples import PAGES
+from tests.support.distributions import copy_tree, run
+from tests.support.paths import ROOT
 from tests.support.patience import PATIENCE, wait_for
-from tests.test_packaging import ROOT, copy_tree
 
 OFFLINE = {
     "PIP_NO_INDEX": "1",
@@ -45,12 +46,6 @@ def _outside_the_checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> No
         monkeypatch.delenv(name, raising=False)
     for name, value in OFFLINE.items():
         monkeypatch.setenv(name, value)
-
-
-def run(*command: str | Path, status: int = 0) -> str:
-    done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
-    assert done.returncode == status, done.stdout[-4000:]
-    return done.stdout
 
 
 def environment(path: Path) -> Path:

@@ -7,7 +7,6 @@ import importlib
 import inspect
 import os
 import re
-import runpy
 import shutil
 import subprocess
 import sys
@@ -16,15 +15,15 @@ import zipfile
 from importlib.machinery import EXTENSION_SUFFIXES
 from importlib.metadata import distribution
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 import pubsub
 from pubsub._release import VERSION
 from pubsub.consensus import library
+from tests.support.distributions import ENGINE, _setup, _tiny, copy_tree
+from tests.support.paths import ROOT
 
-ROOT = Path(__file__).parent.parent
 PLUGINS = {"twisted/plugins/pubsub_plugin.py", "twisted/plugins/pubsub_twistd.py"}
 #: the files of the dashboard, with the licence of the library for its plots
 PAGE = {
@@ -32,30 +31,6 @@ PAGE = {
     for path in (ROOT / "pubsub" / "monitor" / "dashboard" / "static").rglob("*")
     if path.is_file()
 }
-#: the files that setup.py needs, without the results of earlier builds
-TREE = (
-    "LICENSE",
-    "MANIFEST.in",
-    "README.md",
-    "NEWS.rst",
-    "CONTRIBUTING.md",
-    "RELEASING.md",
-    "pyproject.toml",
-    "setup.py",
-    "tox.ini",
-)
-
-
-def copy_tree(target: Path) -> Path:
-    """Copy the sources as in a fresh clone, since an old SOURCES.txt would hide files that
-    MANIFEST.in lacks."""
-    target.mkdir()
-    for name in (*TREE, "pytest_txpubsub.py"):
-        shutil.copy(ROOT / name, target)
-    left = shutil.ignore_patterns("__pycache__", "*.so", "*.pyd", "dropin.cache", "*.c")
-    shutil.copytree(ROOT / "pubsub", target / "pubsub", ignore=left)
-    shutil.copytree(ROOT / "twisted", target / "twisted", ignore=left)
-    return target
 
 
 def _output(kind: str, tree: Path, extensions: str, **env: str) -> str:
@@ -125,17 +100,6 @@ def test_wheel_installs_only_our_names(wheel: tuple[str, set[str]]) -> None:
     tops = {name.partition("/")[0] for name in wheel[1]}
     assert tops == {"pubsub", "pytest_txpubsub.py", "twisted", f"txpubsub-{VERSION}.dist-info"}
     assert {name for name in wheel[1] if name.startswith("twisted/")} == PLUGINS
-
-
-def _tiny(tmp_path: Path) -> Path:
-    """Return a copy of this project with one small extension module in place of its own."""
-    tree = copy_tree(tmp_path / "tree")
-    native = tree / "pubsub" / "router" / "native"
-    for path in (tree / "pubsub").rglob("*.p[yx][xd]"):
-        path.unlink()
-    (native / "tiny.pxd").write_text("cdef class Tiny:\n    cdef int x\n")
-    (native / "tiny.pyx").write_text("cdef class Tiny:\n    pass\n")
-    return tree
 
 
 def _compiled(path: Path) -> list[str]:
@@ -280,7 +244,6 @@ def test_extensions_no_compiles_nothing(tmp_path: Path) -> None:
     assert _engine_files(path) == {"build-failure.txt": b"PUBSUB_EXTENSIONS=no\n"}
 
 
-ENGINE = "pubsub/consensus/engine"
 #: scripts in place of Go
 WORKING_GO = 'while [ "$1" != -o ]; do shift; done; echo library > "$2"'
 FAILING_GO = "echo 'go: downloading'; echo 'go: no network' >&2; exit 3"
@@ -346,15 +309,6 @@ def test_checkout_builds_the_raft_library_when_its_source_has_changed(tmp_path: 
     assert status == 1
     assert "the Raft library could not be built: there is no program go" in output
     assert not built.exists(), "an outdated library may disagree with the Python code"
-
-
-def _setup(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
-    """Run setup.py without building, and return its names."""
-    monkeypatch.setenv("PUBSUB_EXTENSIONS", "no")
-    monkeypatch.setattr("setuptools.setup", lambda **_: None)
-    # On a terminal, setup.py writes only to standard error.
-    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
-    return runpy.run_path(str(ROOT / "setup.py"))
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,8 @@ import pytest
 from Cython.Build.Dependencies import DependencyTree
 from Cython.Compiler.Main import CompilationOptions, Context, default_options
 
-from tests.test_packaging import ROOT, _setup, _tiny
+from tests.support.distributions import _setup, _tiny
+from tests.support.paths import ROOT
 
 NATIVE = Path("pubsub/router/native")
 

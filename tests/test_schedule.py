@@ -12,8 +12,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support import hints
+from tests.support.inner_suite import like_ours
 from tests.support.schedule import parse_shard, slowest_first
-from tests.test_conftest import like_ours
 
 _SUITE = """
 import pytest

@@ -30,21 +30,12 @@ from pubsub.steps import (
 )
 from pubsub.values.links import TURN
 from tests.support.finished import finished
+from tests.support.turns import turn
 
 
 @pytest.fixture
 def clock() -> Clock:
     return Clock()
-
-
-def turn(clock: Clock) -> None:
-    """Run one turn of the reactor; ``Clock.advance`` would also run calls that are added during the
-    turn."""
-    (call,) = clock.getDelayedCalls()
-    act: Any = call
-    function, arguments = act.func, act.args
-    call.cancel()
-    function(*arguments)
 
 
 def slow(clock: Clock, log: list[str], name: str, steps: int) -> Steps[str]:

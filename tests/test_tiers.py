@@ -7,6 +7,7 @@ import re
 import pytest
 import yaml
 
+from tests.support.inner_suite import like_ours
 from tests.support.tiers import (
     GATE,
     NO_REPEATS,
@@ -19,7 +20,6 @@ from tests.support.tiers import (
     may_contain,
     tier_of,
 )
-from tests.test_conftest import like_ours
 from tests.wheels import VERSIONS
 
 _SUITE = """

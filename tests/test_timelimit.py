@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from tests.test_conftest import like_ours
+from tests.support.inner_suite import like_ours
 
 _SUITE = """
     import asyncio, socket, subprocess, sys, threading, time

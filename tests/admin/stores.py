@@ -6,9 +6,10 @@ from pathlib import Path
 
 from pubsub.admin.offline import OfflineClock
 from pubsub.jetstream.store.files.store import FileStore
-from pubsub.store_interfaces import ConsumerProgress
+from pubsub.store_interfaces import ConsumerProgress, StoredMessage
+from tests.jetstream.natsfiles.writing import make_block, meta
 
-__all__ = ["damage", "fill"]
+__all__ = ["damage", "fill", "write_stream"]
 
 
 def fill(directory: Path, name: str = "S", messages: int = 10) -> Path:
@@ -42,3 +43,15 @@ def damage(path: Path, text: bytes) -> int:
     data[at] ^= 1
     path.write_bytes(data)
     return at
+
+
+def write_stream(directory: Path, name: str, **config: object) -> Path:
+    """Write a stream of nats-server with five messages; return the file with them."""
+    path = directory / f"jetstream/A/streams/{name}"
+    (path / "msgs").mkdir(parents=True)
+    config = {"subjects": [f"{name}.>"], "retention": "limits", "storage": "file", **config}
+    (path / "meta.inf").write_bytes(meta(name=name, **config))
+    subject = f"{name}.a".encode()
+    messages = [StoredMessage(seq, seq, subject, b"", b"%d" % seq) for seq in range(1, 6)]
+    (path / "msgs/1.blk").write_bytes(make_block(messages, name))
+    return path / "msgs/1.blk"

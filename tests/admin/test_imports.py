@@ -20,20 +20,7 @@ from pubsub.errors import ConfigError
 from pubsub.jetstream.backups.filling import StreamFiller
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.parts.stores import open_store
-from pubsub.store_interfaces import StoredMessage
-from tests.jetstream.natsfiles.writing import make_block, meta
-
-
-def write_stream(directory: Path, name: str, **config: object) -> Path:
-    """Write a stream of nats-server with five messages; return the file with them."""
-    path = directory / f"jetstream/A/streams/{name}"
-    (path / "msgs").mkdir(parents=True)
-    config = {"subjects": [f"{name}.>"], "retention": "limits", "storage": "file", **config}
-    (path / "meta.inf").write_bytes(meta(name=name, **config))
-    subject = f"{name}.a".encode()
-    messages = [StoredMessage(seq, seq, subject, b"", b"%d" % seq) for seq in range(1, 6)]
-    (path / "msgs/1.blk").write_bytes(make_block(messages, name))
-    return path / "msgs/1.blk"
+from tests.admin.stores import write_stream
 
 
 def _import(directory: Path) -> list[Transferred]:

@@ -9,9 +9,8 @@ from pathlib import Path
 import pytest
 
 from pubsub.admin.main import main
-from tests.admin.stores import damage, fill
-from tests.admin.test_imports import write_stream
-from tests.jetstream.store.sqlite.test_damage import Damaged
+from tests.admin.stores import damage, fill, write_stream
+from tests.jetstream.store.sqlite.damaged import Damaged
 
 
 def test_damage_is_found_and_repaired(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pubsub.admin.move import command, side, update
-from tests.admin.test_move import lines_with, move, site, start  # noqa: F401
+from tests.admin.moving import lines_with, move, site, start  # noqa: F401
 
 _KEYS = 400
 

@@ -11,7 +11,7 @@ from functools import partial
 import nats
 import pytest
 
-from tests.admin.test_move import USERS, lines_with, move, site, start_clusters
+from tests.admin.moving import USERS, lines_with, move, site, start_clusters
 from tests.consensus.kit import needs_engine
 from tests.jetstream.processes.clients import code
 from tests.support.patience import PATIENCE, wait_for

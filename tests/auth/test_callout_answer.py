@@ -215,7 +215,7 @@ def test_answer_is_valid_only_for_its_request() -> None:
 
 
 def test_in_operator_mode_an_account_without_claims_is_refused() -> None:
-    from tests.auth.test_callout_operator import Operator
+    from tests.auth.callout_operator import Operator
 
     mode = Operator()
     claims = decode_user(mode.case.service.user(mode.authenticate_once()))

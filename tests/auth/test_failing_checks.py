@@ -11,20 +11,19 @@ from pkgutil import resolve_name
 import pytest
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 
-from pubsub.auth.oidc.provider import OidcProvider
 from pubsub.interfaces import Identity, Permissions
 from pubsub.values.accounts import AccountOptions
-from tests.auth.oidc import test_authenticator as oidc
-from tests.auth.restrictions.logins import Site, bearer, password, signed
-from tests.auth.restrictions.ways import CLIENT, WAYS, Credentials, ServerError, connect
+from tests.auth.hub import WAY, Hub, is_closed, with_oidc
+from tests.auth.restrictions.logins import bearer, password, signed
+from tests.auth.restrictions.ways import CLIENT, Credentials, connect
 from tests.client.fakes import Knowing
-from tests.client.test_reload import reload
-from tests.client.test_restriction import pub, site, user  # noqa: F401 (a fixture)
-from tests.cluster.test_authorization import RIGHT
+from tests.client.restricted import pub, site, user  # noqa: F401 (a fixture)
+from tests.client.sessions import reload
 from tests.grants.shop import User, shop
 from tests.http_gateway.conftest import lab  # noqa: F401 (a fixture)
 from tests.router.recording import native_backend
 from tests.server.auth_nsc import ACCOUNT_LIMITS, USER_LIMITS, Key, Operator
+from tests.support.passwords import RIGHT
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
 
@@ -70,33 +69,6 @@ async def find_later(attempt):
     return Directory.find(attempt)
 
 
-class Hub:
-    """An embedded server with all ports."""
-
-    serve_callout = Site.serve_callout
-
-    def __init__(self, lab, config, **options):
-        self.lab, self.callback = lab, lab.stack.callback
-        self.ports = {n: free_port() for n in ("websocket", "http_gateway", "mqtt", "leafnodes")}
-        blocks = {name: {"listen": f"127.0.0.1:{port}"} for name, port in self.ports.items()}
-        blocks["websocket"]["no_tls"] = blocks["http_gateway"]["no_tls"] = True
-        blocks["leafnodes"]["compression"] = "off"
-        lab.start(config, jetstream=True, server_name="hub", **blocks, **options)
-        self.ports["client"] = lab.server.port
-
-    def connect(self, way, credentials):
-        return connect(way, self.ports[way.port], credentials, self.lab.stack)
-
-    def admits(self, way, credentials):
-        if "auth_token" in credentials.fields and way.block in ("mqtt", "http_gateway"):
-            credentials = Credentials({"jwt": credentials.fields["auth_token"]})
-        try:
-            self.connect(way, credentials)
-        except (ConnectionError, ServerError):
-            return False
-        return True
-
-
 def block(text):
     return f"authorization {{ timeout: 60, {text} }}"
 
@@ -105,7 +77,6 @@ ANN, KEY, ACCOUNT = password("ann"), Key("U"), Key("A")
 USERS = block("users: [{ user: ann, password: x }]")
 LEAF_USERS = f"leafnodes {{ {USERS} }}"
 MATCHES = "pubsub.auth.passwords.Secret.matches"
-WAY = {way.name: way for way in WAYS}
 ALL = "client websocket mqtt http leaf"
 
 
@@ -128,14 +99,6 @@ def with_operator(lab):
     operator, limits = Operator(), {**ACCOUNT_LIMITS, "mem_storage": -1, "disk_storage": -1}
     account = signed("account", {"limits": limits}, operator.key, {"sub": ACCOUNT.public})
     return Hub(lab, operator.config(account)), bearer(ACCOUNT, {})
-
-
-def with_oidc(lab):
-    async def get(provider, reactor, url):
-        return {"issuer": oidc.ISSUER, "jwks_uri": f"{oidc.ISSUER}/k", "keys": [oidc.public()]}
-
-    lab.stack.enter_context(pytest.MonkeyPatch.context()).setattr(OidcProvider, "_get", get)
-    return Hub(lab, oidc.config()), Credentials({"auth_token": oidc.token()})
 
 
 #: a function that starts the server, the check that fails, and the ways in
@@ -216,14 +179,6 @@ def test_login_whose_permissions_are_not_applied(step, site, monkeypatch, was_lo
         with suppress(Broken):
             peer.send(data)
     assert (not seen, peer.closing, was_logged()) == (bool(step),) * 3
-
-
-def is_closed(peer):
-    try:
-        peer.received()
-    except ConnectionError:
-        return True
-    return False
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from pubsub.credentials.claims import PermissionClaims, UserClaims
 from pubsub.errors import AuthenticationFailed, ConfigError, UnfitPlugin
 from pubsub.interfaces import Identity, Permissions
 from pubsub.values import accounts as values
-from tests.auth.jwt.test_validation import EXPORTER, account, user
+from tests.auth.jwt.claims import EXPORTER, account, user
 from tests.auth.jwt.world import FakeServer
 from tests.credentials.tokens import read
 

@@ -59,3 +59,7 @@ def with_mixed() -> Results:
         for server, rate in ((NATIVE, 4e6), (PEER, 2e6), (MIXED, 3e6))
     }
     return results
+
+
+def lines_of(table):
+    return {title: rest for title, *rest in map(cells, table.splitlines()[2:])}

@@ -12,13 +12,9 @@ from bench.everyday.rows import OPERATIONS, SETUPS
 from bench.publishing import Conditions
 from bench.rounds import Rounds
 from pubsub.testing.child import OWN_COMMAND
-from tests.bench.made_up import cells
+from tests.bench.made_up import lines_of
 from tests.consensus.kit import needs_engine
 from tests.router.recording import native_backend
-
-
-def lines_of(table):
-    return {title: rest for title, *rest in map(cells, table.splitlines()[2:])}
 
 
 def test_table_shows_the_mean_and_the_errors_of_the_peer():

@@ -10,7 +10,7 @@ from bench import surge
 from bench.publishing import Conditions
 from bench.rounds import Rounds
 from pubsub.testing.child import OWN_COMMAND
-from tests.bench.test_everyday import lines_of
+from tests.bench.made_up import lines_of
 from tests.consensus.kit import needs_engine
 from tests.router.recording import native_backend
 

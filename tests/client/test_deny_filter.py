@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pubsub.interfaces import Identity, Permissions
-from tests.client.test_registration import start
+from tests.client.sessions import start
 
 
 @pytest.mark.parametrize(("other", "arrives"), [(b"S.*", False), (b"T.*", True)])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pubsub.router.internal import InternalClient
-from tests.client.test_restriction import pub, site, user  # noqa: F401 (a fixture)
+from tests.client.restricted import pub, site, user  # noqa: F401 (a fixture)
 
 TEXT = "does not serve users with grants"
 REQUESTS = b"".join(

@@ -20,7 +20,7 @@ from pubsub.interfaces import (
 )
 from pubsub.router.stream_outlines import StreamOutlines, outline_of
 from pubsub.router.subjects import matches
-from tests.client.test_restriction import pub, site  # noqa: F401 (a fixture)
+from tests.client.restricted import pub, site  # noqa: F401 (a fixture)
 
 READER = Identity("reader", permissions=Permissions(("ask", "orders.mine", "$JS.API.>")))
 #: by reply subject, whether ``READER`` may name it

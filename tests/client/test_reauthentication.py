@@ -12,7 +12,7 @@ from pubsub.config.options import AuthorizationOptions, Options
 from pubsub.errors import AuthenticationFailed, ClosedState, temporary
 from pubsub.interfaces import Identity, Permissions, ResponsePermission
 from pubsub.values.accounts import AccountOptions, UserOptions
-from tests.client.test_reload import reload
+from tests.client.sessions import reload
 
 VIOLATION = b"-ERR 'Authorization Violation'\r\n"
 ANNA = UserOptions("anna", "a")

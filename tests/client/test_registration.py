@@ -11,23 +11,13 @@ from pubsub.client.limits import least
 from pubsub.config.options import Options
 from pubsub.errors import ClosedState, UserAuthenticationRevoked
 from pubsub.interfaces import IClientObserver, Identity, Permissions, ResponsePermission
-from pubsub.values.accounts import AccountLimits, AccountOptions
+from pubsub.values.accounts import AccountLimits
 from tests.client.fakes import NOW, Knowing, Watching
-
-A = AccountOptions("A")
+from tests.client.sessions import A, start
 
 
 def limited(**limits):
     return replace(A, limits=AccountLimits(**limits))
-
-
-def start(server, identity, account=A, connect=b'{"verbose":false,"protocol":1}', **options):
-    """Connect a client with this identity; return the client, and the output after CONNECT and the
-    first PING."""
-    server.start(Options(accounts=(account,), **options), Knowing(identity))
-    peer = server.connect(connect)
-    peer.received()
-    return peer, peer.send(b"PING\r\n")
 
 
 @pytest.mark.parametrize(

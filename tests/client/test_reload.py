@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred
 
 from pubsub.auth.anonymous import AnonymousAuthenticator
 from pubsub.auth.userpass import UserPassAuthenticator
-from pubsub.client.reload import apply_reload, user_changed
+from pubsub.client.reload import user_changed
 from pubsub.config.options import AuthorizationOptions, Options, TlsOptions
 from pubsub.connection.handshake_settings import TlsDetails
 from pubsub.errors import AuthenticationFailed, ClosedState, UserAuthenticationExpired
@@ -19,15 +19,7 @@ from pubsub.interfaces import Identity, Permissions
 from pubsub.values.accounts import AccountLimits, AccountOptions, UserOptions
 from pubsub.values.connection_type import ConnectionType
 from tests.client.fakes import Knowing
-
-
-def reload(server, authenticator=None, **changes):
-    old = server.context.options
-    server.context.options = replace(old, **changes)
-    if authenticator is not None:
-        server.context.authenticator = authenticator
-    apply_reload(server.context, old)
-
+from tests.client.sessions import reload
 
 QUIET = b'{"verbose":false,"user":"u","pass":"p"}'
 NEW = AuthorizationOptions(user="u", password="p")

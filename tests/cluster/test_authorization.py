@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-import bcrypt
 import pytest
 from twisted.internet.defer import Deferred, fail, maybeDeferred
 
@@ -16,8 +15,7 @@ from pubsub.errors import ClosedState
 from tests.auth.certificates import certificate
 from tests.cluster.network import Network, Node
 from tests.cluster.raw import CONNECT, INFO, Raw, accepted, line
-
-RIGHT = bcrypt.hashpw(b"right", bcrypt.gensalt(4)).decode()
+from tests.support.passwords import RIGHT
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from pubsub.cluster.routes.protocol import RouteProtocol
 from pubsub.errors import ClosedState
 from pubsub.values.compression import CompressionOptions
 from pubsub.wire.s2 import S2Reader, frames
-from tests.cluster.leafnodes.test_soliciting import connect_of, info, second, spoke
+from tests.cluster.leafnodes.soliciting import connect_of, info, second, spoke
 from tests.cluster.leafnodes.world import Hub, Wire, World, a_hub, connect, infos
 from tests.cluster.levels import used
 from tests.cluster.network import Network

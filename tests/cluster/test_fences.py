@@ -9,8 +9,8 @@ from pubsub.cluster.relay import MarkerRelay
 from pubsub.parts.interest_flush import InterestFlush
 from tests.consensus.kit import needs_engine
 from tests.jetstream.clustered.looking import config
-from tests.jetstream.clustered.test_topologies import _edit, _link_by_gateways, _start, _turn_off
-from tests.jetstream.replicas.test_handover_behind_hubs import behind, ignore_signals
+from tests.jetstream.clustered.topologies import _edit, _link_by_gateways, _start, _turn_off
+from tests.jetstream.replicas.hubs import behind, ignore_signals
 from tests.simulation.cluster import Cluster
 
 pytestmark = needs_engine

@@ -10,9 +10,9 @@ from pathlib import Path
 import nats
 import pytest
 
+from tests.cluster.leaf_pairs import Inbox, Pair, linked, settled
 from tests.cluster.levels import used
 from tests.cluster.processes import Cluster, Processes, command_of, free_port, until
-from tests.cluster.test_interop_leafs import Inbox, Pair, linked, settled
 from tests.support.certs import Authority
 
 pytestmark = pytest.mark.compared

@@ -6,8 +6,8 @@ from __future__ import annotations
 import pytest
 
 from pubsub.config.build import configure
-from pubsub.config.flags import parse_command_line
 from pubsub.credentials.nkeys import KeyPair
+from tests.config.reading import warnings
 
 ISSUER, OPERATOR = (KeyPair.generate(kind).public_key for kind in "AO")
 ACCOUNTS = "system_account: SYS, accounts { SYS {}, AUTH {}, A {}, B {} }\n"
@@ -31,14 +31,6 @@ def leaf_user(account: str) -> str:
 def api_import(subject: str, more: str = "", own: str = "jetstream: on") -> str:
     imports = f'imports: [{{ service {{ account: A, subject: "$JS.API.{subject}" }}, {more} }}]'
     return f'accounts {{ A {{ exports: [{{ service: "$JS.API.>" }}] }}, B {{ {imports}, {own} }} }}'
-
-
-def warnings(text: str, **environ: str) -> list[str]:
-    files = {"f": text, "other": "server_name:\u00a0n"}
-    line = parse_command_line(["-t", "-c", "f"], environ, lambda path: files[path].encode())
-    *lines, verdict = line.text.splitlines()
-    assert "is valid" in verdict
-    return lines
 
 
 @pytest.mark.parametrize(

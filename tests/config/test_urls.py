@@ -4,7 +4,7 @@ import pytest
 
 from pubsub.config.urls import split_url
 from pubsub.errors import ConfigError
-from tests.config.blocks.cluster.test_read import read
+from tests.config.reading import read
 
 
 def test_url_is_split_into_its_parts() -> None:

@@ -9,7 +9,7 @@ from twisted.internet.task import Clock
 
 from pubsub.connection.deadlines import Deadlines
 from pubsub.values.links import TURN
-from tests.test_steps import turn
+from tests.support.turns import turn
 
 
 @pytest.fixture

@@ -1,7 +1,5 @@
 from __future__ import annotations
 
-import base64
-import json
 import random
 import sys
 
@@ -23,11 +21,12 @@ from pubsub.credentials.claims import (
 )
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.errors import CredentialsError, UnknownIssuer
-from tests.auth.jwt.world import NOW, World, signature
+from tests.auth.jwt.world import NOW, World
 from tests.config.minted import ACCOUNT, key
 from tests.config.minted import jwt as minted
 from tests.credentials.post_quantum import key_pair, made_id
 from tests.credentials.post_quantum import token as made_token
+from tests.credentials.signing import part, signed
 from tests.credentials.tokens import encode, format_credentials
 
 GOOD = minted("operator", system_account=ACCOUNT)
@@ -43,18 +42,6 @@ KINDS = {
     "authorization_response": (AuthorizationResponseClaims, "A"),
     "something": (GenericClaims, "U"),
 }
-
-
-def part(value):
-    raw = value if isinstance(value, bytes) else json.dumps(value).encode()
-    return base64.urlsafe_b64encode(raw).decode().rstrip("=")
-
-
-def signed(payload, signer, head=None, old=False):
-    head = part(head or {"typ": "JWT", "alg": "ed25519-nkey"})
-    body = part(payload)
-    text = body if old else f"{head}.{body}"
-    return f"{head}.{body}.{signature(signer.sign(text.encode()))}"
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -8,7 +8,7 @@ from pubsub.declared import drift
 from pubsub.jetstream.advisories import Advisories
 from tests.consensus.kit import needs_engine
 from tests.monitor.clustered.pages import get
-from tests.monitor.clustered.test_probes import reload
+from tests.monitor.clustered.probes import reload
 from tests.simulation.cluster import Cluster
 
 #: The server fills in or rewrites most of these values.

@@ -6,7 +6,7 @@ import pytest
 
 from pubsub.declared.part import DeclaredStreams
 from tests.consensus.kit import needs_engine
-from tests.monitor.clustered.test_probes import reload, warnings
+from tests.monitor.clustered.probes import reload, warnings
 from tests.simulation.cluster import Cluster
 
 DELAYS = "pubsub.retry_delays"

@@ -24,7 +24,7 @@ from pubsub.server import PubSubServer
 from pubsub.testing.child import ChildServer
 from tests.auth.jwt.world import UNLIMITED, World
 from tests.consensus.kit import needs_engine
-from tests.monitor.clustered import test_probes
+from tests.monitor.clustered import probes
 from tests.monitor.dashboard.page import Application
 from tests.mqtt.device import Nats
 from tests.simulation.cluster import Cluster
@@ -345,20 +345,20 @@ def test_a_rollback_by_restarts_takes_effect(order):
         cluster.advance(12)
         deploy(1, "new", Machine.restart)
         # outdated files in a rollout, such as with a new certificate
-        deploy(2, "old", test_probes.reload)
+        deploy(2, "old", probes.reload)
         deploy(3, "old", Machine.restart)
         assert values() == {"new"}
-        assert test_probes.warnings(cluster["n3"]) == {("change_rejected", "S")}
+        assert probes.warnings(cluster["n3"]) == {("change_rejected", "S")}
         for number in order:
             deploy(number, "old", Machine.restart)
         if "1" not in order:
             assert values() == {"new"}
-            deploy(2, "old", test_probes.reload)
+            deploy(2, "old", probes.reload)
             assert values() == {"old"}
-            assert test_probes.warnings(cluster["n1"]) == {("config_drift", "S")}
-            deploy(1, "old", test_probes.reload)
+            assert probes.warnings(cluster["n1"]) == {("config_drift", "S")}
+            deploy(1, "old", probes.reload)
         assert values() == {"old"}
-        assert not any(map(test_probes.warnings, cluster))
+        assert not any(map(probes.warnings, cluster))
 
 
 def test_with_an_operator_an_entry_names_its_account(tmp_path):

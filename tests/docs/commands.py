@@ -8,7 +8,8 @@ from typing import TypeVar
 
 import pytest
 
-from tests.docs.test_examples import BLOCKS, ROOT
+from tests.docs.pages import BLOCKS
+from tests.support.paths import ROOT
 
 __all__ = ["NOT_RUN", "OWN_TEST", "PAGES", "commands", "documented", "for_session", "lines"]
 

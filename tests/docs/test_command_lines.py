@@ -19,7 +19,8 @@ import pytest
 
 from bench.rows import select
 from tests.docs import commands
-from tests.docs.test_examples import BLOCKS, PAGES, ROOT
+from tests.docs.pages import BLOCKS, PAGES
+from tests.support.paths import ROOT
 
 TEXTS = {page: page.read_text(encoding="utf-8") for page in PAGES}
 

@@ -20,19 +20,13 @@ from textwrap import indent
 import pytest
 
 from pubsub.consensus import library
-from tests.admin.stores import damage, fill
-from tests.admin.test_imports import write_stream
+from tests.admin.stores import damage, fill, write_stream
 from tests.auth.oidc.provider import packages
-from tests.docs import (
-    test_long_commands,
-    test_queue_workers,
-    test_special_commands,
-    test_web_examples,
-)
 from tests.docs.commands import NOT_RUN, OWN_TEST, PAGES, commands, for_session, lines
+from tests.docs.pages import BLOCKS, EXAMPLES
 from tests.docs.terminal import Terminal, need
-from tests.docs.test_examples import BLOCKS, EXAMPLES, ROOT
 from tests.router.recording import native_backend
+from tests.support.paths import ROOT
 
 Start = Callable[..., Terminal]
 Session = Callable[[list[str], Start], None]
@@ -93,10 +87,9 @@ def test_each_command_is_tested_or_listed_with_a_reason(name: str) -> None:
 
 
 def test_assigned_tests_exist() -> None:
-    tests = {**vars(test_special_commands), **vars(test_long_commands), **vars(test_queue_workers)}
-    tests |= vars(test_web_examples)
-    for name in {name for page in OWN_TEST.values() for name in page.values()}:
-        assert "command" in [mark.args[0] for mark in tests[name].pytestmark if mark.args]
+    sources = "".join(each.read_text() for each in Path(__file__).parent.glob("test_*.py"))
+    tests = re.findall(r"(?m)^@documented\n(?:@.*\n)*def (\w+)", sources)
+    assert {name for page in OWN_TEST.values() for name in page.values()} <= {*tests}
 
 
 SERVER = "pubsub-server -c server.conf &"

@@ -11,7 +11,6 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
-from urllib.error import HTTPError
 from urllib.request import urlopen
 
 import pytest
@@ -22,13 +21,11 @@ from pubsub.health.conditions import LIVENESS, READINESS, STARTUP
 from pubsub.runtime.text_files import read_file
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.consensus.kit import needs_engine
+from tests.docs.deploying import DEPLOY, status
 from tests.docs.terminal import need
-from tests.docs.test_examples import EXAMPLES
 from tests.jetstream.processes.clients import Site
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
-
-DEPLOY = EXAMPLES / "deploy"
 
 
 def test_systemd_accepts_the_units(tmp_path: Path) -> None:
@@ -103,15 +100,6 @@ def test_server_answers_the_probes_and_leaves_by_lame_duck_mode(
         wait_for(lambda: "Server Exiting.." in server.log)
         assert "Entering lame duck mode" in server.log
         server.kill()
-
-
-def status(server: ChildServer, path: str) -> int:
-    try:
-        with urlopen(f"{server.http_url}{path}", timeout=PATIENCE) as answer:
-            return int(answer.status)
-    except HTTPError as error:
-        with error:
-            return error.code
 
 
 @needs_engine

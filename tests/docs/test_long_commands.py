@@ -20,8 +20,9 @@ import pytest
 
 from tests.docs.checkout import SWITCH, Checkout, fingerprint
 from tests.docs.commands import commands, documented, for_test
+from tests.docs.pages import BLOCKS
 from tests.docs.terminal import Terminal, need
-from tests.docs.test_examples import BLOCKS, ROOT
+from tests.support.paths import ROOT
 
 pytestmark = [
     pytest.mark.skipif(

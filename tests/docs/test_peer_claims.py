@@ -34,7 +34,7 @@ from tests.client.conftest import Peer
 from tests.client.conftest import Server as ClientServer
 from tests.cluster import raw as routes
 from tests.cluster.gateways import raw as gateways
-from tests.cluster.leafnodes import test_soliciting as hubs
+from tests.cluster.leafnodes import soliciting as hubs
 from tests.cluster.leafnodes.world import Hub, Wire, World, a_hub, connect
 from tests.cluster.network import Network
 from tests.cluster.raw import line

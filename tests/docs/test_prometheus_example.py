@@ -12,9 +12,10 @@ import pytest
 from pubsub.monitor.metrics.page import GROUPS
 from pubsub.monitor.metrics.replicas import FOLLOWERS, REPLICAS, REPLICATION
 from pubsub.monitor.metrics.streams import RETRIES
+from tests.docs.pages import EXAMPLES
 from tests.docs.terminal import need
-from tests.docs.test_examples import EXAMPLES, ROOT
 from tests.monitor.metrics.everything import linked_server, page_of
+from tests.support.paths import ROOT
 
 EXAMPLE = EXAMPLES / "prometheus"
 #: Labels that Prometheus adds.

@@ -19,7 +19,7 @@ from pubsub.config.table import TABLE
 from pubsub.consensus.library import missing
 from pubsub.testing.child import ChildServer
 from pubsub.testing.cluster import ChildCluster
-from tests.auth.oidc.test_authenticator import public, token
+from tests.auth.oidc.logins import public, token
 from tests.docs.howtos import ROOT
 from tests.mqtt.device import Device
 from tests.oracle.connection import Connection

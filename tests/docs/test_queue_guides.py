@@ -13,7 +13,7 @@ import pytest
 
 from tests.consensus.kit import needs_engine
 from tests.docs.commands import commands
-from tests.docs.test_examples import EXAMPLES
+from tests.docs.pages import EXAMPLES
 from tests.monitor.dashboard.page import Application
 from tests.support.patience import PATIENCE, wait_for
 

@@ -12,7 +12,7 @@ import pytest
 from pubsub.admin.main import main
 from tests.consensus.kit import needs_engine
 from tests.docs.commands import commands
-from tests.docs.test_queue_workers import EXAMPLE, running
+from tests.docs.queue_workers import EXAMPLE, running
 from tests.monitor.dashboard.page import Application, Page
 from tests.support.chromium import PROGRAM, Chromium
 from tests.support.patience import wait_for

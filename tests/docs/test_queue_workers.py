@@ -5,27 +5,24 @@ from __future__ import annotations
 import asyncio
 import importlib
 import json
-import os
 import shlex
 import shutil
-import signal
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, suppress
 from functools import partial
-from pathlib import Path
 
 import nats
 import pytest
 
 from tests.docs.commands import documented
-from tests.docs.test_examples import BLOCKS, EXAMPLES
+from tests.docs.pages import BLOCKS
+from tests.docs.queue_workers import EXAMPLE, running
 from tests.monitor.dashboard.page import Application
 from tests.support.patience import PATIENCE, wait_for
 
 pytestmark = pytest.mark.slow
-EXAMPLE = EXAMPLES / "work_queue"
 QUEUE = "jetstream {}\nstreams {" + (EXAMPLE / "server.conf").read_text().partition("streams {")[2]
 QUEUE = QUEUE.replace("num_replicas: 3", "num_replicas: 1").replace("500ms,1s", "1ms")
 USERS = """
@@ -33,20 +30,6 @@ authorization { users: [
   { user: admin, password: admin }
   { user: worker, password: worker, permissions { streams { JOBS { consume: workers } } } }
 ] }
-"""
-JOB = """
-import logging, os, time
-
-# From Python 3.14 on, taskiq leaves the logging of its worker processes unconfigured.
-logging.basicConfig(level=logging.INFO)
-
-def resize(picture):
-    with open("begun", "a") as notes:
-        print(picture, file=notes)
-    if picture == "bad":
-        raise ValueError("unknown\\r\\nformat: é")
-    while not os.path.exists("finish"):
-        time.sleep(0.02)
 """
 both = pytest.mark.parametrize("module", ["with_faststream", "with_taskiq"])
 
@@ -69,31 +52,6 @@ def _login(server, user):
 def _job(command, picture, task="resize"):
     fields = {"task_id": picture, "task_name": task, "labels": {}, "args": [picture], "kwargs": {}}
     return json.dumps(fields if "taskiq" in command else picture).encode()
-
-
-@contextmanager
-def running(command, directory, url, job=JOB):
-    """Run a worker's command with the source of a job; its output goes to the file ``log``."""
-    shutil.copytree(EXAMPLE, directory, dirs_exist_ok=True)
-    (directory / "resize_job.py").write_text(job, encoding="utf-8")
-    (directory / "begun").touch()
-    path = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
-    with (directory / "log").open("w") as log:
-        process = subprocess.Popen(
-            shlex.split(command),
-            cwd=directory,
-            env={**os.environ, "PATH": path, "NATS_URL": url, "PYTHONUNBUFFERED": "1"},
-            stdout=log,
-            stderr=log,
-            start_new_session=True,
-        )
-    try:
-        yield process
-    finally:
-        with suppress(ProcessLookupError, PermissionError):
-            os.killpg(process.pid, signal.SIGKILL)
-        process.wait()
-        sys.stdout.write((directory / "log").read_text())
 
 
 @documented

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.docs.test_examples import PAGES, ROOT
+from tests.docs.pages import PAGES
+from tests.support.paths import ROOT
 
 #: ``pubsub/server.py`` or ``pubsub/server.py:PubSubServer.open`` in backticks
 _REFERENCE = re.compile(

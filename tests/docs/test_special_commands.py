@@ -17,9 +17,10 @@ from pathlib import Path
 import pytest
 
 from tests.docs.commands import documented
+from tests.docs.pages import BLOCKS, EXAMPLES
 from tests.docs.terminal import Terminal, need
-from tests.docs.test_examples import BLOCKS, EXAMPLES, ROOT
 from tests.router.recording import native_backend
+from tests.support.paths import ROOT
 from tests.support.patience import PATIENCE
 
 READY = "Server is ready"

@@ -16,7 +16,7 @@ from pubsub.jetstream.errors import Problem
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.testing.child import ChildServer
 from tests.docs.howtos import DOCS, HOWTO, Page, reachable, run
-from tests.docs.test_examples import BLOCKS
+from tests.docs.pages import BLOCKS
 from tests.support.patience import PATIENCE
 
 PAGES = (

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from tests.docs.commands import commands, documented, lines
+from tests.docs.pages import EXAMPLES
 from tests.docs.terminal import Terminal, need
-from tests.docs.test_examples import EXAMPLES
 from tests.support.patience import wait_for
 
 pytestmark = pytest.mark.slow

@@ -35,9 +35,9 @@ with atheris.instrument_imports(include=["pubsub"]):
     from pubsub.wire.mqtt.topics import parse_filter
     from pubsub.wire.proxy import ProxyHeaderParser
     from tests.router.devices import Fleet, ack, publish
-    from tests.wire.test_frame_reader import compare
+    from tests.wire.frame_readers import compare
 
-from tests.fuzz.test_fuzz_parser import CORPUS, run
+from tests.fuzz.mutations import CORPUS, run
 from tests.wire.peer_frames import PING, masked
 
 

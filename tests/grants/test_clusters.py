@@ -11,33 +11,15 @@ from pubsub.config.build import configure
 from pubsub.jetstream.api import labelled
 from pubsub.jetstream.routing import router
 from tests.consensus.kit import needs_engine
-from tests.jetstream.clustered.test_topologies import _edit, _link_by_gateways, _start, _turn_off
+from tests.grants.clusters import _begin, _payloads
+from tests.jetstream.clustered.topologies import _edit, _link_by_gateways, _turn_off
 from tests.simulation.cluster import Cluster
 
 pytestmark = needs_engine
 
-_USER = """{user: a, password: secret,
-  permissions { streams { S { read: "S.a.>", consume: [shared, inbox] } }
-    publish: "S.>", subscribe: "work" }}, {user: A,"""
 _IMPORTER = """I { imports: [{ service: { account: A, subject: "$JS.API.>" } }]
   users: [{ user: i, password: secret, permissions { streams { S { read: ">" } } } }] }
   A { exports: [{ service: "$JS.API.>" }],"""
-
-
-def _begin(cluster, **config):
-    for each in cluster:
-        _edit(each, r"\{user: A,", _USER)
-    _start(cluster)
-    admin = cluster.client("n1")
-    admin.stream(allow_direct=True, **config)
-    for subject in ("S.b.1", "S.a.1", "S.a.2", "S.a.3"):
-        admin.publish(subject, subject.encode())
-    admin.consumer("audit")
-    return admin
-
-
-def _payloads(messages):
-    return [each.payload for each in messages if each.payload]
 
 
 def _use(cluster, machine):

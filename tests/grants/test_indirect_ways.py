@@ -12,11 +12,11 @@ from pubsub.router.on_behalf import is_marked
 from pubsub.router.requester_info import with_requester_info
 from pubsub.stamps.headers import with_stamps
 from pubsub.wire.headers import get_header
-from tests.client.test_restriction import pub, site, user  # noqa: F401 (a fixture)
+from tests.client.restricted import pub, site, user  # noqa: F401 (a fixture)
 from tests.consensus.kit import needs_engine
+from tests.grants.clusters import _begin, _payloads
 from tests.grants.shop import ALLOW, User, shop
-from tests.grants.test_clusters import _begin, _payloads
-from tests.jetstream.clustered.test_topologies import _edit, _turn_off
+from tests.jetstream.clustered.topologies import _edit, _turn_off
 from tests.router.importing import Prefix
 from tests.router.recording import Recorder
 from tests.simulation.cluster import Cluster

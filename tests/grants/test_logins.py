@@ -3,20 +3,16 @@
 from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
 from socket import create_connection
 
-import nats
 import pytest
-from nats.errors import Error
 from nats.js.errors import APIError
 
 from pubsub.values.accounts import AccountOptions
 from pubsub.values.identity import Identity, Permissions
-from tests.http_gateway.caller import GATEWAY
+from tests.grants.carts import CONFIG, Shop
 from tests.http_gateway.conftest import lab  # noqa: F401
-from tests.monitor.dashboard.page import Application
-from tests.mqtt.device import Device, LastWill, text
+from tests.mqtt.device import LastWill, text
 from tests.server.auth_nsc import (
     ACCOUNT_LIMITS,
     USER_LIMITS,
@@ -30,53 +26,7 @@ from tests.server.auth_nsc import (
 from tests.support.patience import PATIENCE, wait_for
 
 GRANT = "$GRANT.WRITE.KV_carts.$KV.carts.ann.>"
-CONFIG = (
-    GATEWAY
-    + """
-websocket { listen: "127.0.0.1:-1", no_tls: true }
-mqtt { listen: "127.0.0.1:-1", js_api_timeout: 30s }
-OWN: { carts { write: "{{name()}}.>" } }
-authorization {
-  timeout: 60
-  default_permissions { buckets: $OWN }
-  users: [
-    { user: admin, password: secret, permissions {} }
-    { user: ann, password: secret }, { user: "ann.x", password: secret }
-    { user: wide, password: secret, permissions { buckets: $OWN, publish: ">", subscribe: ">" } }
-  ]
-  # more
-}
-"""
-)
 NOT_AUTHORIZED = 0x87
-
-
-class Shop:
-    """A server with the carts of ann and bob."""
-
-    def __init__(self, lab):  # noqa: F811
-        self.lab = lab
-
-    def start(self, config=CONFIG, login=None, **options):
-        self.lab.start(config, jetstream=True, **options)
-        self.admin = admin = self.app(**login or {"user": "admin", "password": "secret"})
-        carts = admin(admin.js.create_key_value(bucket="carts", direct=True))
-        for name in ("bob", "ann"):
-            admin(carts.put(f"{name}.1", name.encode()))
-        return self.lab
-
-    def app(self, url="", **login):
-        app = Application(url or self.lab.server.url, allow_reconnect=False, **login)
-        return self.lab.stack.enter_context(closing(app))
-
-    def refuses(self, **login):
-        with pytest.raises(Error, match="Authorization Violation"):
-            self.admin(nats.connect(self.lab.server.url, allow_reconnect=False, **login))
-
-    def device(self, user, client_id="", **fields):
-        port = int(self.lab.server.mqtt_url.rpartition(":")[2])
-        device = self.lab.stack.enter_context(closing(Device(port, 5)))
-        return device.connect(client_id, user=user, password="secret", **fields)
 
 
 @pytest.fixture

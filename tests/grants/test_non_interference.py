@@ -19,8 +19,8 @@ from pubsub.jetstream.api.restriction import RequestRestriction, _NarrowedGet
 from pubsub.jetstream.consumers.pull import PullRequests
 from pubsub.jetstream.consumers.removed import RemovedMessages
 from pubsub.jetstream.streams.direct import GetRequest
+from tests.grants.carts import CONFIG, Shop
 from tests.grants.shop import User, shop
-from tests.grants.test_logins import CONFIG, Shop
 from tests.http_gateway.conftest import Lab
 from tests.jetstream.world import World, file_store
 from tests.mqtt.device import LastWill, expiry, text

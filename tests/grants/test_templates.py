@@ -18,8 +18,8 @@ from pubsub.grants.logins import permissions_fault
 from pubsub.values.accounts import AccountOptions
 from pubsub.values.identity import Identity, Permissions
 from pubsub.values.templates import TemplateValues
-from tests.auth.jwt.test_templates import ACCOUNT, USER
-from tests.config.test_differences import warnings
+from tests.auth.jwt.claims import ACCOUNT, USER
+from tests.config.reading import warnings
 
 OWN = "$GRANT.READ.S.{{name()}}.>"
 

@@ -9,7 +9,7 @@ from contextlib import suppress
 import pytest
 
 from pubsub.testing.logged import logged_exception
-from tests.fuzz.test_fuzz_parser import CORPUS, mutate
+from tests.fuzz.mutations import CORPUS, mutate
 from tests.hostile.peers import Witness, hello
 from tests.hostile.servers import Starter, eventually
 from tests.support.thorough import rounds

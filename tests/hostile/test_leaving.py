@@ -9,9 +9,9 @@ import threading
 import pytest
 
 from pubsub.testing.logged import logged_exception
+from tests.hostile.flooding import Deaf, load
 from tests.hostile.peers import Witness, hello
 from tests.hostile.servers import Server, Starter, eventually
-from tests.hostile.test_slow_consumers import Deaf, load
 
 
 def reload_again(server: Server, times: int) -> None:

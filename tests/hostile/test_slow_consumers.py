@@ -2,55 +2,15 @@
 
 from __future__ import annotations
 
-import socket
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-
 import pytest
 
-from tests.hostile.peers import PATIENCE, Peer, Witness, hello
-from tests.hostile.servers import Server, Starter, eventually, needs_proc
+from tests.hostile.flooding import PAYLOAD, Deaf, load
+from tests.hostile.peers import Witness
+from tests.hostile.servers import Starter, eventually, needs_proc
 
 MEBIBYTE = 1 << 20
-#: one message, and the maximum size of a connection's socket buffers
-PAYLOAD = b"PUB load 8192\r\n" + b"x" * 8192 + b"\r\n"
 #: Beyond max_pending: the pool of output blocks (16 MiB), the read buffer, one more message.
 MARGIN = 40 * MEBIBYTE
-
-
-class Deaf(Peer):
-    """A subscriber with a small window that does not read."""
-
-    def __init__(self, server: Server, subject: bytes = b"load") -> None:
-        self.sock = socket.socket()
-        self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-        self.sock.settimeout(PATIENCE)
-        self.sock.connect(("127.0.0.1", server.child.port))
-        self._buffer = b""
-        self.read_info()
-        self.send(hello() + b"SUB %b 1\r\n" % subject)
-        self.ping()
-
-
-@contextmanager
-def load(server: Server) -> Iterator[Peer]:
-    """Publish as fast as the server accepts data, until the end of the block."""
-    publisher = server.client()
-    done = threading.Event()
-
-    def publish() -> None:
-        with suppress(BrokenPipeError, ConnectionResetError):  # the server may close first
-            while not done.is_set():
-                publisher.send(PAYLOAD * 8)
-
-    thread = threading.Thread(target=publish)
-    thread.start()
-    try:
-        yield publisher
-    finally:
-        done.set()
-        thread.join()
 
 
 @needs_proc

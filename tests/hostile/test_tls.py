@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from bench.bystanders.action import Action
+from tests.hostile.bystanders import check_delay
 from tests.hostile.peers import PATIENCE
 from tests.hostile.servers import Server, Starter
-from tests.hostile.test_bystanders import check_delay
 from tests.support.certs import Authority
 
 #: clients that begin at the same time

@@ -11,9 +11,9 @@ from functools import partial
 import pytest
 
 from bench.bystanders.action import Action
+from tests.hostile.bystanders import check_delay
 from tests.hostile.peers import PATIENCE, Witness, hello
 from tests.hostile.servers import Server, Starter, needs_proc
-from tests.hostile.test_bystanders import check_delay
 from tests.wire.peer_frames import CLOSE, COMPRESSED, PING, REQUEST, masked
 
 CONFIG = 'websocket { listen: "127.0.0.1:-1", no_tls: true, compression: true }\n'

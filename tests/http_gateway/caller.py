@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from base64 import b64encode
 from http.client import HTTPConnection, HTTPSConnection
+from itertools import islice
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
@@ -79,3 +80,10 @@ def _events(response):
             if "data" in event:
                 yield event
             event = {}
+
+
+def take(events, count):
+    return [
+        (each["event"], *each["data"].values()) if "event" in each else each["data"]["seq"]
+        for each in islice(events, count)
+    ]

@@ -16,9 +16,9 @@ import pytest
 
 from pubsub.testing.cluster import ChildCluster
 from tests.consensus.kit import needs_engine
-from tests.docs.test_examples import ROOT
 from tests.http_gateway.caller import GATEWAY
 from tests.support.chromium import PROGRAM, Chromium
+from tests.support.paths import ROOT
 from tests.support.patience import PATIENCE, wait_for
 
 CONFIG = """

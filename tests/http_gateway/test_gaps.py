@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from itertools import islice
 from shutil import copytree
 
 import pytest
 from twisted.internet.defer import Deferred
 
 from pubsub.http_gateway.channel import GatewayRequest
-from tests.http_gateway.caller import GATEWAY
+from tests.http_gateway.caller import GATEWAY, take
 
 
 @pytest.fixture
@@ -33,13 +32,6 @@ def last_position(lab):
     event = next(caller.follow("S/events?deliver=last"))
     assert event["id"] == str(event["data"]["seq"])
     return caller.response.readline().decode().removeprefix("id: ").strip()
-
-
-def take(events, count):
-    return [
-        (each["event"], *each["data"].values()) if "event" in each else each["data"]["seq"]
-        for each in islice(events, count)
-    ]
 
 
 @pytest.mark.parametrize(("is_plain", "new"), [(False, "aa"), (False, "aaaaa"), (True, "aa")])

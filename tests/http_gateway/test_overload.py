@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pubsub.testing.child import ChildServer
-from tests.http_gateway.caller import GATEWAY
-from tests.http_gateway.test_gaps import take
+from tests.http_gateway.caller import GATEWAY, take
 from tests.support.overload import Overload
 from tests.support.patience import wait_for
 

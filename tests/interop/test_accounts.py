@@ -20,8 +20,8 @@ from nats.errors import NoRespondersError
 
 from pubsub.testing.child import ChildServer
 from tests.interop.conftest import Start
+from tests.interop.nats_cli import Commands
 from tests.interop.nats_py import Recorder, asynchronous, connected, settle, texts
-from tests.interop.test_nats_cli import Commands
 from tests.server.auth_nsc import Key, Operator, creds_file, user_token
 from tests.support.patience import PATIENCE
 

@@ -10,18 +10,16 @@ from __future__ import annotations
 import os
 import re
 import subprocess
-import threading
 from collections.abc import Iterator
-from functools import partial
-from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from pubsub.testing.child import ChildServer
 from tests.interop.conftest import Start
+from tests.interop.web_site import Site
 from tests.support.chromium import PROGRAM, Chromium
+from tests.support.paths import ROOT
 from tests.support.patience import PATIENCE
 
 pytestmark = [
@@ -32,7 +30,6 @@ pytestmark = [
     ),
 ]
 
-ROOT = Path(__file__).parents[2]
 CONFIG = """
 listen: "127.0.0.1:-1"
 authorization { user: web, password: secret }
@@ -75,47 +72,6 @@ communicate().then(
   (error) => { window.result = `${error.stack}`; },
 );
 """
-
-
-class _Pages(SimpleHTTPRequestHandler):
-    """Serves files, and pages that are made for a test."""
-
-    def __init__(self, *arguments: Any, pages: dict[str, str], **options: Any) -> None:
-        self._pages = pages
-        super().__init__(*arguments, **options)
-
-    def do_GET(self) -> None:
-        page = self._pages.get(self.path)
-        if page is None:
-            super().do_GET()
-            return
-        self.send_response(200)
-        self.send_header("Content-Type", "text/html; charset=utf-8")
-        self.end_headers()
-        self.wfile.write(page.encode())
-
-    def log_message(self, *arguments: object) -> None:
-        """Log nothing."""
-
-
-class Site:
-    """A web server.
-
-    :ivar pages: the pages by path.
-    """
-
-    def __init__(self, directory: str) -> None:
-        self.pages = {"/favicon.ico": ""}
-        handler = partial(_Pages, pages=self.pages, directory=directory)
-        self._server = ThreadingHTTPServer(("127.0.0.1", 0), handler)
-        self.url = f"http://127.0.0.1:{self._server.server_port}"
-        self._thread = threading.Thread(target=self._server.serve_forever)
-        self._thread.start()
-
-    def close(self) -> None:
-        self._server.shutdown()
-        self._thread.join()
-        self._server.server_close()
 
 
 @pytest.fixture(scope="module")

@@ -17,10 +17,13 @@ from pubsub.testing.child import OWN_COMMAND, ChildServer
 from pubsub.testing.cluster import ChildCluster
 from tests.consensus.kit import needs_engine
 from tests.interop.conftest import program
-from tests.interop.test_nats_go import go_program  # noqa: F401
-from tests.interop.test_nats_js import _environment, node  # noqa: F401
+from tests.interop.programs import (  # noqa: F401
+    _environment,
+    go_program,
+    node,
+)
 from tests.mqtt.device import Nats
-from tests.releases.test_rolling_upgrade import previous  # noqa: F401
+from tests.releases.earlier import previous  # noqa: F401
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
 

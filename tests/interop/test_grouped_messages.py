@@ -15,7 +15,7 @@ from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.interop.grouped_messages import FAST_PLAYS, PLAYS, Fast
 from tests.interop.jetstream_requests import Step, api, create, put
 from tests.interop.json_differences import Names, assert_alike
-from tests.interop.test_jetstream_api import VARIABLE, Requester, label
+from tests.interop.requester import VARIABLE, Requester, label
 from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.interop

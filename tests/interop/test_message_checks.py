@@ -12,7 +12,7 @@ import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.interop.jetstream_requests import create, put
-from tests.interop.test_jetstream_api import Requester
+from tests.interop.requester import Requester
 
 pytestmark = pytest.mark.interop
 

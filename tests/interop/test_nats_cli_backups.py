@@ -15,7 +15,7 @@ from nats.js.api import AckPolicy, ConsumerConfig
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.docs.howtos import run
 from tests.interop.conftest import program, version_of
-from tests.interop.test_nats_cli import Commands
+from tests.interop.nats_cli import Commands
 from tests.interop.various_streams import (
     ask,
     create_streams,

@@ -12,7 +12,7 @@ import pytest
 
 from pubsub.testing.child import ChildServer
 from tests.interop.conftest import program
-from tests.interop.test_nats_cli import Commands
+from tests.interop.nats_cli import Commands
 from tests.support.patience import PATIENCE
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]

@@ -6,17 +6,17 @@ otherwise, they are skipped.
 
 from __future__ import annotations
 
-import os
-import shutil
 import subprocess
 from collections.abc import Callable
-from pathlib import Path
 
 import pytest
 
 from pubsub.testing.child import ChildServer
-from tests.interop.conftest import Start, program
+from tests.interop.conftest import Start
+from tests.interop.programs import go_program
 from tests.support.certs import Authority
+
+__all__ = ["go_program"]
 
 pytestmark = pytest.mark.interop
 
@@ -30,28 +30,6 @@ STEPS = [
     "payloads",
     "drain",
 ]
-
-
-@pytest.fixture(scope="session")
-def go_program(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """The built program."""
-    go = program("GO", "go")
-    directory = tmp_path_factory.mktemp("go")
-    source = directory / "source"
-    # built in a copy, since the build may change go.sum
-    shutil.copytree(Path(__file__).with_name("go"), source)
-    built = subprocess.run(
-        [go, "build", "-o", "../program", "."],
-        cwd=source, capture_output=True, text=True, timeout=300,
-        env={**os.environ, "GOTOOLCHAIN": "local"},
-    )  # fmt: skip
-    if built.returncode and ("dial tcp" in built.stderr or "requires go" in built.stderr):
-        pytest.skip(
-            "nats.go needs a current Go and its module proxy (GOPROXY): "
-            f"{built.stderr.strip().splitlines()[-1]}"
-        )
-    assert built.returncode == 0, built.stderr
-    return str(directory / "program")
 
 
 def _run(*command: str) -> list[str]:

@@ -7,14 +7,15 @@ install --prefix DIRECTORY nats``), then in the default directories of Node.js.
 from __future__ import annotations
 
 import asyncio
-import os
 import subprocess
-from pathlib import Path
 
 import pytest
 
 from pubsub.testing.child import ChildServer
-from tests.interop.conftest import Start, program
+from tests.interop.conftest import Start
+from tests.interop.programs import _environment, node
+
+__all__ = ["node"]
 
 pytestmark = pytest.mark.interop
 
@@ -28,26 +29,6 @@ STEPS = [
     "automatic unsubscribe",
     "drain",
 ]
-
-
-@pytest.fixture(scope="session")
-def node() -> list[str]:
-    """A function that runs the program."""
-    interpreter = program("NODE", "node")
-    found = subprocess.run(
-        [interpreter, "-e", "require('nats')"], env=_environment(), capture_output=True, timeout=60
-    )
-    if found.returncode:
-        pytest.skip(
-            "Node.js does not find the package nats: "
-            "run npm install nats, and set NATS_JS to the directory"
-        )
-    return [interpreter, str(Path(__file__).with_name("js") / "client.js")]
-
-
-def _environment() -> dict[str, str]:
-    given = os.environ.get("NATS_JS")
-    return {**os.environ, **({"NODE_PATH": f"{given}/node_modules"} if given else {})}
 
 
 def test_program_that_uses_all_calls_succeeds(node: list[str], server: ChildServer) -> None:

@@ -25,7 +25,7 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.interop.test_nats_py_suites import VARIABLE, taken_ports, write_program
+from tests.interop.nats_py_suites import VARIABLE, taken_ports, write_program
 from tests.router.recording import native_backend
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]

@@ -7,28 +7,23 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
-import socket
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from pubsub.testing.child import OWN_COMMAND
 from pubsub.testing.logged import logged_exception
+from tests.interop.nats_py_suites import VARIABLE, taken_ports, write_program
 from tests.router.recording import native_backend
 
 pytestmark = pytest.mark.interop
 
-#: the environment variable that names a checkout
-VARIABLE = "PUBSUB_NATS_PY"
 FILES = ("nats/tests/test_client_nkeys.py", "nats/tests/test_client.py")
 #: Tests of clusters are excluded.
 CHOSEN = "(Auth or TLS or Nkeys or JWT) and not ClusterDiscovery"
 #: the minimum number of selected tests; fewer mean that their names have changed
 LEAST = 20
-PORTS = (4222, 4223, 4224, 4225, 8222, 8223, 8224, 8225)
 #: maximum seconds for all of them, which take half a minute on an idle machine
 PATIENCE = 300.0
 
@@ -45,35 +40,6 @@ def suite() -> Path:
     missing = [name for name in FILES if not (Path(given) / name).is_file()]
     assert not missing, f"{VARIABLE}={given} has no {', '.join(missing)}"
     return Path(given).absolute()
-
-
-def taken_ports() -> list[int]:
-    taken = []
-    for port in PORTS:
-        with socket.socket() as probe:
-            # the ports may have been closed just before, by the run with the other router
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            try:
-                probe.bind(("127.0.0.1", port))
-            except OSError:
-                taken.append(port)
-    return taken
-
-
-def write_program(directory: Path, router: str, log: Path | None = None) -> None:
-    """Create a program ``nats-server`` that starts this server.
-
-    :param log: the file for its log, if the tests discard it.
-    """
-    path = os.pathsep.join(entry or os.getcwd() for entry in sys.path)
-    redirection = f" 2>>{shlex.quote(str(log))}" if log is not None else ""
-    program = directory / "nats-server"
-    program.write_text(
-        "#!/bin/sh\n"
-        f"PYTHONPATH={shlex.quote(path)} exec {shlex.join(OWN_COMMAND)} "
-        f'--router {router} "$@"{redirection}\n'
-    )
-    program.chmod(0o755)
 
 
 @pytest.mark.parametrize("router", ["native", "python"])

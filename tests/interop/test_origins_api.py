@@ -9,7 +9,7 @@ import pytest
 from pubsub.testing.child import OWN_COMMAND
 from tests.interop.json_differences import Allowed, assert_alike
 from tests.interop.origin_requests import PLAYS
-from tests.interop.test_jetstream_api import VARIABLE, play
+from tests.interop.requester import VARIABLE, play
 
 pytestmark = pytest.mark.interop
 

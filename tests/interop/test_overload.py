@@ -11,8 +11,11 @@ import nats
 import pytest
 
 from pubsub.testing.child import ChildServer
-from tests.interop.test_nats_go import go_program  # noqa: F401
-from tests.interop.test_nats_js import _environment, node  # noqa: F401
+from tests.interop.programs import (  # noqa: F401
+    _environment,
+    go_program,
+    node,
+)
 from tests.support.overload import Overload
 from tests.support.patience import PATIENCE, WaitTimedOut, wait_for
 

@@ -13,7 +13,7 @@ import pytest
 from nats.js import api
 
 from tests.consensus.kit import needs_engine
-from tests.interop.test_nats_go import go_program  # noqa: F401
+from tests.interop.programs import go_program  # noqa: F401
 from tests.support.patience import PATIENCE
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, needs_engine]

@@ -14,7 +14,7 @@ from nats.js.api import ConsumerConfig
 
 from pubsub.testing.child import ChildServer
 from tests.interop.conftest import program
-from tests.interop.test_nats_go import go_program  # noqa: F401
+from tests.interop.programs import go_program  # noqa: F401
 from tests.monitor.dashboard.page import Application
 from tests.support.patience import PATIENCE
 

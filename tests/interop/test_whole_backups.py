@@ -10,8 +10,8 @@ import pytest
 from pubsub.jetstream.backups import scan
 from pubsub.jetstream.backups.packing import FILES, MESSAGES
 from pubsub.testing.child import ChildServer
-from tests.interop.test_nats_cli import Commands
-from tests.jetstream.backups.test_scan import archived, bucket, rewrite, small_parts, transfer  # noqa: F401
+from tests.interop.nats_cli import Commands
+from tests.jetstream.backups.busy_bucket import archived, bucket, rewrite, small_parts, transfer  # noqa: F401
 from tests.jetstream.processes.clients import Client
 from tests.jetstream.world import World
 

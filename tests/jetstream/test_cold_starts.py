@@ -12,7 +12,7 @@ from pubsub.jetstream import errors
 from pubsub.jetstream.store.files import backlog
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.values.jetstream import NO_LIMITS
-from tests.jetstream.test_cold_reads import GET, Cold, numbers
+from tests.jetstream.cold import GET, Cold, numbers
 
 SCHEDULE = "Nats-Schedule: @every 5s", "Nats-Schedule-Target: S.b"
 

@@ -22,9 +22,9 @@ from pubsub.jetstream.store.sqlite.upkeep import Upkeep
 from pubsub.store_interfaces import EncryptionKeys, StoreExtras
 from pubsub.values.jetstream import NO_LIMITS
 from tests.jetstream.clustered.looking import holders, problems
+from tests.jetstream.failed_operations import give
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Threads
-from tests.jetstream.test_unserved import give
 from tests.jetstream.world import World, example_store
 from tests.router.recording import native_backend
 from tests.simulation.cluster import Cluster

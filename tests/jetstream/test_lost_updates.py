@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.jetstream.consumers.test_removed import Slow
+from tests.jetstream.consumers.hindered import Slow
 from tests.jetstream.world import Received
 
 

@@ -10,12 +10,10 @@ from pubsub.jetstream.consumers import consumer
 from pubsub.jetstream.consumers.pull import PullRequests
 from pubsub.jetstream.limits import ServerLimits
 from pubsub.jetstream.store.files import cold_reads
-from pubsub.jetstream.store.files.store import FileStore
 from pubsub.jetstream.streams import direct
-from tests.jetstream.store.disk import TestDisk
-from tests.jetstream.store.stores import Threads
-from tests.jetstream.test_cold_reads import GET, Cold
-from tests.jetstream.world import SlowClock, World
+from tests.jetstream.cold import GET, Cold
+from tests.jetstream.hanging import Hanging
+from tests.jetstream.world import World
 from tests.router.recording import native_backend
 
 REFUSED = ["NATS/1.0 429 Too Many Requests"]
@@ -26,26 +24,6 @@ def logged():
     """Returns the number of lines about overload that contain a text."""
     with capturedLogs() as events:
         yield lambda text: sum("overloaded" in it and text in it for it in map(formatEvent, events))
-
-
-class Hanging(World):
-    """A stream with a delivered message, whose next commit does not end."""
-
-    def __init__(self, router=None):
-        clock = SlowClock()
-        self.threads = Threads(clock)
-        store = FileStore("/store", clock, self.threads, 0.0, TestDisk())
-        super().__init__(files=lambda _: store, clock=clock, router=router)
-        self.stream("S", "a", "b", storage="file", allow_direct=True)
-        self.publish("a", b"value")
-        self.consumer(ack_policy="explicit")
-        (self.delivery,) = self.pull()
-        self.threads.hold()
-        self.send("b")
-
-    def recover(self):
-        self.threads.release()
-        self.advance()
 
 
 @pytest.mark.parametrize("body", [b'{"seq":1,"batch":1}', b'{"multi_last":["a"]}'])

@@ -20,7 +20,7 @@ from pubsub.jetstream.streams.quota_rule import MAX_KEYS, MAX_MSGS, PREFIX_TOKEN
 from pubsub.store_interfaces import IStore
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Threads
-from tests.jetstream.streams.test_space import limit
+from tests.jetstream.streams.limiting import limit
 from tests.jetstream.world import World, example_store, file_store
 from tests.router.recording import native_backend
 from tests.support.thorough import THOROUGH

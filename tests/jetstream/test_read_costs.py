@@ -14,8 +14,8 @@ import pytest
 from pubsub.jetstream.consumers.delivery import Sender
 from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.files import cold_reads, records
+from tests.jetstream.cold import Cold, consume
 from tests.jetstream.store.disk import TestDisk
-from tests.jetstream.test_cold_reads import Cold, consume
 
 STREAMS, SUBJECTS = ["S", "T", "U", "V"], 4
 

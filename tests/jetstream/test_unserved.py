@@ -20,6 +20,7 @@ from pubsub.jetstream.streams.config import FILE
 from pubsub.store_interfaces import IReportingStore, IStore, IStreamStore, StoreProblem
 from pubsub.values.jetstream import NO_LIMITS, JetStreamLimits
 from tests.jetstream import world as worlds
+from tests.jetstream.failed_operations import give
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Threads
 from tests.jetstream.world import World, file_store
@@ -35,11 +36,6 @@ def files(request: pytest.FixtureRequest, tmp_path: Path, backend: None) -> File
         return lambda clock: SqliteBackend().open(str(tmp_path), clock, Threads(clock))
     disk = TestDisk()
     return lambda clock: FileStore("/store", clock, Threads(clock), disk=disk)
-
-
-def give(world: World, limits: JetStreamLimits | None) -> None:
-    world.limits = limits
-    world.jetstream.account_changed("A")
 
 
 def fill(world: World, **config: Any) -> None:

@@ -16,20 +16,11 @@ from zope.interface.verify import verifyObject
 
 from pubsub.errors import InvalidOption
 from pubsub.logs.server_log import LogSettings, ServerLog
+from tests.logs.lines import logging_to, shown
 
 STAMP = re.compile(
     r"^\[\d+\] \d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d{6} \[(?:INF|DBG|TRC|WRN|ERR|FTL)\] "
 )
-
-
-def logging_to(stderr: io.StringIO, **settings: object) -> tuple[ServerLog, Logger]:
-    log = ServerLog(LogSettings(**settings), stderr=stderr)  # type: ignore[arg-type]
-    return log, Logger("pubsub.test", observer=log)
-
-
-def shown(text: str) -> list[str]:
-    """The lines, each without pid and time."""
-    return [re.sub(r"^\[\d+\] (?:\S+ \S+ )?(?=\[)", "", line) for line in text.splitlines()]
 
 
 def test_server_log_provides_i_log_observer() -> None:

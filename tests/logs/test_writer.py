@@ -10,7 +10,7 @@ import pytest
 
 from pubsub.logs import writer
 from pubsub.logs.server_log import LogSettings
-from tests.logs.test_server_log import logging_to, shown
+from tests.logs.lines import logging_to, shown
 
 
 class Frozen(io.StringIO):

@@ -10,8 +10,8 @@ from pubsub.monitor.pages import Answer, Caller
 from pubsub.monitor.query import Query
 from pubsub.monitor.stacks import Call
 from pubsub.monitor.stalls import Stall
+from tests.monitor.browsing import Links
 from tests.monitor.fakes import START, FakeServer
-from tests.monitor.test_index import Links
 from tests.support.finished import finished
 
 STALLS = (Stall(START, 0.2, 0.1, (Call("a.<b>", "/a.py", 12), Call("c", "/c.py", 3))),)

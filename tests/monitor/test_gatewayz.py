@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
 
 import pytest
 
@@ -12,8 +11,9 @@ from pubsub.errors import BadMonitorQuery
 from pubsub.monitor.gatewayz import GatewayzOptions, gateway_block, gatewayz
 from pubsub.monitor.query import Query
 from tests.cluster.gateways.raw import OLD_INFO, command, inbound, outbound
-from tests.cluster.gateways.world import Server, World
+from tests.cluster.gateways.world import World
 from tests.monitor.fakes import FakeServer
+from tests.monitor.links import LinkedGateways
 from tests.support.finished import finished
 
 #: what nats-server 2.15.2 shows of a connection
@@ -21,23 +21,6 @@ CONNECTION = [
     "cid", "kind", "ip", "port", "start", "last_activity", "rtt", "uptime", "idle",
     "pending_bytes", "in_msgs", "out_msgs", "in_bytes", "out_bytes", "subscriptions", "name",
 ]  # fmt: skip
-
-
-class Linked:
-    """A server's gateways, as the pages see them."""
-
-    port = 17222
-    address = ("out", 7222)
-    tls_not_after = 0.0
-
-    def __init__(self, server: Server) -> None:
-        self.table = server.gateways
-
-    def outbound(self) -> list[Any]:
-        return list(self.table.outbound.values())
-
-    def inbound(self) -> list[Any]:
-        return list(self.table.inbound.values())
 
 
 @pytest.fixture
@@ -50,7 +33,7 @@ def busy(server: FakeServer) -> FakeServer:
     raw.send(b"A- X")
     own.client().send("PUB foo 5", "hello")
     inbound(own).send(b"RMSG $G baz 2", b"hi")
-    server.gateways = Linked(own)  # type: ignore[assignment]
+    server.gateways = LinkedGateways(own)  # type: ignore[assignment]
     server.options = replace(own.context.options)
     return server
 
@@ -123,7 +106,7 @@ def test_no_interest_entries_are_counted_in_optimistic_mode(server: FakeServer) 
     outbound(own, OLD_INFO).send(b"RS- $G foo", b"RS- $G bar")
     own.client().send("SUB other 1")
     inbound(own, OLD_INFO).send(b"RMSG $G baz 2", b"hi", b"RMSG X baz 2", b"hi")
-    server.gateways = Linked(own)  # type: ignore[assignment]
+    server.gateways = LinkedGateways(own)  # type: ignore[assignment]
     page = finished(gatewayz(server, GatewayzOptions(accounts=True)))
     usual = {"interest_mode": "Optimistic", "interest_only_threshold": 1000}
     [there] = page["outbound_gateways"]["B"]["accounts"]

@@ -3,31 +3,13 @@
 from __future__ import annotations
 
 import re
-from html.parser import HTMLParser
 from urllib.parse import urljoin
 
 import pytest
 
 from pubsub.config.options import Options
 from pubsub.monitor.index import PAGES, index, linked_pages
-
-
-class Links(HTMLParser):
-    """Where a page leads, and that its tags are closed."""
-
-    def __init__(self, html: str) -> None:
-        super().__init__()
-        self.targets: list[str] = []
-        self.open: list[str] = []
-        self.feed(html)
-
-    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        if tag != "meta":
-            self.open.append(tag)
-        self.targets += [value or "" for name, value in attrs if name in ("href", "src")]
-
-    def handle_endtag(self, tag: str) -> None:
-        assert self.open.pop() == tag
+from tests.monitor.browsing import Links
 
 
 @pytest.mark.parametrize(

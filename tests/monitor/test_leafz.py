@@ -20,31 +20,15 @@ from pubsub.monitor.leafz import LeafzOptions, leaf_block, leafz
 from pubsub.monitor.query import Query
 from pubsub.router.python.backend import PythonBackend
 from pubsub.state.traffic import routed_traffic
-from tests.cluster.leafnodes.world import Server, World
+from tests.cluster.leafnodes.world import World
 from tests.monitor.fakes import FakeServer
+from tests.monitor.links import LinkedLeafs
 from tests.support.finished import finished
 
 FIELDS = [
     "id", "name", "is_spoke", "is_isolated", "account", "ip", "port", "rtt", "in_msgs", "out_msgs",
     "in_bytes", "out_bytes", "subscriptions", "subscriptions_list", "compression",
 ]  # fmt: skip
-
-
-class Linked:
-    """A server's links, as the pages see them."""
-
-    port = 17422
-    tls_not_after = 0.0
-
-    def __init__(self, server: Server) -> None:
-        self._server = server
-        self.table = server.table
-
-    def linked(self) -> list[Any]:
-        return list(self._server.table.linked.values())
-
-    def disconnected_remotes(self) -> list[Any]:
-        return []
 
 
 @pytest.fixture
@@ -56,7 +40,7 @@ def busy(server: FakeServer) -> FakeServer:
     spoke.client().subscribe("t")
     spoke.client().publish("s", b"hello")
     hub.leaf.rtt = 0.001
-    server.leafs = Linked(hub)  # type: ignore[assignment]
+    server.leafs = LinkedLeafs(hub)  # type: ignore[assignment]
     return server
 
 

@@ -13,8 +13,8 @@ from pubsub.monitor import live_objects
 from pubsub.monitor.pages import Answer
 from pubsub.monitor.profile_pages import ProfilePages
 from pubsub.steps import Slices
+from tests.monitor.browsing import Links
 from tests.monitor.fakes import FakeServer
-from tests.monitor.test_index import Links
 from tests.support.finished import finished
 
 

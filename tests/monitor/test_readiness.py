@@ -18,7 +18,7 @@ from pubsub.health.conditions import HealthCheck
 from pubsub.testing.child import ChildServer
 from tests.launch.workers.server import Client, running
 from tests.support.patience import PATIENCE, wait_for
-from tests.transport.test_accepting import LIMITED
+from tests.transport.accepting import LIMITED
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs workers and Linux's limits")
 

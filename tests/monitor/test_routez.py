@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
 
 import pytest
 
@@ -15,6 +14,7 @@ from pubsub.monitor.routez import RoutezOptions, cluster_block, routez
 from tests.cluster.network import Network
 from tests.cluster.raw import member
 from tests.monitor.fakes import START, FakeServer
+from tests.monitor.links import Clustered
 from tests.support.finished import finished
 
 FIELDS = [
@@ -22,16 +22,6 @@ FIELDS = [
     "last_activity", "rtt", "uptime", "idle", "import", "pending_size", "in_msgs", "out_msgs",
     "in_bytes", "out_bytes", "subscriptions", "subscriptions_list", "compression",
 ]  # fmt: skip
-
-
-class Clustered:
-    """A server's routes, as the pages see them."""
-
-    port = 16222
-    tls_not_after = 0.0
-
-    def __init__(self, members: Any) -> None:
-        self.members = members
 
 
 @pytest.fixture

@@ -11,7 +11,6 @@ import pytest
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.error import ConnectionDone
 from twisted.internet.task import Clock
-from twisted.internet.testing import StringTransport
 from twisted.logger import Logger, capturedLogs, formatEvent
 from twisted.python.failure import Failure
 from twisted.web.http_headers import _nameEncoder
@@ -19,30 +18,8 @@ from twisted.web.http_headers import _nameEncoder
 from pubsub.monitor import pages
 from pubsub.monitor.pages import Caller
 from pubsub.monitor.server import MonitorSite, monitor_site
+from tests.monitor.browsing import Browser
 from tests.monitor.fakes import FakeServer, sub
-
-
-class Browser:
-    """One connection to a site."""
-
-    def __init__(self, site: MonitorSite) -> None:
-        self.clock: Any = site.reactor
-        self.protocol: Any = site.buildProtocol(None)
-        self.transport = StringTransport()
-        self.transport.abortConnection = self.transport.loseConnection  # type: ignore[attr-defined]
-        self.protocol.makeConnection(self.transport)
-
-    def send(self, request: bytes, step: int = 0) -> tuple[int, dict[str, str], bytes]:
-        """Status, headers and body of the answer."""
-        step = step or len(request)
-        for start in range(0, len(request), step):
-            self.protocol.dataReceived(request[start : start + step])
-        self.clock.advance(0)
-        head, _, body = self.transport.value().partition(b"\r\n\r\n")
-        self.transport.clear()
-        status, *lines = head.decode().split("\r\n")
-        headers = dict(line.lower().split(": ", 1) for line in lines)
-        return int(status.split()[1]), headers, body
 
 
 @pytest.fixture

@@ -23,9 +23,9 @@ from pubsub.monitor.public import fields, health_text, reduced
 from pubsub.monitor.public_pages import SHAPES
 from pubsub.monitor.server import monitor_site
 from pubsub.server import PubSubServer
+from tests.monitor.browsing import Browser
 from tests.monitor.metrics.everything import linked_server, samples
 from tests.monitor.strangers import PROXIED, SECRET, USER, read, used_server
-from tests.monitor.test_server import Browser
 from tests.support.finished import finished
 from tests.support.patience import PATIENCE, wait_for
 

@@ -12,7 +12,7 @@ from pubsub.monitor.varz import varz
 from tests.auth.jwt.world import World
 from tests.credentials.post_quantum import key_pair
 from tests.credentials.post_quantum import token as made_token
-from tests.credentials.test_jwt import signed
+from tests.credentials.signing import signed
 from tests.monitor.fakes import FakeServer, fields
 
 #: What nats-server 2.15.2 shows when started with ``-m`` and nothing else, in its order.

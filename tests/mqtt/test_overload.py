@@ -11,7 +11,7 @@ from pubsub.interfaces import InternalMessage
 from pubsub.mqtt.encoding import encode
 from pubsub.mqtt.pieces import Pieces, cut
 from pubsub.mqtt.store import retained
-from tests.jetstream.test_queues import Hanging
+from tests.jetstream.hanging import Hanging
 from tests.mqtt.device import sized, text
 from tests.support.patience import wait_for
 

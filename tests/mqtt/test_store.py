@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import gc
-from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -25,8 +24,9 @@ from pubsub.mqtt.pieces import Pieces, cut
 from pubsub.mqtt.store import queues, sweeper
 from pubsub.router.mqtt_interfaces import IMqttHandler
 from pubsub.state.interfaces import IMqttState
-from tests.mqtt.device import PUBREC, PUBREL, Device, LastWill, Nats, sized, text
-from tests.support.patience import PATIENCE, wait_for
+from tests.mqtt.device import PUBREC, PUBREL, LastWill, Nats, sized, text
+from tests.mqtt.inside import Inside, _running
+from tests.support.patience import wait_for
 
 _ONE, _TWO = b"NATS/1.0\r\nNmqtt-Pub:1\r\n\r\n", b"NATS/1.0\r\nNmqtt-Pub:2\r\n\r\n"
 
@@ -68,36 +68,6 @@ _STORED_4 = [
     (b"p.p", b"", b"\x02n." + _RESERVED + each[2][3:]) if each[0] == b"p.p" else each
     for each in _STORED_2
 ]
-
-
-class Inside:
-    """A server in a thread of this process."""
-
-    def __init__(self, server: Any) -> None:
-        self.server = server
-        self.port = int(server.listeners["mqtt"][0].rpartition(":")[2])
-
-    def call(self, function: Callable[[Any], Any]) -> Any:
-        return self.server.submit(function).result(PATIENCE)
-
-    def stream(self, name: str = "state") -> Any:
-        return self.call(lambda server: server.jetstream.accounts["$G"].streams[f"$MQTT_{name}"])
-
-    def publish(self, subject: str, payload: bytes, reply: str = "", headers: str = "") -> None:
-        """Publish as a server does, which may use the subjects below ``$MQTT.``."""
-        block = f"NATS/1.0\r\n{headers}\r\n\r\n".encode() if headers else b""
-        message = subject.encode(), payload, reply.encode(), block
-        self.call(lambda server: server.mqtt.broker.account("$G").publisher.publish(*message))
-
-    def device(self, client_id: str = "a", version: int = 4, **fields: Any) -> closing[Device]:
-        return closing(Device(self.port, version).connect(client_id, **fields))
-
-
-@contextmanager
-def _running(directory: Path, limits: Any = None, **more: Any) -> Iterator[Inside]:
-    mqtt = {"listen": "127.0.0.1:-1", "js_api_timeout": "30s", **(limits or {})}
-    with serve(jetstream={"store_dir": str(directory)}, mqtt=mqtt, **more) as server:
-        yield Inside(server)
 
 
 def _write(directory: Path, records: list[tuple[bytes, bytes, bytes]]) -> None:

@@ -10,7 +10,7 @@ from pubsub.interfaces import Permissions
 from pubsub.mqtt.clients import store_channel
 from pubsub.mqtt.takeover_rights import may_take_over, takeover_rights
 from tests.mqtt.device import LastWill
-from tests.mqtt.test_store import _running
+from tests.mqtt.inside import _running
 from tests.support.patience import wait_for
 
 _ALLOWED = {"ann": "ann.>", "heir": "ann.>", "eve": "eve.>", "admin": ">"}

@@ -8,7 +8,7 @@ from pubsub.mqtt.channel import BOUNDS_USERS
 from pubsub.mqtt.clients import retained
 from pubsub.mqtt.names import STATE_STREAM
 from pubsub.mqtt.store import readings
-from tests.mqtt.test_store import _running
+from tests.mqtt.inside import _running
 from tests.support.patience import wait_for
 
 QUOTA = 0x97

@@ -27,7 +27,7 @@ from pubsub.testing.child import OWN_COMMAND
 from pubsub.testing.logged import logged_exception
 from tests.consensus.kit import needs_engine
 from tests.interop.conftest import program
-from tests.interop.test_nats_go import go_program  # noqa: F401 - a fixture
+from tests.interop.programs import go_program  # noqa: F401 - a fixture
 from tests.operations.actions import PATHS, ROWS
 from tests.operations.changes import NOT_CHANGED, paths
 from tests.operations.deployment import SERVERS

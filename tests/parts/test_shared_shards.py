@@ -13,8 +13,8 @@ from zope.interface import implementer
 from pubsub.errors import ConfigError
 from pubsub.parts import stores
 from pubsub.store_interfaces import CatalogPage, IShard, ISharedStoreBackend, StoreFailed
-from tests.parts.test_jetstream import api_request, server
-from tests.parts.test_shared_streams import Shared, pause
+from tests.parts.jetstream_servers import api_request, server
+from tests.parts.shared_streams import Shared, pause
 
 CLUSTER = "cluster { name: c, port: -1 }"
 ON = f"jetstream {{ backend: shards }}\n{CLUSTER}"

@@ -8,13 +8,11 @@ from typing import Any
 
 import pytest
 import pytest_twisted
-from twisted.internet import reactor
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import succeed
 from zope.interface import implementer
 from zope.interface.verify import verifyObject
 
 from pubsub.errors import ConfigError
-from pubsub.jetstream.store.files.store import FileStore
 from pubsub.parts import stores
 from pubsub.parts.shared_streams import SharedStreams
 from pubsub.store_interfaces import (
@@ -24,47 +22,8 @@ from pubsub.store_interfaces import (
     StoreFailed,
     StoreProblem,
 )
-from tests.parts.test_jetstream import Reloaded, api_request, closed, server
-
-
-@implementer(ISharedStore)
-class Shared:
-    """Streams that the test gives to the server, and takes away."""
-
-    def __init__(self, directory: str) -> None:
-        self.directory = directory
-        self.calls: list[str] = []
-        self.acquired: Deferred[Any] = Deferred()
-        self.was_lost: Deferred[str] = Deferred()
-        self.is_settled: Deferred[None] = Deferred()
-
-    def give(self) -> None:
-        """Let the server have the streams."""
-        self.was_lost = Deferred()
-        acquired, self.acquired = self.acquired, Deferred()
-        acquired.callback(FileStore(self.directory, reactor, succeed_in_thread))
-
-    def acquire(self) -> Deferred[Any]:
-        self.calls.append("acquire")
-        return self.acquired
-
-    def settled(self) -> Deferred[None]:
-        return self.is_settled
-
-    def lost(self) -> Deferred[str]:
-        return self.was_lost
-
-    def release(self) -> Deferred[None]:
-        self.calls.append("release")
-        return succeed(None)
-
-    def close(self) -> Deferred[None]:
-        self.calls.append("close")
-        return succeed(None)
-
-
-def succeed_in_thread(function: Any, *arguments: Any) -> Deferred[Any]:
-    return succeed(function(*arguments))
+from tests.parts.jetstream_servers import Reloaded, api_request, closed, server
+from tests.parts.shared_streams import Shared, pause
 
 
 @implementer(ISharedStoreBackend)
@@ -118,13 +77,6 @@ async def test_jetstream_is_on_while_the_server_has_the_streams(shared: Shared) 
     client.close()
     await one.close()
     assert shared.calls == ["acquire", "release"] * 3 + ["close"]
-
-
-async def pause() -> None:
-    """Let the reactor run."""
-    from twisted.internet.task import deferLater
-
-    await deferLater(reactor, 0)
 
 
 @pytest_twisted.ensureDeferred

@@ -19,8 +19,8 @@ from pubsub.jetstream.store.files.directories import StreamDirectories
 from pubsub.jetstream.store.files.ownership import STORE_MARK
 from pubsub.jetstream.store.files.references import make_reference
 from tests.jetstream.store.s3 import KEYS, names, s3_server
-from tests.jetstream.store.test_s3_faults import DENIED, RIGHT, STORED, service  # noqa: F401
-from tests.parts.test_jetstream import Reloaded, api_request, server
+from tests.jetstream.store.scripted_s3 import DENIED, RIGHT, STORED, service  # noqa: F401
+from tests.parts.jetstream_servers import Reloaded, api_request, server
 from tests.support.patience import until
 
 

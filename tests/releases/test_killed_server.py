@@ -12,7 +12,7 @@ import pytest
 
 from pubsub.testing.child import ChildServer
 from tests.mqtt.device import Nats
-from tests.releases.test_rolling_upgrade import RELEASES, previous  # noqa: F401
+from tests.releases.earlier import RELEASES, previous  # noqa: F401
 
 pytestmark = [pytest.mark.slow, pytest.mark.time_limit(900)]
 

@@ -16,8 +16,8 @@ import pytest
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.interop.conftest import followed_server  # noqa: F401
 from tests.mqtt.device import Nats
+from tests.releases.earlier import RELEASES, previous  # noqa: F401
 from tests.releases.load import Caller
-from tests.releases.test_rolling_upgrade import RELEASES, previous  # noqa: F401
 from tests.simulation.fleet import template
 from tests.simulation.fleet.template import DOWN, UP
 from tests.support.patience import wait_for

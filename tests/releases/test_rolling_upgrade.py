@@ -7,12 +7,8 @@ is built from the history of the repository, with its own Raft library and no co
 
 from __future__ import annotations
 
-import compileall
-import fcntl
-import os
 import re
 import shutil
-import subprocess
 import time
 import warnings
 from collections import Counter
@@ -36,16 +32,16 @@ from tests.consensus.kit import needs_engine
 from tests.jetstream.processes.edge import WAYS, Edge
 from tests.mqtt.device import Device
 from tests.mqtt.fleet import Fleet
+from tests.releases.earlier import RELEASES, previous
 from tests.releases.load import Caller, Load, plain_publishers
 from tests.releases.surge import QUEUE_LIMIT, create_consumers
 from tests.support.patience import PATIENCE, wait_for
 
+__all__ = ["previous"]
+
 pytestmark = [needs_engine, pytest.mark.slow, pytest.mark.time_limit(900)]
 
-#: The version, commit and level of a release that is too old, and of the previous minor release.
-RELEASES = [("0.5.1", "5e06e0d0", 5), ("0.6.0", "c4c69534", 6)]
 _TOO_OLD, _PREVIOUS = (pytest.param(commit, level, id=name) for name, commit, level in RELEASES)
-ROOT = Path(__file__).parents[2]
 _CONFIG = 'mqtt { listen: "127.0.0.1:-1", stream_replicas: 3 }'
 _QUEUE = f"\njetstream {{ request_queue_limit: {QUEUE_LIMIT} }}"
 #: A step of a handover may take 2 s, which a few such stalls use up.
@@ -65,37 +61,6 @@ def _misread(log: str) -> list[str]:
         for line in (found[0] for found in _MISREAD.finditer(log))
         if not line.endswith(_NEWER_HINT) or versions[line.split()[0]] == VERSION
     ]
-
-
-@pytest.fixture
-def previous(release: str, tmp_path_factory: pytest.TempPathFactory) -> Sequence[str]:
-    """The command that runs the earlier release."""
-    if given := os.environ.get(f"PUBSUB_RELEASE_{release}"):
-        return ["env", "-u", "PYTHONPATH", given]
-    # All processes of xdist share it.
-    base = tmp_path_factory.getbasetemp()
-    tree = (base.parent if base.name.startswith("popen-gw") else base) / f"release-{release}"
-    tree.mkdir(exist_ok=True)
-    with (tree / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (tree / "built").exists():
-            _build(release, tree)
-            (tree / "built").touch()
-    return ["env", f"PYTHONPATH={tree}", "PUBSUB_NO_EXTENSIONS=1", *OWN_COMMAND]
-
-
-def _build(release: str, tree: Path) -> None:
-    git = ["env", "git", "-C", str(ROOT), "archive", release, "pubsub", "twisted"]
-    archive = subprocess.run(git, capture_output=True, check=False)
-    if archive.returncode or not shutil.which("go"):
-        end = pytest.fail if os.environ.get("CI") else pytest.skip
-        end(f"needs Go and a clone with the commit {release}, or PUBSUB_RELEASE_{release}")
-    subprocess.run(["tar", "-x"], input=archive.stdout, cwd=tree, check=True)
-    build = ["env", "CGO_ENABLED=1", "go", "build", "-buildmode=c-shared", "-trimpath"]
-    build += ["-ldflags=-s -w", "-o", "libraft.so"]
-    subprocess.run(build, cwd=tree / "pubsub/consensus/engine", check=True)
-    # or each server of a cluster would do it
-    compileall.compile_dir(tree, quiet=1)
 
 
 def level_of(server: ClusterServer) -> int:

@@ -6,7 +6,7 @@ from __future__ import annotations
 import re
 import tarfile
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -21,6 +21,7 @@ from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import health, logged
 from tests.mqtt.device import PUBLISH, text
 from tests.releases import contents
+from tests.releases.stored import poll
 from tests.simulation.cluster import Cluster
 from tests.simulation.hooks import Hooks
 from tests.simulation.mqtt.connection import MqttConnection
@@ -64,13 +65,6 @@ def _start(cluster: Cluster) -> None:
     cluster.advance(4)
     found = [(_EXHAUSTED.sub("", health(each)), each.meta.level) for each in cluster]
     assert found == [("", LEVEL)] * 3, str(found)
-
-
-def poll(cluster: Cluster, condition: Callable[[], object]) -> None:
-    """Wait for a condition that sends requests, and so lets time pass itself."""
-    end = cluster.scheduler.now + 30
-    while not condition():
-        assert cluster.scheduler.now < end
 
 
 def _mqtt(cluster: Cluster, name: str, *packets: tuple[int, bytes]) -> list[bytes]:

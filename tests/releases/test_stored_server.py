@@ -5,52 +5,21 @@ from __future__ import annotations
 
 import json
 import tarfile
-from collections.abc import Sequence
 from contextlib import closing
 from functools import partial
 from pathlib import Path
 
 import pytest
 
-from pubsub.testing.child import ChildServer
-from tests.jetstream.world import Received
-from tests.mqtt.device import PUBCOMP, PUBREC, PUBREL, Device, Nats
+from tests.mqtt.device import PUBCOMP, PUBREC, PUBREL, Device
 from tests.releases import contents
-from tests.simulation.client import Client
+from tests.releases.stored import SocketClient, server_for
 from tests.support.databases import database, missing
 from tests.support.patience import wait_for
 
 pytestmark = pytest.mark.slow
 
 STORES = Path(__file__).parents[1] / "testdata/stores"
-
-
-class SocketClient(Client):
-    """The client of the simulation for a real server. Each request gets one answer."""
-
-    def __init__(self, port: int, user: str) -> None:
-        self._connect = partial(Nats, port, user)
-
-    def send(
-        self, subject: str, payload: bytes = b"", headers: Sequence[str] = ()
-    ) -> list[Received]:
-        with closing(self._connect()) as client:
-            client.subscribe("_INBOX.answer")
-            client.publish(subject, payload, "_INBOX.answer", "\r\n".join(headers))
-            subject, reply, head, payload = client.receive()
-        return [Received(subject, reply, head.decode().strip().splitlines(), payload)]
-
-
-def server_for(directory: Path, backend: str, url: str = "") -> ChildServer:
-    """A server in the subdirectory with the name of its backend."""
-    (directory / backend).mkdir(parents=True, exist_ok=True)
-    options = f'backend_options {{ url: "{url}" }}' if url else ""
-    config = f"""
-        jetstream {{ backend: {backend}, {options} }}
-        authorization {{ users: [{contents.USERS} {{user: A, password: secret}}] }}
-        no_auth_user: A
-    """
-    return ChildServer(directory / backend, config, mqtt=True)
 
 
 @pytest.fixture(params=sorted(each.name for each in STORES.glob("servers-*.tar.gz")))

@@ -8,7 +8,7 @@ from pubsub.admin.replay.backups import BackupLetters
 from pubsub.replay.letters import LetterSelection
 from pubsub.replay.requests import JobPublish, ReplayFailed, ReplayRequests
 from pubsub.replay.run import LetterReplay
-from tests.replay.test_run import Queue
+from tests.replay.queues import Queue
 
 _MARKERS = {"del": ["KV-Operation: DEL"], "purge": ["KV-Operation: PURGE", "Nats-Rollup: sub"]}
 

@@ -6,14 +6,14 @@ tests the same few conversations; ``PUBSUB_AGREE_EXAMPLES=5000`` tests 5000 new 
 
 from __future__ import annotations
 
-import os
 from typing import Any
 
 import pytest
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from pubsub.interfaces import IRouterBackend, RouterSettings, ServiceRoute
+from tests.router.agreement import CONVERSATIONS
 from tests.router.conversations import (
     CALM_MEMBERS,
     CALM_SERVERS,
@@ -29,11 +29,8 @@ from tests.router.conversations import (
 )
 from tests.router.conversations_gateways import CLUSTER_MEMBERS, STEPS_BETWEEN_CLUSTERS
 from tests.router.player import Player
-from tests.support.thorough import rounds
 
 pytestmark = pytest.mark.thorough
-
-EXAMPLES = int(os.environ.get("PUBSUB_AGREE_EXAMPLES", rounds(40, 200)))
 
 
 def agree(
@@ -55,14 +52,6 @@ def agree(
     other.step(("flush",))
     assert seen(other) == seen(oracle)
     assert other.matching() == oracle.matching()
-
-
-CONVERSATIONS = settings(
-    max_examples=EXAMPLES,
-    deadline=None,
-    derandomize="PUBSUB_AGREE_EXAMPLES" not in os.environ,
-    suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow],
-)
 
 
 @pytest.mark.usefixtures("both_backends")

@@ -12,7 +12,7 @@ from twisted.logger import capturedLogs, formatEvent
 from pubsub.interfaces import PeerKind, ResponseType, ServiceRoute
 from pubsub.steps import complete
 from tests.router.recording import QUIET, World
-from tests.router.test_turns import Turns
+from tests.support.turns import Turns
 
 #: More subscriptions than the router of these tests serves at once.
 MANY = 200

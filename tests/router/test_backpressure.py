@@ -11,7 +11,7 @@ from pubsub.interfaces import IRouterBackend, PeerKind, RouterSettings, ServerPe
 from pubsub.router.subjects import is_watcher
 from tests.router.devices import Fleet
 from tests.router.recording import World
-from tests.router.test_internal import Slow
+from tests.router.slow_stream import Slow
 
 STEP = 65536
 BURST = b"PUB a.b 1000\r\n%b\r\n" % bytes(1000) * 130

@@ -9,7 +9,7 @@ import pytest
 from pubsub.interfaces import LinkOptions, PeerKind, RouterSettings, ServerPeer, ServiceRoute
 from tests.router.recording import QUIET, World
 from tests.router.serving import Subscriptions, add_interest, gateway, leaf, route, use
-from tests.router.test_turns import Turns
+from tests.support.turns import Turns
 
 
 @pytest.fixture

@@ -12,10 +12,11 @@ from zope.interface.verify import verifyObject
 
 from pubsub.errors import InvalidSubject, RequestTimeout
 from pubsub.interfaces import IInternalClient, ILinkHandler, InternalMessage, PeerKind, ServiceRoute
-from pubsub.router.internal import BacklogPace, InternalClient, MessageSink
+from pubsub.router.internal import BacklogPace, InternalClient
 from pubsub.router_interfaces import Batch
 from pubsub.steps import Slices, Steps
 from tests.router.recording import World
+from tests.router.slow_stream import Slow
 
 
 class Server:
@@ -318,37 +319,6 @@ def test_refused_message_is_logged(client: InternalClient) -> None:
 
 
 # --- batches ----------------------------------------------------------------------------
-
-
-class Slow:
-    """A stream that stores one message at a time."""
-
-    def __init__(self, world: World) -> None:
-        self.clock = Clock()
-        self.stored: list[bytes] = []
-        self.world = world
-        self.sink = MessageSink(
-            world.router, "$G", self.clock, Slices(self.clock), self._store_first
-        )
-        for _ in self.sink.listen([b"s"]):
-            pass
-        #: what the next message has to wait for
-        self.work: Steps[None] | None = None
-
-    def _store_first(self, batch: Batch, end: float) -> Steps[None] | None:
-        if self.work is not None:
-            work, self.work = self.work, None
-            return work
-        payload = batch.popleft()[4]
-        if payload == b"bad":
-            raise ValueError("on purpose")
-        self.stored.append(payload)
-        return None
-
-    def publish(self, *payloads: bytes) -> None:
-        for payload in payloads:
-            self.world.router.publish("$G", b"s", b"", b"", payload)
-        self.world.router.flush()
 
 
 @pytest.fixture

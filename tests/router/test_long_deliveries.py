@@ -10,7 +10,7 @@ import pytest
 
 from pubsub.interfaces import PeerKind
 from tests.router.recording import QUIET, World
-from tests.router.test_turns import Turns
+from tests.support.turns import Turns
 
 SUBJECTS = [b"a.b", b"a.*", b"*.b", b"*.*", b"a.>", b">"]
 

@@ -12,7 +12,7 @@ from pubsub.interfaces import ILink, PeerKind
 from pubsub.router.long_lines import LINE_FACTOR, MOST_DISTANT_GROUPS, LongLines
 from tests.router.recording import World
 from tests.router.serving import add_interest, gateway, leaf, route, stop_clock, use
-from tests.router.test_turns import Turns
+from tests.support.turns import Turns
 
 ROOM = LINE_FACTOR * 4096
 Connect = Callable[[World, str], ILink]

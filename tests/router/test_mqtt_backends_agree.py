@@ -20,8 +20,8 @@ from pubsub.interfaces import IRouterBackend, RouterSettings
 from pubsub.router.mqtt_keepers import RETAINED, SESSIONS
 from pubsub.wire.mqtt.fields import prefixed
 from pubsub.wire.mqtt.topics import parse_filter
+from tests.router.agreement import CONVERSATIONS
 from tests.router.devices import PING, REFUSED, STORED, Device, Fleet, ack, packet, publish
-from tests.router.test_backends_agree import CONVERSATIONS
 
 pytestmark = pytest.mark.thorough
 

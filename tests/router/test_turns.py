@@ -9,29 +9,13 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from twisted.internet.task import Clock
 
 from pubsub.interfaces import IRouterBackend, LinkOptions, PeerKind, RouterSettings
+from tests.router.agreement import CONVERSATIONS
 from tests.router.conversations import CALM_MEMBERS, CALM_SETTINGS, CHANGES, FEED, weighted
 from tests.router.player import Player, Step
 from tests.router.recording import World
-from tests.router.test_backends_agree import CONVERSATIONS
-
-
-class Turns(Clock):
-    """A reactor whose turns are started by the test."""
-
-    def next(self) -> None:
-        """Run one turn: calls scheduled in it wait for another turn."""
-        calls, self.calls = self.calls, []
-        for call in calls:
-            call.called = 1
-            call.func(*call.args, **call.kw)
-
-    def finish(self) -> None:
-        """Run turns until nothing is scheduled."""
-        while self.calls:
-            self.next()
+from tests.support.turns import Turns
 
 
 @pytest.fixture

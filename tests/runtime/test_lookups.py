@@ -21,7 +21,7 @@ from pubsub.testing.child import ChildServer
 from pubsub.transport.connect import resolve
 from pubsub.transport.http_agent import create_agent
 from tests.support.patience import PATIENCE, until, wait_for
-from tests.telemetry.test_part import _publish
+from tests.telemetry.publishing import _publish
 from tests.telemetry.tree import CONFIG
 
 

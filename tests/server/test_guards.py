@@ -13,7 +13,7 @@ import pytest_twisted
 
 from tests.consensus.kit import needs_engine
 from tests.http_gateway.conftest import lab  # noqa: F401 (a fixture)
-from tests.jetstream.clustered.test_topologies import _edit, _start
+from tests.jetstream.clustered.topologies import _edit, _start
 from tests.mqtt.device import Device, LastWill, text
 from tests.server.peer import Peer
 from tests.simulation.cluster import Cluster

@@ -9,96 +9,29 @@ from __future__ import annotations
 
 import socket
 import ssl
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 from unittest.mock import Mock
 
 import pytest
 import pytest_twisted
-from twisted.internet import reactor as installed
 from twisted.internet.task import deferLater
 from twisted.internet.threads import deferToThread
 from twisted.logger import capturedLogs
 
 from pubsub.auth import discovery
 from pubsub.cluster import probes
-from pubsub.config.build import configure
 from pubsub.config.options import Options
 from pubsub.errors import AuthenticationFailed, ReloadRefused
 from pubsub.interfaces import ConnectionAttempt, Identity
 from pubsub.monitor.healthz import HealthzOptions, healthz
-from pubsub.server import PubSubServer
 from tests.server.auth_nsc import Key, Operator, creds_file, user_token
 from tests.server.auth_visitor import accepted, join
-from tests.server.peer import Peer, connect
+from tests.server.peer import Peer
+from tests.server.revocations import KINDS, Changing, Kind, reactor
 from tests.support.certs import Authority, Issued
 from tests.support.finished import finished
 from tests.support.patience import PATIENCE, until
-
-reactor: Any = installed
-
-
-class Changing:
-    """A server whose configuration changes."""
-
-    def __init__(self, text: str) -> None:
-        self._options = self._configure(text)
-        self.server = PubSubServer(self._options, reactor, read_options=lambda: self._options)
-
-    @staticmethod
-    def _configure(text: str) -> Options:
-        text = f'listen: "127.0.0.1:-1"\n{text}'
-        if "gateway" in text:
-            # Leaf nodes without credentials are refused if there are accounts.
-            text += "\nsystem_account: S, accounts { S {} }"
-        return configure(text=text, path="server.conf").options
-
-    def reload(self, text: str) -> None:
-        self._options = self._configure(text)
-        self.server.reload()
-
-    async def peer(self) -> Peer:
-        """Open a client connection, without reading from it."""
-        return await connect("127.0.0.1", self.server.port)
-
-
-class Kind(NamedTuple):
-    """A kind of link.
-
-    :ivar listener: the block that listens; ``MORE`` is for the options that a reload changes.
-    :ivar dialler: the block of a server that connects to ``PORT``.
-    :ivar links: returns the links of a server.
-    """
-
-    listener: str
-    dialler: str
-    port: Callable[[PubSubServer], int]
-    links: Callable[[PubSubServer], list[Any]]
-
-
-KINDS = {
-    "route": Kind(
-        'cluster { name: c, pool_size: -1, listen: "127.0.0.1:-1", MORE }',
-        'cluster { name: c, pool_size: -1, listen: "127.0.0.1:-1"'
-        ', routes: [ "nats://u:p@127.0.0.1:PORT" ], MORE }',
-        lambda server: server.cluster.port,
-        lambda server: [each for each in server.cluster.members.open.values() if each.remote_id],
-    ),
-    "gateway": Kind(
-        'gateway { name: A, listen: "127.0.0.1:-1", MORE }',
-        'gateway { name: B, listen: "127.0.0.1:-1"'
-        ', gateways: [ { name: A, url: "nats://127.0.0.1:PORT" } ], MORE }',
-        lambda server: server.gateways.port,
-        lambda server: [*server.gateways.inbound(), *server.gateways.outbound()],
-    ),
-    "leaf node": Kind(
-        'leafnodes { listen: "127.0.0.1:-1", MORE }',
-        'leafnodes { remotes: [ { url: "nats://u:p@127.0.0.1:PORT", MORE } ] }',
-        lambda server: server.leafs.port,
-        lambda server: server.leafs.linked(),
-    ),
-}
 
 #: The options of the reloaded server before and after, and whether the link stays open. OWN is its
 #: own certificate, CA its authority, PIN the certificate of the other server.

@@ -16,7 +16,7 @@ from urllib.request import urlopen
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND
-from tests.server.test_process import TWISTD, Client, Process, own, running
+from tests.server.processes import TWISTD, Client, Process, own, running
 from tests.server.user_systemd import UserSystemd, user_systemd
 from tests.support.patience import PATIENCE, wait_for
 

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.server.test_process import Process
+from tests.server.processes import Process
 from tests.support import ports
 from tests.support.certs import Authority, Issued
 from tests.support.patience import PATIENCE

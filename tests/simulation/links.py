@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import contextmanager
 from typing import NamedTuple
 
-from tests.jetstream.clustered.test_topologies import _edit, _link_by_gateways, _start
+from tests.jetstream.clustered.topologies import _edit, _link_by_gateways, _start
 from tests.simulation.cluster import Cluster
 from tests.support.certs import Authority
 

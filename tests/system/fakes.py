@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import Any
@@ -227,3 +227,20 @@ class FakeClient:
     def send_async_info(self, ldm: bool = False) -> bool:
         self.lame_duck_infos.append(ldm)
         return self.understands
+
+
+class FakePage:
+    """A page that shows the options of the request."""
+
+    struct = "ConnzEventOptions"
+    fields: Mapping[str, str] = {"limit": "int"}
+
+    def __init__(self, answer: Callable[[Mapping[str, Any]], Any] = dict) -> None:
+        self.answer = answer
+
+    def is_for_another_server(self, options: Mapping[str, Any]) -> bool:
+        """``{"limit": 99}`` is for another server."""
+        return options.get("limit") == 99
+
+    def stop(self) -> None:
+        """It keeps nothing."""

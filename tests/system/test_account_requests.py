@@ -17,8 +17,7 @@ from pubsub.system.events import SystemEvents
 from pubsub.system.requests import ZRequests
 from pubsub.values.accounts import AccountOptions
 from pubsub.wire.headers import build_headers
-from tests.system.fakes import NOW, FakeClient, FakeServer, Listener
-from tests.system.test_requests import FakePage
+from tests.system.fakes import NOW, FakeClient, FakePage, FakeServer, Listener
 
 
 class Case:

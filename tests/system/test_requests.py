@@ -15,26 +15,9 @@ from pubsub.system.requests import ServerRequests, SkipRequest, ZRequests
 from pubsub.system.statsz import Statsz
 from pubsub.wire.headers import build_headers
 from tests.conftest import LoggedFailures
-from tests.system.fakes import FakeClient, FakeServer, Listener
+from tests.system.fakes import FakeClient, FakePage, FakeServer, Listener
 
 BROKEN = "internal server error"
-
-
-class FakePage:
-    """A page that shows the options of the request."""
-
-    struct = "ConnzEventOptions"
-    fields: Mapping[str, str] = {"limit": "int"}
-
-    def __init__(self, answer: Callable[[Mapping[str, Any]], Any] = dict) -> None:
-        self.answer = answer
-
-    def is_for_another_server(self, options: Mapping[str, Any]) -> bool:
-        """``{"limit": 99}`` is for another server."""
-        return options.get("limit") == 99
-
-    def stop(self) -> None:
-        """It keeps nothing."""
 
 
 class Case:

@@ -15,8 +15,7 @@ from pubsub.config.options import (
 )
 from pubsub.errors import AuthorizationViolation
 from pubsub.system.services import SystemServices
-from tests.system.fakes import FakeClient, FakeServer, Listener
-from tests.system.test_requests import FakePage
+from tests.system.fakes import FakeClient, FakePage, FakeServer, Listener
 
 
 def services(server: FakeServer) -> SystemServices:

@@ -7,7 +7,6 @@ import sys
 from pathlib import Path
 from typing import Any
 
-import nats
 import pytest
 import pytest_twisted
 from twisted.internet import reactor
@@ -19,9 +18,10 @@ from pubsub.launch.configured import make_server
 from pubsub.steps import report_operation
 from pubsub.telemetry.part import TelemetryOptions, read_telemetry
 from pubsub.testing.child import ChildServer
-from tests.support.patience import PATIENCE, until, wait_for
+from tests.support.patience import until, wait_for
 from tests.telemetry.collector import attributes, collecting
-from tests.telemetry.tree import CONFIG, HEADERS, TRACE, check_tree
+from tests.telemetry.publishing import _publish
+from tests.telemetry.tree import CONFIG, TRACE, check_tree
 
 
 @pytest.mark.parametrize(
@@ -64,15 +64,6 @@ def test_missing_library_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
 def _without_delay(monkeypatch: pytest.MonkeyPatch) -> None:
     """Export spans at once, also in other processes."""
     monkeypatch.setenv("OTEL_BSP_SCHEDULE_DELAY", "20")
-
-
-async def _publish(url: str) -> None:
-    client = await nats.connect(url)
-    await client.subscribe("orders.*")
-    inbox = await client.subscribe("traces")
-    await client.publish("orders.new", b"hi", headers=HEADERS)
-    await inbox.next_msg(PATIENCE)
-    await client.close()
 
 
 def test_traced_messages_become_spans(tmp_path: Path) -> None:

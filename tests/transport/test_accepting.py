@@ -10,36 +10,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from twisted.internet.interfaces import IReactorFDSet
 from twisted.internet.protocol import Factory, Protocol
-from twisted.internet.task import Clock
 from twisted.logger import LogEvent, Logger, formatEvent
-from zope.interface import implementer
 
-from pubsub.testing.child import OWN_COMMAND
 from pubsub.transport.accepting import FIRST_REST, LONGEST_REST, RestingPort
 from tests.router.recording import native_backend
-from tests.server.test_process import Client, running
+from tests.server.processes import Client, running
 from tests.support.patience import PATIENCE
-
-
-@implementer(IReactorFDSet)
-class Reactor(Clock):
-    """A clock that records whether the port is being read."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.readers: list[Any] = []
-
-    def addReader(self, reader: Any) -> None:
-        self.readers.append(reader)
-
-    def removeReader(self, reader: Any) -> None:
-        if reader in self.readers:
-            self.readers.remove(reader)
-
-    def removeWriter(self, writer: Any) -> None:
-        """Do nothing: there are no writers."""
+from tests.transport.accepting import LIMITED, Reactor
 
 
 class Socket:
@@ -160,13 +138,6 @@ def test_some_descriptors_are_spared_for_files(reactor: Reactor) -> None:
     for connection in accepted:
         connection.close()
     os.close(port.descriptor)
-
-
-LIMITED = f"""
-import os, resource, sys
-resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))
-os.execv(sys.executable, {OWN_COMMAND!r} + tuple(sys.argv[1:]))
-"""
 
 
 @pytest.mark.slow

@@ -32,7 +32,7 @@ from pubsub.transport.admission import (
 from pubsub.transport.handshake_pace import HandshakePace
 from pubsub.transport.tcp import listen_tcp
 from tests.support.patience import PATIENCE
-from tests.transport.test_accepting import Reactor
+from tests.transport.accepting import Reactor
 
 TICK = 0.01
 

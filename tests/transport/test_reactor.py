@@ -5,14 +5,13 @@ A process has only one reactor, so the tests run in separate processes.
 
 from __future__ import annotations
 
-import os
-import subprocess
 import sys
 
 import pytest
 
 from pubsub.transport.reactor import install_if_possible
 from tests.router.recording import native_backend
+from tests.transport.programs import run
 
 needs_epoll = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has epoll")
 
@@ -21,20 +20,6 @@ needs_epoll = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has
 def compiled() -> None:
     """Skip the test without the compiled router, which this reactor requires."""
     native_backend()
-
-
-def run(program: str, arguments: tuple[str, ...] = (), **environment: str) -> str:
-    """Run a program, and return its output."""
-    path = os.pathsep.join(entry or os.getcwd() for entry in sys.path)
-    done = subprocess.run(
-        [sys.executable, "-c", program, *arguments],
-        capture_output=True, text=True, timeout=60,
-        env={**os.environ, "PYTHONPATH": path, **environment},
-        # -c prefers the current directory, e.g. a checkout to the installed package under test
-        cwd=os.sep,
-    )  # fmt: skip
-    assert done.returncode == 0, done.stderr
-    return done.stdout.strip()
 
 
 def test_installed_reactor_is_kept() -> None:

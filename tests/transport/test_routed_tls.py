@@ -16,9 +16,6 @@ from typing import Any
 
 import pytest
 import pytest_twisted
-from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from cryptography.hazmat.primitives.kdf.hkdf import HKDFExpand
 from OpenSSL import SSL
 
 from pubsub.errors import ClosedState
@@ -27,11 +24,12 @@ from pubsub.transport.compiled_tls import RecordLayer, record_layer
 from pubsub.transport.tcp import input_silence
 from pubsub.transport.tls_records import PIECE, TlsRecords
 from tests.router.recording import native_backend
-from tests.server.test_revocations import KINDS, Changing
+from tests.server.revocations import KINDS, Changing
 from tests.support.certs import Authority
 from tests.support.patience import until
 from tests.support.ports import free_port
-from tests.transport.test_reactor import run
+from tests.transport.programs import run
+from tests.transport.tls_keys import Keys
 from tests.transport.tls_peer import client_context
 
 HELLO = b'CONNECT {"verbose":false}\r\nSUB a 1\r\nPING\r\n'
@@ -269,31 +267,6 @@ async def test_compiled_router_calls_no_python_for_records(site: Site) -> None:
         sys.setprofile(before)
     is_native = called.isdisjoint({"decrypt", "encrypt", "attend", "transmit"})
     assert is_native == (site.router == "native")
-
-
-class Keys:
-    """The keys of one direction (RFC 8446, 7), since ``ssl`` cannot begin a key update."""
-
-    def __init__(self, log: Path, side: str, cipher: str, number: int) -> None:
-        lines = (line.split() for line in log.read_text(encoding="ascii").splitlines())
-        (secret,) = (line[2] for line in lines if line[0] == f"{side}_TRAFFIC_SECRET_0")
-        self.secret, self.number = bytes.fromhex(secret), number
-        _, _, bits, _, self.digest = cipher.split("_")
-        self.size = int(bits) // 8
-
-    def expand(self, label: bytes, size: int) -> bytes:
-        info = bytes([0, size, 6 + len(label)]) + b"tls13 " + label + b"\0"
-        return HKDFExpand(getattr(hashes, self.digest)(), size, info).derive(self.secret)
-
-    def update(self) -> None:
-        self.secret, self.number = self.expand(b"traffic upd", len(self.secret)), 0
-
-    def record(self, content: bytes, kind: bytes = b"\x17") -> bytes:
-        nonce = (int.from_bytes(self.expand(b"iv", 12), "big") ^ self.number).to_bytes(12, "big")
-        self.number += 1
-        header = b"\x17\x03\x03" + (len(content) + 17).to_bytes(2, "big")
-        key = AESGCM(self.expand(b"key", self.size))
-        return header + key.encrypt(nonce, content + kind, header)
 
 
 @pytest_twisted.ensureDeferred

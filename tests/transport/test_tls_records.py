@@ -17,7 +17,7 @@ from pubsub.transport.tls_records import TlsRecords
 from tests.router.recording import native_backend
 from tests.support.certs import Authority
 from tests.support.thorough import rounds
-from tests.transport.test_routed_tls import Keys
+from tests.transport.tls_keys import Keys
 from tests.transport.tls_peer import client_context
 
 _SIZES = 1, 2, 100, 16383, 16384, 16385, 40_000, 100_000

@@ -15,7 +15,7 @@ from twisted.logger import Logger, formatEvent
 
 from pubsub.transport.accepting import FIRST_REST
 from pubsub.transport.unix import UnixListener
-from tests.transport.test_accepting import Reactor
+from tests.transport.accepting import Reactor
 
 
 class Full:

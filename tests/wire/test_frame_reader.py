@@ -2,42 +2,16 @@
 
 from __future__ import annotations
 
-import os
-from collections.abc import Iterable
 from typing import Any
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pubsub.wire.frame_reader import FrameReader
+from tests.wire.frame_readers import CLASSES, compare
 from tests.wire.peer_frames import BINARY, CLOSE, COMPRESSED, PING, TEXT, masked
 
-CLASSES: dict[str, Any] = {"python": FrameReader}
-try:
-    from pubsub.wire.native import frame_reader
-
-    CLASSES["compiled"] = frame_reader.FrameReader
-except ImportError:
-    if os.environ.get("PUBSUB_EXPECT") == "native":
-        raise
-
 both = pytest.mark.parametrize("reader_class", CLASSES.values(), ids=CLASSES)
-
-
-def compare(pieces: Iterable[tuple[bytes, int]], is_masked: bool) -> None:
-    """Check that each call has the same result with all classes.
-
-    :param pieces: parts of the input, each with the maximum size of a frame.
-    """
-    readers = [each(is_masked) for each in CLASSES.values()]
-    for piece, limit in pieces:
-        at = 0
-        while at < len(piece):
-            first, *others = [reader.read(piece, at, limit) for reader in readers]
-            assert others == [first] * len(others)
-            assert first[2] > at
-            at = first[2]
 
 
 def read_all(reader: Any, data: bytes, max_frame: int = 1 << 20) -> tuple[bytes, bytes]:

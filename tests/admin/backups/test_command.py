@@ -33,7 +33,7 @@ from tests.admin.backups.kit import (
     start_cluster,
     stored_messages,
 )
-from tests.admin.test_move import check_goes_on, fill, take
+from tests.admin.moving import check_goes_on, fill, take
 from tests.consensus.kit import needs_engine
 from tests.jetstream.processes.clients import code
 from tests.mqtt.device import Device

@@ -17,7 +17,7 @@ import pytest
 
 from pubsub.admin.main import main
 from tests.admin.backups.kit import Commands, contents, empty_server, site, start_cluster
-from tests.admin.test_move import take
+from tests.admin.moving import take
 from tests.consensus.kit import needs_engine
 from tests.docs.commands import commands
 from tests.jetstream.processes.clients import code

@@ -3,15 +3,9 @@ from __future__ import annotations
 import pytest
 
 from pubsub.auth.jwt.templates import MAX_EXPANSIONS, expand
-from pubsub.credentials.account_claims import AccountClaims
 from pubsub.credentials.claims import PermissionClaims, UserClaims
 from pubsub.errors import AuthenticationFailed
-
-USER = UserClaims(
-    issuer="AKEY", subject="USUB", name="bob", issuer_account="ASUB",
-    tags=("dept:sales", "dept:ops", "site:b", "plain"),
-)  # fmt: skip
-ACCOUNT = AccountClaims(issuer="O", subject="ASUB", name="acme", tags=("zone:eu", "zone:us"))
+from tests.auth.jwt.claims import ACCOUNT, USER
 
 
 def filled(**lists):

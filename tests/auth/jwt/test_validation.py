@@ -11,27 +11,15 @@ from pubsub.auth.jwt.validation import (
     is_network,
     user_problems,
 )
-from pubsub.credentials.account_claims import AccountClaims
-from pubsub.credentials.claims import ActivationClaims, Claims, UserClaims, time_problem
+from pubsub.credentials.claims import ActivationClaims, Claims, time_problem
 from pubsub.credentials.nkeys import KeyKind, KeyPair, encode_public_key
+from tests.auth.jwt.claims import EXPORTER, IMPORTER, account, user
 from tests.auth.jwt.world import UNLIMITED
 from tests.credentials.post_quantum import key_pair, made_id
-from tests.credentials.tokens import encode, read
+from tests.credentials.tokens import encode
 
-IMPORTER, EXPORTER = KeyPair.generate("A"), KeyPair.generate("A")
 USER = KeyPair.generate("U").public_key
 CURVE = encode_public_key(KeyKind.CURVE, bytes(32))
-
-
-def user(**nats):
-    return read(UserClaims, {"nats": {"version": 2, **nats}})
-
-
-def account(**nats):
-    return read(
-        AccountClaims,
-        {"sub": IMPORTER.public_key, "nats": {"version": 2, "limits": UNLIMITED, **nats}},
-    )
 
 
 @pytest.mark.parametrize(

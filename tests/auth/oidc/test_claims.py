@@ -8,7 +8,7 @@ from pubsub.auth.oidc.claims import identity_from_claims
 from pubsub.errors import AuthenticationFailed
 from pubsub.interfaces import Permissions
 from pubsub.logs.redaction import redact
-from tests.auth.oidc.test_authenticator import BASE, Logins, config, options_of, token
+from tests.auth.oidc.logins import BASE, Logins, config, options_of, token
 
 ABSENT = [{}, {"app": "red"}, {"app": {}}, {"app": {"teams": None}}]
 EMPTY = [{"app": {"teams": []}}, {"app": {"teams": ""}}]

@@ -9,9 +9,9 @@ import pytest
 from pubsub.errors import ConfigError, LoginNotChecked
 from pubsub.launch.configured import try_out
 from pubsub.testing.child import ChildServer
+from tests.auth.oidc.clients import page, refusal
+from tests.auth.oidc.logins import BASE, Logins, config, options_of, public, token
 from tests.auth.oidc.provider import rsa_key
-from tests.auth.oidc.test_authenticator import BASE, Logins, config, options_of, public, token
-from tests.auth.oidc.test_provider import page, refusal
 from tests.support.patience import wait_for
 
 

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import json
-import socket
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing
 from http.client import HTTPConnection
 from typing import Any
-from urllib.request import urlopen
 
 import nats
 import pytest
@@ -21,6 +19,7 @@ from websockets.sync.client import connect as open_websocket
 from pubsub.embed import serve
 from pubsub.interfaces import Identity
 from pubsub.testing.child import ChildServer
+from tests.auth.oidc.clients import client, page, refusal
 from tests.auth.oidc.provider import Provider, running
 from tests.support.certs import Authority
 from tests.support.patience import PATIENCE, wait_for
@@ -65,44 +64,6 @@ def server(provider, secure, tmp_path_factory) -> Iterator[ChildServer]:
     system_account: SYS, websocket {{ {PORT} }}, http_gateway {{ {PORT} }}"""
     with ChildServer(tmp_path_factory.mktemp("oidc"), text, ["-DV"], mqtt=True) as started:
         yield started
-
-
-class Client:
-    def __init__(self, stream: Any, fields: dict[str, str]) -> None:
-        self.stream = stream
-        stream.readline()
-        self.refusal = self.send(f"CONNECT {json.dumps({'verbose': False, **fields})}")
-
-    def send(self, line: str = "PONG") -> str:
-        """Return what arrives before the next PONG."""
-        self.stream.write(f"{line}\r\nPING\r\n".encode())
-        self.stream.flush()
-        return self.read_until("PONG\r\n").removesuffix("PONG\r\n")
-
-    def read_until(self, text: str) -> str:
-        received = ""
-        while text not in received and (line := self.stream.readline().decode()):
-            received += "" if line.startswith(("PING", "INFO")) else line
-        return received or "closed"
-
-
-@contextmanager
-def client(server: ChildServer, token: str = "", user: str = "") -> Iterator[Client]:
-    with (
-        socket.create_connection(("127.0.0.1", server.port), PATIENCE) as connection,
-        connection.makefile("rwb") as stream,
-    ):
-        yield Client(stream, {"user": user, "pass": "p"} if user else {"auth_token": token})
-
-
-def refusal(server: ChildServer, token: str) -> str:
-    with client(server, token) as tried:
-        return tried.refusal
-
-
-def page(server: ChildServer, path: str) -> str:
-    with urlopen(f"{server.http_url}/{path}", timeout=PATIENCE) as response:
-        return response.read().decode()
 
 
 def post(server: Any, headers: dict[str, str]) -> int:

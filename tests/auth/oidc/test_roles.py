@@ -13,10 +13,10 @@ from pubsub.config.flags import _verdict
 from pubsub.errors import AuthenticationFailed, ConfigError
 from pubsub.grants.rights import NO_GRANT, is_restricted
 from pubsub.router.python.backend import PythonBackend
-from tests.auth.oidc.test_authenticator import ISSUER, config, options_of, token
+from tests.auth.hub import WAY, is_closed, with_oidc
+from tests.auth.oidc.logins import ISSUER, config, options_of, token
 from tests.auth.restrictions.ways import CLIENT, Credentials
-from tests.auth.test_failing_checks import WAY, is_closed, with_oidc
-from tests.client.test_restriction import ACK, Site, pub
+from tests.client.restricted import ACK, Site, pub
 from tests.grants.shop import User, shop
 from tests.http_gateway.conftest import lab  # noqa: F401 (a fixture)
 from tests.support.patience import wait_for

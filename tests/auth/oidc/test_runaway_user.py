@@ -19,9 +19,8 @@ from nats.js.errors import APIError
 from pubsub.consensus.library import missing
 from pubsub.testing.child import ChildServer
 from pubsub.testing.cluster import ChildCluster
-from tests.auth.oidc.test_authenticator import public, token
-from tests.auth.oidc.test_provider import client, page, refusal
-from tests.auth.oidc.test_shop import EXAMPLE
+from tests.auth.oidc.clients import EXAMPLE, client, page, refusal
+from tests.auth.oidc.logins import public, token
 from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.slow

@@ -10,14 +10,14 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.child import ChildServer
+from tests.auth.oidc.clients import EXAMPLE, page
 from tests.auth.oidc.provider import node, packages
-from tests.auth.oidc.test_provider import page
-from tests.interop.test_browser import ROOT, Site
+from tests.interop.web_site import Site
 from tests.support.chromium import PROGRAM, Chromium
+from tests.support.paths import ROOT
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
 
-EXAMPLE = ROOT / "examples" / "shop"
 _SHORT_AT_FIRST = "(context, it) => it.accountId === 'sam' && context.oidc.params.code ? 8 : 300"
 #: What Bob can try in the console of his browser.
 _PRYING = """(async () => {

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.auth.oidc import test_authenticator as oidc
+from tests.auth.oidc import logins as oidc
 from tests.auth.restrictions.rows import STORAGE, Row
 from tests.auth.restrictions.ways import CLIENT, WAYS, Credentials, Way, connect
 from tests.server.auth_nsc import ACCOUNT_LIMITS, USER_LIMITS, Key, Operator, read_token, token

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pubsub.cluster.leafnodes.domains import Denied, JetStreamSide, denied
-from tests.cluster.leafnodes.test_soliciting import info, second
+from tests.cluster.leafnodes.soliciting import info, second
 from tests.cluster.leafnodes.world import Hub, Wire, World, a_hub, connect, infos
 
 CLIENTS = ("$JS.API.>", "$KV.>", "$OBJ.>")

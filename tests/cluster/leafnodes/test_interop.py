@@ -13,8 +13,8 @@ import nats
 import pytest
 from nats.aio.msg import Msg
 
+from tests.cluster.leaf_pairs import Inbox, Pair, linked, settled
 from tests.cluster.processes import Processes, free_port, until
-from tests.cluster.test_interop_leafs import Inbox, Pair, linked, settled
 from tests.support.certs import Authority
 
 pytestmark = pytest.mark.compared

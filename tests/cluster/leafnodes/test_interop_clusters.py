@@ -7,8 +7,8 @@ import asyncio
 import nats
 import pytest
 
+from tests.cluster.leaf_pairs import Inbox, settled
 from tests.cluster.processes import Cluster, free_port, until
-from tests.cluster.test_interop_leafs import Inbox, settled
 
 pytestmark = pytest.mark.compared
 

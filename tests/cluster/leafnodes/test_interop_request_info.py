@@ -12,8 +12,8 @@ import nats
 import pytest
 from nats.aio.client import Client
 
+from tests.cluster.leaf_pairs import Inbox, linked, settled
 from tests.cluster.processes import Processes, free_port, until
-from tests.cluster.test_interop_leafs import Inbox, linked, settled
 
 pytestmark = pytest.mark.compared
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.jetstream.clustered.test_topologies import _edit, _turn_off
-from tests.jetstream.replicas.test_invisible_handover import leaf_of
+from tests.jetstream.clustered.topologies import _edit, _turn_off
+from tests.jetstream.replicas.handovers import leaf_of
 from tests.simulation.cluster import Cluster
 
 

@@ -18,7 +18,7 @@ from pubsub.errors import ClosedState
 from pubsub.interfaces import IAccountMember, ILinkHandler, InternalMessage
 from pubsub.system.message_traces import MessageTracer
 from pubsub.wire.headers import get_header
-from tests.cluster.leafnodes.test_soliciting import info, second
+from tests.cluster.leafnodes.soliciting import info, second
 from tests.cluster.leafnodes.world import Hub, Wire, World, a_hub, connect
 
 

@@ -8,7 +8,7 @@ import pytest
 from twisted.internet.defer import Deferred
 
 from pubsub.config.options import LeafUrl
-from tests.cluster.leafnodes.test_soliciting import info, second, spoke
+from tests.cluster.leafnodes.soliciting import info, second, spoke
 from tests.cluster.leafnodes.world import Hub, World
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import json
 from pathlib import Path
 from typing import Any
 
@@ -14,43 +13,8 @@ from pubsub.connection.handshake_settings import TlsDetails
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.credentials.signatures import is_signed_by
 from pubsub.errors import ClosedState
-from tests.cluster.leafnodes.world import Hub, Server, World
-
-INFO = {
-    "server_id": "NHUB",
-    "server_name": "there",
-    "version": "2.9.10",
-    "headers": True,
-    "client_id": 7,
-    "leafnode_urls": ["10.0.0.1:7422"],
-    "nonce": "abc",
-    "info_on_connect": True,
-    "max_payload": 1048576,
-}
-
-
-def info(**fields: Any) -> bytes:
-    """Return an INFO line."""
-    return b"INFO %b \r\n" % json.dumps({**INFO, **fields}).encode()
-
-
-def second(**fields: Any) -> bytes:
-    """The INFO that answers CONNECT."""
-    return info(connect_info=True, remote_account="THERE", **fields)
-
-
-def connect_of(data: bytes) -> dict[str, Any]:
-    """Return the fields of the CONNECT line in ``data``."""
-    verb, _, argument = data.partition(b" ")
-    assert verb == b"CONNECT"
-    connect: dict[str, Any] = json.loads(argument.splitlines()[0])
-    return connect
-
-
-def spoke(world: World, remote: str = "", more: str = "", url: str = "127.0.0.1") -> Server:
-    """A server that connects to the hub at 7422."""
-    text = f'leafnodes {{ remotes [ {{ url: "{url}", no_randomize: true\n{remote} }} ] }}\n{more}'
-    return world.server("spoke", text)
+from tests.cluster.leafnodes.soliciting import connect_of, info, second, spoke
+from tests.cluster.leafnodes.world import Hub, World
 
 
 def test_connect_introduces_the_leaf_node(world: World) -> None:

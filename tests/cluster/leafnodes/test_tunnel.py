@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.cluster.leafnodes.test_soliciting import info, second
+from tests.cluster.leafnodes.soliciting import info, second
 from tests.cluster.leafnodes.world import Hub, Server, World
 
 AGREED = b"HTTP/1.1 200 Connection established\r\nVia: p\r\n\r\n"

@@ -10,7 +10,7 @@ from pubsub.connection.handshake_settings import TlsDetails
 from pubsub.errors import InvalidOption
 from pubsub.wire.frames import FrameCodec
 from pubsub.wire.upgrade import UpgradeRules, check_request, read_request
-from tests.cluster.leafnodes.test_soliciting import connect_of, info, second
+from tests.cluster.leafnodes.soliciting import connect_of, info, second
 from tests.cluster.leafnodes.world import Hub, Server, World
 from tests.wire.peer_frames import received
 

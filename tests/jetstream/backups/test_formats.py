@@ -15,7 +15,7 @@ from pubsub.jetstream.backups.contents import (
 from pubsub.jetstream.backups.formats import BackupReader
 from pubsub.store_interfaces import StoredMessage
 from pubsub.wire.s2 import frames
-from tests.jetstream.backups.test_tar import make_tar
+from tests.jetstream.backups.archives import make_tar
 from tests.jetstream.natsfiles.writing import make_block, meta
 
 _MESSAGE = StoredMessage(3, 100, b"S.a", b"", b"x")

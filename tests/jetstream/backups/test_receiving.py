@@ -17,8 +17,8 @@ from pubsub.jetstream.natsfiles.blocks import DELETED
 from pubsub.store_interfaces import StoredMessage
 from pubsub.wire.long_json import MOST_NAMES
 from pubsub.wire.s2 import frames
+from tests.jetstream.backups.archives import make_tar
 from tests.jetstream.backups.copies import back_up, restore
-from tests.jetstream.backups.test_tar import make_tar
 from tests.jetstream.natsfiles.writing import make_block, make_index, make_record, meta
 from tests.jetstream.world import World
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from random import Random
 from typing import Any
 
@@ -10,36 +10,38 @@ import pytest
 from twisted.internet.task import Clock
 
 from pubsub.jetstream.backups import scan
-from pubsub.jetstream.backups.formats import BackupReader
-from pubsub.jetstream.backups.packing import MESSAGES, PACKERS
+from pubsub.jetstream.backups.packing import PACKERS
 from pubsub.jetstream.limits import ServerLimits
-from pubsub.jetstream.natsfiles import writing
 from pubsub.jetstream.store.keyvalue import stream as key_value_stream
 from pubsub.jetstream.store.memory import MemoryStore
 from pubsub.jetstream.store.sqlite.store import SqliteStore
-from pubsub.jetstream.streams.context import StreamContext
-from pubsub.store_interfaces import IStore, StoredMessage
+from pubsub.store_interfaces import IStore
+from tests.jetstream.backups.busy_bucket import (
+    _BUCKET,
+    _KEYS,
+    archived,
+    bucket,
+    context,
+    put,
+    rewrite,
+    small_parts,
+    transfer,
+    value,
+)
 from tests.jetstream.backups.copies import restore
-from tests.jetstream.origins.test_survival import load, save
+from tests.jetstream.origins.copying import load, save
 from tests.jetstream.origins.worlds import add, wait
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import DictBackend, Threads
 from tests.jetstream.world import World, example_store, file_store
 
-_KEYS = 120
-_BUCKET = {"max_msgs_per_subject": 1, "allow_rollup_hdrs": True, "discard": "new"}
+__all__ = ["small_parts"]
+
 _ROLLUP = "Nats-Rollup: sub"
 _DONE = "NATS/1.0 204"
 _TOO_FAST = "NATS/1.0 500 messages are replaced faster than the backup is transferred"
 
 formats = pytest.mark.parametrize("backup_format", PACKERS)
-
-
-@pytest.fixture(autouse=True)
-def small_parts(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The server reads only a few messages ahead of the client."""
-    monkeypatch.setattr(scan, "_RUN", 4)
-    monkeypatch.setattr(writing, "_LARGE", 4000)
 
 
 @pytest.fixture(params=["copies", "rounds"])
@@ -48,52 +50,8 @@ def room(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Non
         monkeypatch.setattr(scan, "_ROOM", 3000)
 
 
-def value(text: str) -> bytes:
-    return text.encode().ljust(1000)
-
-
-def put(world: World, keys: Iterable[object], text: str, *headers: str) -> None:
-    answers = [world.begin(f"S.{key}", value(text), headers) for key in keys]
-    world.advance()
-    assert all("error" not in answer.json for (answer,) in answers)
-
-
-def bucket(world: World, **config: Any) -> World:
-    world.stream(**_BUCKET | config)
-    put(world, range(_KEYS), "old")
-    return world
-
-
-def context(world: World, name: str = "S") -> StreamContext:
-    return world.jetstream.accounts["A"].streams[name].stream.context
-
-
-def transfer(
-    world: World, work: Callable[[int], object], backup_format: str = MESSAGES, name: str = "S"
-) -> tuple[bytes, str]:
-    """Do some work after each chunk of a backup; return the archive and the final status."""
-    limits, watchers = ServerLimits(backup_format=backup_format), len(context(world, name).watchers)
-    world.jetstream.change_server_limits(limits, world.jetstream.usage.most)
-    got = world.listen("backup")
-    request = {"deliver_subject": "backup", "chunk_size": 8192, "window_size": 8192}
-    world.request(f"STREAM.SNAPSHOT.{name}", request)
-    for number in range(2000):
-        while len(got) <= number:
-            world.advance(0.001)
-        if not got[number].payload:
-            assert len(context(world, name).watchers) == watchers
-            return b"".join(each.payload for each in got), got[-1].headers[0]
-        work(number)
-        world.client().publish(got[number].reply.encode(), b"")
-    raise AssertionError("the backup does not end")
-
-
 def once(work: Callable[[], object]) -> Callable[[int], object]:
     return lambda number: number == 1 and work()
-
-
-def archived(archive: bytes) -> list[StoredMessage]:
-    return [each for each in BackupReader().feed(archive) if isinstance(each, StoredMessage)]
 
 
 def restored(world: World, result: tuple[bytes, str], seconds: int = 0) -> dict[str, list[str]]:
@@ -115,12 +73,6 @@ def restored(world: World, result: tuple[bytes, str], seconds: int = 0) -> dict[
 def assert_whole(found: dict[str, list[str]]) -> None:
     assert sorted(map(int, found)) == [*range(_KEYS)], "keys are missing"
     assert {*map(len, found.values())} == {1}
-
-
-def rewrite(world: World) -> Callable[[int], object]:
-    """Overwrite each key once, in no order, and faster than the backup reads."""
-    keys = Random(1).sample(range(_KEYS), _KEYS)
-    return lambda number: put(world, keys[20 * number : 20 * number + 20], "new")
 
 
 @formats

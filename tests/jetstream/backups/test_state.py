@@ -14,20 +14,12 @@ from pubsub.jetstream.natsfiles.writing import exported_consumers
 from pubsub.values.jetstream import NO_LIMITS
 from pubsub.wire.gojson import go_json
 from tests.jetstream.backups.copies import restore
-from tests.jetstream.origins.test_survival import load, payloads, save
+from tests.jetstream.origins.copying import load, payloads, restored, save
 from tests.jetstream.origins.worlds import add, wait
 from tests.jetstream.world import World
 
 SECOND = 10**9
 pytestmark = pytest.mark.parametrize("backup_format", PACKERS)
-
-
-def restored(world: World, backup_format: str) -> World:
-    """Another server at the same time, with the stream S."""
-    saved, other = save(world, "S", backup_format), World()
-    other.advance(world.clock.seconds())
-    load(other, saved)
-    return other
 
 
 def test_hidden_consumers_and_records_are_no_consumers(backup_format: str) -> None:

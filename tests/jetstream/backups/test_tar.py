@@ -11,19 +11,9 @@ from hypothesis import strategies as st
 
 from pubsub.jetstream.backups.contents import InvalidArchive
 from pubsub.jetstream.backups.tar import TAR_END, TarReader, pack_file
+from tests.jetstream.backups.archives import make_tar
 
 __all__ = ["make_tar"]
-
-
-def make_tar(files: dict[str, bytes], kind: bytes = tarfile.REGTYPE) -> bytes:
-    """An archive with times that need additional fields, as nats-server writes it."""
-    target = io.BytesIO()
-    with tarfile.open(fileobj=target, mode="w", format=tarfile.PAX_FORMAT) as archive:
-        for name, data in files.items():
-            info = tarfile.TarInfo(name)
-            info.size, info.mtime, info.type = len(data), 1.5, kind
-            archive.addfile(info, io.BytesIO(data))
-    return target.getvalue()
 
 
 @given(

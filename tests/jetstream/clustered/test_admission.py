@@ -7,7 +7,7 @@ import pytest
 
 from pubsub.jetstream.streams.stream import Stream
 from tests.jetstream.clustered.looking import ask, clustered, code, config, problems
-from tests.jetstream.clustered.test_topologies import _link_by_gateways, _start, _turn_off
+from tests.jetstream.clustered.topologies import _link_by_gateways, _start, _turn_off
 from tests.simulation.cluster import Cluster
 
 REFUSED = 10167

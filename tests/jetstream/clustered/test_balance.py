@@ -12,7 +12,7 @@ from pubsub.jetstream.replicas import balance
 from pubsub.jetstream.replicas.replica import Replica
 from tests.jetstream.catalog.kit import reload
 from tests.jetstream.clustered.looking import clustered
-from tests.jetstream.clustered.test_creating import prefer
+from tests.jetstream.clustered.steering import prefer
 from tests.jetstream.replicas.failover import seq_of
 from tests.simulation.client import Client
 from tests.simulation.cluster import Cluster

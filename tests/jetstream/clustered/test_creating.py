@@ -9,25 +9,15 @@ from twisted.internet.defer import Deferred
 from zope.interface.verify import verifyObject
 
 from pubsub.jetstream.lifecycle.interfaces import IStreamHomes
-from pubsub.jetstream.replicas.assignments import Assignments
 from pubsub.jetstream.streams.rules import check_stream
 from pubsub.steps import awaited
 from tests.jetstream.clustered.looking import ask, code, config
+from tests.jetstream.clustered.steering import prefer
 from tests.simulation.client import Client
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
 
 _ROUND_TRIP = 0.08
-
-
-def prefer(cluster: Cluster, founder: Machine) -> None:
-    """Let one server create the streams for as long as it seems to run."""
-
-    def first(homes: Assignments, servers: tuple[int, ...], storage: str) -> int:
-        key: int = founder.meta.server
-        return key if homes.meta.is_in_reach(key) else servers[0]
-
-    cluster.patch.setattr(Assignments, "first", first)
 
 
 def by_role(cluster: Cluster) -> list[Machine]:

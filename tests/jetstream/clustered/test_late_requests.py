@@ -10,6 +10,7 @@ from pubsub.jetstream.routing.forwarding import Forwarding
 from pubsub.jetstream.routing.ordering import StreamQueues
 from pubsub.jetstream.routing.router import RequestRouter
 from tests.jetstream.clustered.looking import ask, clustered, code, config, messages
+from tests.jetstream.clustered.steering import prepare
 from tests.simulation.cluster import Cluster
 from tests.simulation.controls import ignore_the_age_of_requests
 
@@ -20,16 +21,6 @@ CHANGES = {
     "CONSUMER.DELETE.S.c": None,
 }
 fenced = pytest.mark.parametrize("is_fenced", [True, False])
-
-
-def prepare(cluster):
-    """Return the leader of a stream, and clients of the other two servers."""
-    cluster.client().stream()
-    cluster.client().consumer()
-    leader = cluster.leader_of()
-    clients = [*map(cluster.client, cluster.others(leader))]
-    assert [*map(messages, clients)] == [0, 0]
-    return leader, *clients
 
 
 def retry_and_rebuild(client, api):

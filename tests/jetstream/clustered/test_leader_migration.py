@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pubsub.jetstream.replicas import balance
-from tests.jetstream.clustered.test_creating import prefer
+from tests.jetstream.clustered.steering import prefer
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
 

@@ -2,8 +2,7 @@
 
 from pubsub.jetstream.routing.targets import HOLD
 from tests.jetstream.clustered.looking import ask, clustered, code, config
-from tests.jetstream.clustered.test_late_requests import prepare
-from tests.jetstream.clustered.test_requests import _delay_account
+from tests.jetstream.clustered.steering import _delay_account, prepare
 from tests.jetstream.clustered.ways_in import WAYS
 
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 import pytest
 
 from tests.consensus.kit import needs_engine
-from tests.monitor.clustered.test_probes import reload
+from tests.monitor.clustered.probes import reload
 from tests.simulation.cluster import Cluster
 
 KEY = "pubsub.protected"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.consensus.kit import needs_engine
-from tests.monitor.clustered.test_probes import reload, warnings
+from tests.monitor.clustered.probes import reload, warnings
 from tests.simulation.cluster import Cluster
 
 pytestmark = needs_engine

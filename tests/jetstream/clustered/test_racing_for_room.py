@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.jetstream.clustered.looking import config
-from tests.jetstream.clustered.test_topologies import _link_by_gateways, _start
+from tests.jetstream.clustered.topologies import _link_by_gateways, _start
 from tests.simulation.cluster import Cluster
 
 #: one stream of this size fits on a server

@@ -7,7 +7,7 @@ import pytest
 
 from pubsub.mqtt.names import STATE_STREAM
 from tests.jetstream.clustered.looking import ask, code, config
-from tests.jetstream.clustered.test_topologies import _link_by_gateways, _start
+from tests.jetstream.clustered.topologies import _link_by_gateways, _start
 from tests.mqtt.device import text
 from tests.simulation.cluster import Cluster
 from tests.simulation.mqtt.connection import PORT, MqttConnection

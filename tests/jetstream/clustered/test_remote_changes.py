@@ -9,34 +9,18 @@ from twisted.internet.defer import succeed
 from pubsub.jetstream.routing.change_handover import ChangeHandovers
 from pubsub.jetstream.routing.takers import ChangeTakers
 from tests.jetstream.clustered.looking import code, config
-from tests.jetstream.clustered.test_topologies import _edit
+from tests.jetstream.clustered.remote_changes import (
+    _NOT_FOUND,
+    _OFFLINE,
+    _UNAVAILABLE,
+    consumer,
+    life,
+    once,
+    step_down,
+)
+from tests.jetstream.clustered.topologies import _edit
 from tests.jetstream.clustered.ways_in import WAYS
 from tests.simulation.controls import remove_takers
-
-_NOT_FOUND, _UNAVAILABLE, _OFFLINE = 10059, 10008, 10118
-
-
-def consumer(name="c", **fields):
-    return {"stream_name": "S", "config": {"durable_name": name, **fields}}
-
-
-def life(replicas):
-    """The changes in the life of a stream, and their error codes."""
-    stream = config(num_replicas=replicas, placement={"cluster": ""})
-    return [
-        ("CONSUMER.DELETE.S.c", None, _NOT_FOUND),
-        ("STREAM.CREATE.S", stream, 0),
-        ("STREAM.CREATE.S", stream, 0),
-        ("STREAM.UPDATE.S", stream | {"max_msgs": 5}, 0),
-        ("CONSUMER.CREATE.S.c", consumer(), 0),
-        ("CONSUMER.PAUSE.S.c", None, 0),
-        ("STREAM.PURGE.S", None, 0),
-        ("STREAM.MSG.DELETE.S", {"seq": 9}, 10057),
-        ("STREAM.LEADER.STEPDOWN.S", None, 0),
-        ("CONSUMER.DELETE.S.c", None, 0),
-        ("STREAM.DELETE.S", None, 0),
-        ("STREAM.DELETE.S", None, _NOT_FOUND),
-    ]
 
 
 def live(remote, replicas):
@@ -47,10 +31,6 @@ def live(remote, replicas):
         remote.cluster.scheduler.run(5, answers[-1].__len__)
     remote.cluster.advance(3)
     return [[code([it]) for it in each] for each in answers], remote.runs()
-
-
-def once(replicas):
-    return [[it[2]] for it in life(replicas)], Counter(it[0] for it in life(replicas))
 
 
 @pytest.mark.parametrize("way", WAYS)
@@ -137,11 +117,6 @@ def work_during(remote, operation):
     if remote.near.request("CONSUMER.INFO.S.c")["config"]["description"] != str(last):
         wrong.append("the last update is overtaken")
     return wrong or ([] if runs == subjects else ["runs"])
-
-
-def step_down(remote, of="S", **body):
-    api, account = (f"STREAM.LEADER.STEPDOWN.{of}", "A") if of else ("META.LEADER.STEPDOWN", "SYS")
-    return remote.cluster.client("n1", account).request(api, body or None)
 
 
 def lead_all(remote, name):

@@ -21,9 +21,9 @@ from tests.jetstream.clustered.looking import (
     messages,
     problems,
 )
+from tests.jetstream.clustered.steering import _delay_account
 from tests.simulation.client import NO_RESPONDERS
 from tests.simulation.cluster import Cluster
-from tests.simulation.machine import Machine
 
 
 @pytest.mark.parametrize(("replicas", "storage"), [(1, "file"), (2, "memory"), (3, "file")])
@@ -97,14 +97,6 @@ def test_requests_have_one_answer_while_a_stream_comes_and_goes(seed: int) -> No
         assert [(api, code(got)) for api, got, allowed in sent if code(got) not in allowed] == []
         assert sum(api == "STREAM.DELETE.S" and not code(got) for api, got, _ in sent) > 2
         assert [problems(each) for each in cluster] == [[], [], []]
-
-
-def _delay_account(source: Machine, target: Machine) -> Any:
-    """Let a server not read what another one sends in account A; return the connection."""
-    members: Any = target.server.cluster.members
-    (route,) = (each for each in members.carriers("A") if each.remote_name == source.name)
-    route.transport.pauseProducing()
-    return route.transport
 
 
 @pytest.mark.parametrize("waits", [True, False])

@@ -4,7 +4,7 @@ import pytest
 
 from pubsub.values.levels import OLDEST
 from tests.jetstream.clustered.looking import clustered, messages
-from tests.jetstream.clustered.test_takers import catch_up, create_at, fenced, is_reported, no_fence
+from tests.jetstream.clustered.takers import catch_up, create_at, fenced, is_reported, no_fence
 from tests.jetstream.clustered.ways_in import WAYS
 from tests.simulation.controls import remove_takers
 

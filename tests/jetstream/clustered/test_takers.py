@@ -1,7 +1,6 @@
 """Each fence of a server that begins to take changes or messages, with its negative control."""
 
 from functools import partial
-from types import SimpleNamespace
 
 import pytest
 from twisted.internet.defer import ensureDeferred, fail
@@ -9,56 +8,23 @@ from twisted.internet.defer import ensureDeferred, fail
 from pubsub.consensus.interfaces import NoAnswer
 from pubsub.jetstream.catalog.meta import MetaGroup
 from pubsub.jetstream.interfaces import META
-from pubsub.jetstream.lifecycle.fence import Fence
 from pubsub.jetstream.replicas.handover import Handover
 from pubsub.jetstream.routing import arrivals, takers
 from pubsub.jetstream.routing.forwarding import Forwarding
 from pubsub.jetstream.routing.request import Mandate
 from pubsub.jetstream.routing.takers import ChangeTakers
 from tests.jetstream.clustered.looking import ask, clustered, code, config, messages
-from tests.jetstream.clustered.test_remote_changes import consumer, step_down
+from tests.jetstream.clustered.remote_changes import consumer, step_down
+from tests.jetstream.clustered.takers import catch_up, create_at, fenced, is_reported, no_fence
 from tests.jetstream.clustered.ways_in import WAYS
-from tests.monitor.clustered.pages import get
 
-fenced = pytest.mark.parametrize("is_fenced", [True, False])
 both_ways = pytest.mark.parametrize("way", ["hub", "plain member"])
-
-
-def no_fence(cluster):
-    links = SimpleNamespace(sources=lambda is_far: (), relay=SimpleNamespace(fences=set()))
-    return Fence(cluster.scheduler, links, id, bool)
 
 
 def remove_stream_fences(cluster):
     cluster.patch.setattr(Handover, "_fence", lambda *_, **__: no_fence(cluster))
     for each in cluster.machines[:3]:
         each.server.jetstream.accounts["A"].fence = lambda _: None
-
-
-def create_at(remote, machine, replicas):
-    """Create S with one message, so that a certain server is its first leader."""
-    with pytest.MonkeyPatch.context() as patch:
-        place = MetaGroup.place
-        patch.setattr(
-            MetaGroup, "place", lambda meta, it, *_, **__: place(meta, it, keep=[meta.server])
-        )
-        patch.setattr(clustered(machine).homes, "first", lambda servers, _: servers[0])
-        client = remote.cluster.client(machine)
-        client.stream(num_replicas=replicas)
-    assert remote.cluster.leader_of() is machine
-    client.publish("S.a")
-    return client
-
-
-def catch_up(remote):
-    remote.cluster.heal()
-    remote.cluster.advance(2)
-
-
-def is_reported(remote):
-    is_logged = any("before this server began to take" in line for line in remote.cluster.log)
-    pages = [get(each, "/healthz")[1] for each in remote.members if each.is_up]
-    return is_logged and "dropped 1 late message" in str(pages)
 
 
 @fenced

@@ -5,9 +5,9 @@ from collections import Counter
 from contextlib import contextmanager
 from functools import partial
 
-from tests.jetstream.clustered.test_topologies import _edit, _link_by_gateways, _start, _turn_off
-from tests.jetstream.replicas.test_handover_behind_hubs import behind, ignore_signals
-from tests.jetstream.replicas.test_invisible_handover import leaf_of, share
+from tests.jetstream.clustered.topologies import _edit, _link_by_gateways, _start, _turn_off
+from tests.jetstream.replicas.handovers import leaf_of, share
+from tests.jetstream.replicas.hubs import behind, ignore_signals
 from tests.simulation.cluster import Cluster
 
 _DOMAIN = "$JS.edge.API"

@@ -11,8 +11,8 @@ import pytest
 
 from pubsub.jetstream.fields import render_moment
 from pubsub.store_interfaces import StoreFailed
+from tests.jetstream.consumers.hindered import Slow
 from tests.jetstream.consumers.servers import HOUR, SECOND, exists, fetch, sequences, standing
-from tests.jetstream.consumers.test_removed import Slow
 from tests.jetstream.world import START, World, loader
 
 

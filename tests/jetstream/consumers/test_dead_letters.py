@@ -16,11 +16,9 @@ from pubsub.jetstream.consumers.dead_letter_target import DeadLetterTarget
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams.headers import MAX_HEADERS, read_headers
 from pubsub.store_interfaces import StoredMessage
+from tests.jetstream.consumers.dead_letters import MOVE, MOVING, SUBJECT
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import START, World, file_store
-
-SUBJECT = "pubsub.dead_letter_subject"
-MOVE = "pubsub.dead_letter_move"
 
 
 @pytest.fixture
@@ -397,9 +395,6 @@ def queue(world: World, jobs: int, size: int, **consumer: Any) -> None:
     for _ in range(jobs):
         world.publish("ORDERS.new", b"x" * size)
     world.consumer(stream="ORDERS", max_deliver=1, **consumer)
-
-
-MOVING = {SUBJECT: "dead.orders", MOVE: "true"}
 
 
 @pytest.mark.parametrize("answer", [b"-NAK", b"+TERM"])

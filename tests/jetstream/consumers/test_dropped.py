@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pubsub.jetstream.consumers import consumer
-from tests.jetstream.consumers.test_removed import Full, numbers
+from tests.jetstream.consumers.hindered import Full, numbers
 from tests.jetstream.world import World
 
 SECOND = 10**9

@@ -16,38 +16,14 @@ from pubsub.jetstream.consumers.dead_letters import SUBJECT
 from pubsub.jetstream.consumers.key_rule import LIMIT, TOKENS, keys_of, mark_of
 from pubsub.jetstream.limits import ServerLimits
 from tests.jetstream.backups.copies import back_up, restore
+from tests.jetstream.consumers.hindered import Slow
+from tests.jetstream.consumers.keyed import ONE, consumer_of, drain, fill
 from tests.jetstream.consumers.servers import HOUR, SECOND, Restartable, fetch, sequences, standing
-from tests.jetstream.consumers.test_removed import Slow
-from tests.jetstream.world import Received, World
-
-ONE = {LIMIT: "1"}
-
-
-def fill(world: World, names: Any, metadata: dict[str, str] = ONE, **config: Any) -> None:
-    """Publish a message for each name, and create the consumer."""
-    for name in names:
-        world.client().publish(f"S.{name}".encode(), b"")
-    world.advance()
-    world.consumer(metadata=metadata, **{"ack_wait": HOUR, **config})
+from tests.jetstream.world import World
 
 
 def waiting(world: World) -> Any:
     return world.request("CONSUMER.INFO.S.c").get("waiting_keys")
-
-
-def drain(world: World, got: list[Received]) -> list[int]:
-    """Acknowledge these messages and all later ones; return the later ones."""
-    seqs: list[int] = []
-    while got:
-        for message in got:
-            world.send(message.reply)
-        got = fetch(world)
-        seqs += sequences(got)
-    return seqs
-
-
-def consumer_of(world: World) -> Any:
-    return world.jetstream.accounts["A"].streams["S"].consumers["c"]
 
 
 @pytest.fixture

@@ -13,11 +13,11 @@ from pubsub.jetstream.consumers.delivery import Sender
 from pubsub.jetstream.consumers.key_rule import LIMIT, TOKENS
 from pubsub.jetstream.consumers.keys import KeyOrder
 from tests.consensus.kit import needs_engine
-from tests.jetstream.backups.test_state import restored
+from tests.jetstream.consumers.keyed import drain
 from tests.jetstream.consumers.servers import HOUR, fetch, sequences, standing
-from tests.jetstream.consumers.test_keys import drain
+from tests.jetstream.origins.copying import restored
 from tests.jetstream.origins.worlds import wait
-from tests.jetstream.streams.test_restart import Server
+from tests.jetstream.streams.restarting import Server
 from tests.jetstream.world import Received, World
 from tests.simulation.cluster import Cluster
 

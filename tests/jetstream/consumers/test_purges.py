@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from tests.jetstream.consumers.hindered import Slow, begin
 from tests.jetstream.consumers.servers import BREAKS, Restartable, fetch, sequences, standing
-from tests.jetstream.consumers.test_removed import Slow, begin
 from tests.jetstream.world import World
 
 

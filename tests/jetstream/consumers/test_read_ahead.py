@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from pubsub.jetstream.consumers import cursor
+from tests.jetstream.consumers.hindered import Slow
 from tests.jetstream.consumers.servers import fetch, sequences, standing
-from tests.jetstream.consumers.test_removed import Slow
 from tests.jetstream.world import Received, World
 from tests.support.thorough import rounds
 

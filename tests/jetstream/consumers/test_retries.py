@@ -11,7 +11,7 @@ from pubsub.jetstream.consumers.key_rule import LIMIT
 from pubsub.jetstream.consumers.retries import DELAYS
 from tests.jetstream.backups.copies import back_up, restore
 from tests.jetstream.replicas.failover import SECOND, STORAGES, failover, seq_of
-from tests.jetstream.streams.test_clocks import Server
+from tests.jetstream.streams.clocks import Server
 from tests.jetstream.world import Received, World
 
 _CONFIG: dict[str, Any] = {"max_ack_pending": 1, "metadata": {DELAYS: "10s, 1m"}}

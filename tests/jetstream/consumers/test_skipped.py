@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from pubsub.jetstream.backups.packing import PACKERS
-from tests.jetstream.backups.test_state import restored
+from tests.jetstream.origins.copying import restored
 from tests.jetstream.origins.worlds import add, wait
-from tests.jetstream.streams.test_restart import Server
+from tests.jetstream.streams.restarting import Server
 from tests.jetstream.world import World
 
 

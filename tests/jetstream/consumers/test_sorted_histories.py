@@ -12,8 +12,8 @@ from pubsub.jetstream.consumers import keys, lanes, sorted_order
 from pubsub.jetstream.consumers.key_progress import KeyProgress
 from pubsub.jetstream.consumers.key_rule import LIMIT, ORDER, PRIORITIES, PRIORITY_TOKEN, TOKENS
 from pubsub.jetstream.consumers.progress import Progress
+from tests.jetstream.consumers.key_histories import History, short_lines
 from tests.jetstream.consumers.servers import fetch_together
-from tests.jetstream.consumers.test_key_histories import History, short_lines
 from tests.jetstream.world import Received
 from tests.support.thorough import THOROUGH
 

@@ -26,6 +26,7 @@ from pubsub.jetstream.store.files.consumers import FileConsumer
 from pubsub.jetstream.streams.retention import Retention
 from pubsub.values.levels import LEVEL_6, LEVEL_7
 from tests.jetstream.backups.copies import back_up, restore
+from tests.jetstream.consumers.keyed import consumer_of, drain, fill
 from tests.jetstream.consumers.servers import (
     BREAKS,
     HOUR,
@@ -35,7 +36,6 @@ from tests.jetstream.consumers.servers import (
     sequences,
     standing,
 )
-from tests.jetstream.consumers.test_keys import consumer_of, drain, fill
 from tests.jetstream.world import Received, World
 
 TURNS = {ORDER: "turns", TOKENS: "2"}

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-import json
 import random
-from typing import Any, NamedTuple
+from typing import Any
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pubsub.interfaces import IRouterBackend, RouterSettings
 from pubsub.router.python.backend import PythonBackend
-from tests.jetstream.store.disk import TestDisk
-from tests.jetstream.world import Received, World, file_store
+from tests.jetstream.native.agreement import Publish, play
 from tests.router.recording import native_backend
 from tests.support.thorough import rounds
 
@@ -38,16 +35,6 @@ _HEADERS = (
     "Nats-Batch-Id: b\r\nNats-Batch-Sequence: 2",
     "Nats-Batch-Id: b\r\nNats-Batch-Sequence: 2\r\nNats-Batch-Commit: 1",
 )
-
-
-class Publish(NamedTuple):
-    """One message."""
-
-    subject: str
-    payload: bytes
-    header: str
-    #: the reply subject, or whether to have one
-    reply: bool | bytes
 
 
 #: ``None`` deletes the consumer.
@@ -110,43 +97,6 @@ _CONFIGS = st.fixed_dictionaries(
     # a stream with schedules cannot refuse new messages
     lambda config: not config.get("allow_msg_schedules") or config.get("discard") != "new"
 )
-
-
-def play(
-    backend: IRouterBackend, config: dict[str, Any], turns: list[Any]
-) -> tuple[list[Received], list[Received], Any, dict[str, bytes]]:
-    """Return the answers, the republished messages, the state of the stream, and the files."""
-    disk = TestDisk()
-    world = World(
-        files=lambda clock: file_store(clock, disk), router=backend.create(RouterSettings(seed=1))
-    )
-    world.stream(**config)
-    answers, again = world.listen("answer.>"), world.listen("again.>")
-    for turn in turns:
-        if isinstance(turn, float):
-            world.advance(turn)
-            continue
-        if turn is None or isinstance(turn, dict):
-            world.request("CONSUMER.DELETE.S.c")
-            if turn is not None:
-                fields = {"durable_name": "c", "ack_policy": "explicit", **turn}
-                request = {"stream_name": "S", "config": fields}
-                world.request("CONSUMER.CREATE.S.c", request)
-            continue
-        for number, each in enumerate(turn):
-            headers = f"NATS/1.0\r\n{each.header}\r\n\r\n".encode() if each.header else b""
-            reply = b"answer.%d" % number if each.reply is True else each.reply or b""
-            world.client().publish(each.subject.encode(), each.payload, reply, headers)
-        world.advance()
-    # Memory has no files to compare.
-    for seq in range(1, 100) if config.get("allow_direct") else ():
-        again += world.send("$JS.API.DIRECT.GET.S", json.dumps({"seq": seq}).encode())
-    state = world.request("STREAM.INFO.S", {"deleted_details": True, "subjects_filter": ">"})[
-        "state"
-    ]
-    world.close()
-    files = {path: bytes(file.data) for path, file in disk.tree.items() if file is not None}
-    return answers, again, state, files
 
 
 @given(_CONFIGS, _TURNS)

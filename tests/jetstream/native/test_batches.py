@@ -14,7 +14,7 @@ from pubsub.jetstream.streams.batches import AtomicBatches
 from pubsub.jetstream.streams.checks import Staging
 from pubsub.jetstream.streams.fast_batches import FastBatches
 from pubsub.router.python.backend import PythonBackend
-from tests.jetstream.native.test_agreement import Publish, play
+from tests.jetstream.native.agreement import Publish, play
 from tests.jetstream.world import World
 from tests.router.recording import native_backend
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import struct
-from collections.abc import Iterable
 from hashlib import sha256
 
 import pytest
@@ -19,35 +17,9 @@ from pubsub.jetstream.natsfiles.indexes import (
 )
 from pubsub.jetstream.natsfiles.numbers import Numbers
 from pubsub.wire.highwayhash import highway_hash
-from tests.jetstream.natsfiles.writing import make_index, number, signed
+from tests.jetstream.natsfiles.writing import _encoded, make_index, whole_index
 
 _SEQS = st.sets(st.integers(1, 9000), max_size=50)
-
-
-def _encoded(seqs: Iterable[int], version: int) -> bytes:
-    """A set of sequences, as nats-server encodes it."""
-    size = {1: 4096, 2: 2048}[version]
-    nodes: dict[int, int] = {}
-    for seq in seqs:
-        nodes[seq // size] = nodes.get(seq // size, 0) | 1 << seq % size
-    parts = [b"\x16", bytes((version,)), struct.pack("<II", len(nodes), len(set(seqs)))]
-    for place, bits in nodes.items():
-        parts += [struct.pack("<Q", place * size), bits.to_bytes(size // 8, "little"), b"\1\0"]
-    return b"".join(parts)
-
-
-def whole_index(blocks: Iterable[tuple[int, int, set[int]]], last: int, version: int) -> bytes:
-    """``index.db`` of a stream S with one subject."""
-    parts = [b"\x0b", bytes((version,)), number(9), number(99), number(1), signed(5)]
-    parts += [number(last), signed(6), number(1), number(3), b"s.a", number(9), number(1)]
-    blocks = list(blocks)
-    parts += [number(1), number(len(blocks))]
-    for at, (first, end, gone) in enumerate(blocks, 1):
-        parts += [number(at), number(9), number(first), signed(0), number(end), signed(-3)]
-        parts += [number(len(gone)), *[b"\0"] * (min(version, 3) - 1)]
-        parts += [_encoded(gone, 2)] if gone else []
-    data = b"".join([*parts, number(len(blocks)), bytes(8)])
-    return data + highway_hash(sha256(b"S").digest(), data)
 
 
 @given(_SEQS, st.sampled_from([1, 2]))

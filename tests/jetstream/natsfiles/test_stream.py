@@ -14,8 +14,14 @@ from pubsub.jetstream.backups.contents import Content, InvalidArchive, Removal, 
 from pubsub.jetstream.natsfiles.blocks import DELETED, ERASED
 from pubsub.jetstream.natsfiles.stream import StreamFiles
 from pubsub.store_interfaces import StoredMessage
-from tests.jetstream.natsfiles.test_indexes import whole_index
-from tests.jetstream.natsfiles.writing import make_block, make_index, make_record, meta, meta_sum
+from tests.jetstream.natsfiles.writing import (
+    make_block,
+    make_index,
+    make_record,
+    meta,
+    meta_sum,
+    whole_index,
+)
 
 
 def _message(seq: int) -> StoredMessage:

@@ -18,8 +18,8 @@ from pubsub.jetstream.store.sqlite.store import SqliteStore
 from pubsub.jetstream.streams import epochs
 from pubsub.jetstream.streams.epochs import Epoch, Epochs, StreamEpochs, agreement, read_epochs
 from tests.consensus.kit import needs_engine
-from tests.jetstream.origins.test_links import Pair
-from tests.jetstream.origins.test_survival import copying, load, payloads, save
+from tests.jetstream.origins.copying import copying, load, payloads, save
+from tests.jetstream.origins.pairs import Pair
 from tests.jetstream.origins.worlds import Files, fill, wait
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Threads

@@ -11,7 +11,7 @@ import pytest
 from twisted.logger import capturedLogs, formatEvent
 
 from pubsub.values.jetstream import NO_LIMITS
-from tests.jetstream.origins.test_reader import _Origin
+from tests.jetstream.origins.scripted import _Origin
 from tests.jetstream.origins.worlds import add, fill, messages, state, wait
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import World, file_store

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.jetstream.origins.test_links import Pair
+from tests.jetstream.origins.pairs import Pair
 from tests.simulation.cluster import Cluster
 
 _SITE = {"name": "O", "external": {"api": "$JS.site.API"}}

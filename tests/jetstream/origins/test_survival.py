@@ -11,34 +11,13 @@ from typing import Any
 import pytest
 
 from pubsub.jetstream.backups.packing import PACKERS
-from pubsub.jetstream.limits import ServerLimits
-from pubsub.jetstream.origins.identity import identity_at
 from pubsub.jetstream.store.sqlite.store import SqliteStore
 from pubsub.wire.s2 import S2Reader, frames
-from tests.jetstream.backups.copies import back_up, restore
-from tests.jetstream.origins.worlds import add, fill, messages, state, wait
+from tests.jetstream.origins.copying import copying, load, payloads, save
+from tests.jetstream.origins.worlds import add, fill, state, wait
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Threads
 from tests.jetstream.world import World, file_store
-
-Saved = tuple[bytes, dict[str, Any]]
-
-
-def save(world: World, name: str, backup_format: str = "2.15") -> Saved:
-    world.jetstream.change_server_limits(
-        ServerLimits(backup_format=backup_format), world.jetstream.usage.most
-    )
-    archive, _ = back_up(world, name)
-    return archive, world.request(f"STREAM.INFO.{name}")["config"]
-
-
-def load(world: World, saved: Saved) -> None:
-    answer: Any = restore(world, *saved)[-1]
-    assert "error" not in answer, answer
-
-
-def payloads(world: World, name: str = "M") -> list[bytes]:
-    return [each.payload for each in messages(world, name)]
 
 
 def last_seq(world: World) -> int:
@@ -101,18 +80,6 @@ def test_position_outlasts_the_copies(kind: str, removal: str, event: str, tmp_p
     assert last_seq(world) == before + 1
     assert "error" not in state(world)
     world.close()
-
-
-def copying(world: World, kind: str) -> None:
-    """Let the stream M copy the stream O, in one of three ways."""
-    world.advance(1)
-    assert not identity_at(world.now()).islower(), "the case of its letters matters"
-    world.stream("O")
-    source: dict[str, Any] = {"name": "O"}
-    if kind == "given":
-        world.consumer(stream="O", ack_policy="flow_control", deliver_subject="given")
-        source["consumer"] = {"name": "c", "deliver_subject": "given"}
-    add(world, **({"mirror": source} if kind == "mirror" else {"sources": [source]}))
 
 
 @pytest.mark.parametrize("kind", ["source", "given", "mirror"])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import contextmanager
 from functools import partial
 from random import Random
 
@@ -12,43 +11,20 @@ from pubsub.cluster.relay import MarkerRelay
 from pubsub.cluster.round_trips import SynchronizedConnection
 from pubsub.jetstream.replicas import handover_buffer
 from tests.consensus.kit import needs_engine
-from tests.jetstream.clustered.test_topologies import _edit, _link_by_gateways, _start, _turn_off
-from tests.jetstream.replicas.test_invisible_handover import assert_clean, leaf_of, share, warnings
-from tests.simulation.cluster import Cluster
+from tests.jetstream.clustered.topologies import _edit
+from tests.jetstream.replicas.handovers import assert_clean, share, warnings
+from tests.jetstream.replicas.hubs import (
+    HUBS,
+    behind,
+    ignore_signals,
+    is_duplicate_logged,
+    lead_two,
+)
 from tests.simulation.model import Violation
 from tests.simulation.routine import Routine
 from tests.support.thorough import rounds
 
 pytestmark = needs_engine
-
-#: the cluster of each hub; those with several names have gateways
-HUBS = {"one": "H", "cluster": "HHH", "supercluster": "HHHW", "hub of hubs": "HH"}
-
-
-@contextmanager
-def behind(kind, *, names="", seed=1, more="", edit=lambda cluster: None):
-    """Yield the cluster of n1 to n3, which connect to different hubs, and those hubs."""
-    with Cluster(3, seed, "domain: edge", more, start=False) as cluster:
-        edge, hubs = [*cluster], [cluster.add() for _ in HUBS[kind]]
-        _link_by_gateways(hubs, names or HUBS[kind])
-        for each in hubs:
-            each.config += f"leafnodes {{ host: {each.address}, port: 7422 }}\n"
-            if kind != "supercluster":
-                _edit(each, r"gateway \{.*", "")
-        for each, hub in zip(edge, hubs * 3, strict=False):
-            each.config += leaf_of(hub)
-        if kind == "hub of hubs":
-            top = cluster.add()
-            _edit(top, r"cluster \{.*", f"leafnodes {{ host: {top.address}, port: 7422 }}")
-            for each in hubs:
-                _edit(each, r"leafnodes \{", leaf_of(top).removesuffix("}\n") + ",")
-            hubs.append(top)
-        for each in hubs:
-            _turn_off(each)
-        edit(cluster)
-        _start(cluster)
-        cluster.network.latency = 0.005
-        yield cluster, hubs
 
 
 def step_down_under_load(cluster, hubs, seed=1):
@@ -99,11 +75,6 @@ def test_they_are_not_if_a_step_is_left_out(step):
             step_down_under_load(cluster, hubs)
 
 
-def ignore_signals(hub):
-    """As a nats-server or an earlier release does."""
-    hub.server.leafs.context.relay = hub.server.cluster.context.relay = None
-
-
 def surplus(cluster, send, pause=0.004):
     """Call ``send`` with a number during two handovers; return how many more are stored."""
     operator, sent = cluster.client(), 0
@@ -118,10 +89,6 @@ def surplus(cluster, send, pause=0.004):
         cluster.advance(3)
     # Through hubs in two clusters, an answer can reach another member twice.
     return cluster.client(cluster.leader_of()).request("STREAM.INFO.S")["state"]["messages"] - sent
-
-
-def is_duplicate_logged(cluster):
-    return any("may store messages twice" in each for each in warnings(cluster))
 
 
 def test_a_sender_far_behind_hubs_in_two_clusters():
@@ -163,15 +130,6 @@ def test_without_markers_nothing_is_lost_and_duplicates_are_logged(peer, header)
         is_identified = "Msg-Id" in header or "Event" in header
         assert extra == 0 if is_identified else extra >= 0
         assert is_duplicate_logged(cluster) != is_identified
-
-
-def lead_two(cluster):
-    """Let n1 lead two streams, without the choice that would exempt them from balancing."""
-    for name in "S", "T":
-        cluster.client().stream(name)
-        while cluster.leader_of(name).name != "n1":
-            cluster.advance(0.5)
-            cluster.client().request(f"STREAM.LEADER.STEPDOWN.{name}")
 
 
 @pytest.mark.parametrize("has_markers", [True, False])

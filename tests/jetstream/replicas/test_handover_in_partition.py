@@ -19,13 +19,13 @@ from pubsub.jetstream.replicas.handover import Handover
 from pubsub.jetstream.replicas.handover_buffer import HandoverBuffer
 from pubsub.jetstream.store.server_records import OwnRecord
 from tests.consensus.kit import needs_engine
-from tests.jetstream.replicas.test_handover_behind_hubs import (
+from tests.jetstream.replicas.handovers import assert_clean, warnings
+from tests.jetstream.replicas.hubs import (
     behind,
     ignore_signals,
     is_duplicate_logged,
     lead_two,
 )
-from tests.jetstream.replicas.test_invisible_handover import assert_clean, warnings
 from tests.jetstream.store.model import messages_of
 from tests.monitor.clustered.pages import get
 from tests.simulation.cluster import Cluster

@@ -12,7 +12,7 @@ from twisted.logger import capturedLogs
 from pubsub.cluster.deliveries import InterruptedDeliveries
 from pubsub.health.conditions import HANDOVER_FAILED, RecentProblems
 from tests.consensus.kit import needs_engine
-from tests.jetstream.replicas.test_invisible_handover import assert_clean, warnings
+from tests.jetstream.replicas.handovers import assert_clean, warnings
 from tests.simulation.cluster import Cluster
 from tests.support.thorough import rounds
 

@@ -22,8 +22,9 @@ from pubsub.jetstream.store.proposals import Proposals
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams.fast_batches import FastBatches
 from tests.consensus.kit import needs_engine
-from tests.jetstream.clustered.test_topologies import _edit, _link_by_gateways, _start, _turn_off
+from tests.jetstream.clustered.topologies import _edit, _link_by_gateways, _start, _turn_off
 from tests.jetstream.replicas.failover import SECOND, failover
+from tests.jetstream.replicas.handovers import assert_clean, leaf_of, share, warnings
 from tests.monitor.clustered.pages import get
 from tests.simulation.cluster import Cluster
 from tests.simulation.model import Violation
@@ -32,22 +33,9 @@ from tests.simulation.routine import OPERATIONS, Routine
 pytestmark = needs_engine
 
 
-def warnings(cluster):
-    return [line.rpartition("failover: ")[2] for line in cluster.log if "its handover" in line]
-
-
 def health_warnings(cluster, query=""):
     found = (it for each in cluster for it in get(each, f"/healthz?{query}")[1].get("warnings", ()))
     return [each["warning"] for each in found if each["condition"] == "handover_failed"]
-
-
-def assert_clean(cluster):
-    """No buffer is left, and no server has logged an exception."""
-    cluster.advance(3)
-    services = [each.server.jetstream for each in cluster if each.is_up]
-    for site in [each.cluster.homes.site().handovers for each in services if each and each.cluster]:
-        assert (site.size, site.links.markers.watchers, site.links.relay.watchers) == (0, {}, {})
-    assert cluster.failures == []
 
 
 @pytest.mark.parametrize("operation", OPERATIONS)
@@ -76,22 +64,6 @@ def test_they_notice_if_a_step_is_left_out(fault):
         cluster.links(delay=0.001)
         with pytest.raises(Violation, match="invariant 19"):
             Routine(cluster, Random(1)).perform("step_down")
-
-
-def share(machine):
-    """Let B import the subjects of A, over another connection of the pool."""
-    services = ["R.>", "$JS.ACK.>"]
-    exports = [f'{{service: "{each}", response: stream}}' for each in ["$JS.API.>", *services]]
-    imports = [f'{{service: {{account: A, subject: "{each}"}}}}' for each in services]
-    imports += ['{service: {account: A, subject: "$JS.API.>"}, to: "JS.A.>"}']
-    imports += ['{stream: {account: A, subject: "to.>"}}']
-    _edit(machine, r"A \{", f'A {{ exports: [{", ".join(exports)}, {{stream: "to.>"}}],')
-    _edit(machine, r"B \{", f"B {{ imports: [{', '.join(imports)}],")
-    machine.config = machine.config.replace("pool_size: 1", "pool_size: 2")
-
-
-def leaf_of(hub):
-    return f'leafnodes {{ remotes: [{{url: "nats://A:secret@{hub.address}:7422", account: A}}] }}\n'
 
 
 def test_clients_behind_a_plain_server_a_gateway_a_leaf_node_and_an_import():

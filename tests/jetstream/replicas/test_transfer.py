@@ -23,6 +23,7 @@ from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.interfaces import Diverged
 from pubsub.steps import Slices
 from tests.jetstream.store.interleavings import use_small_segments
+from tests.jetstream.store.replica_histories import History
 from tests.jetstream.store.replicas import GROUP, Member, results_of, state_of
 from tests.jetstream.store.stores import (
     CREATED,
@@ -35,7 +36,6 @@ from tests.jetstream.store.stores import (
     Memory,
     use_small_blocks,
 )
-from tests.jetstream.store.test_replica_histories import History
 from tests.support.thorough import rounds
 
 JOINER = 4

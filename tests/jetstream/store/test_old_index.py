@@ -12,8 +12,8 @@ from pubsub.jetstream.store import compressed
 from pubsub.jetstream.store.blocks import BLOCK
 from pubsub.jetstream.store.files import hints, rollover
 from pubsub.jetstream.store.files.placed import PlacedIndex
-from tests.jetstream.store.files.test_hints import everything, hints_of, let_work, reopen
-from tests.jetstream.store.files.test_released_formats import unpack
+from tests.jetstream.store.files.hinted import everything, hints_of, let_work, reopen
+from tests.jetstream.store.files.released import unpack
 from tests.jetstream.store.model import messages_of
 from tests.jetstream.store.stores import Files, Memory, start_numbers_at, use_small_blocks
 from tests.jetstream.world import World, file_store

@@ -18,8 +18,8 @@ from pubsub.jetstream.store.memory import MemoryStream
 from pubsub.jetstream.store.selection import SelectedNumbers
 from pubsub.jetstream.store.subjects import SubjectTable
 from pubsub.jetstream.streams import search
+from tests.jetstream.patterns import is_match, pattern_for
 from tests.jetstream.store.stores import use_small_blocks
-from tests.jetstream.test_subject_tree import is_match, pattern_for
 from tests.support.finished import finished
 from tests.support.thorough import rounds
 

@@ -10,7 +10,7 @@ from hypothesis import Phase, given, settings
 from pubsub.consensus.interfaces import Position
 from pubsub.jetstream.store.files.store import FileStore
 from pubsub.jetstream.store.memory import MemoryStore
-from tests.jetstream.store.files import test_replay
+from tests.jetstream.store.files import replaying
 from tests.jetstream.store.files.following import Follower, Scene
 from tests.jetstream.store.replicas import FIRST, GROUP, results_of, state_of
 from tests.jetstream.store.stores import Files
@@ -85,13 +85,13 @@ class Replicated(Scene):
     derandomize=not THOROUGH,
     phases=[Phase.reuse, Phase.generate],
 )
-@given(test_replay._CONFIGS, test_replay._CONSUMERS, test_replay._HISTORIES)
+@given(replaying._CONFIGS, replaying._CONSUMERS, replaying._HISTORIES)
 def any_history(storage: str, config: dict[str, Any], consumer: Any, history: list[Any]) -> None:
     with pytest.MonkeyPatch.context() as patch:
         live = Replicated(storage, patch)
         features = dict.fromkeys((*FEATURES, "allow_msg_schedules"), True)
         live.create("S", {"subjects": ["S.*"], **features, **config, "compression": "none"})
-        test_replay.play(live, [("consumer", "c", consumer)])
+        replaying.play(live, [("consumer", "c", consumer)])
         for (name, *arguments), turns in history:
             # these need a replica around the store
             if name not in ("restart", "fail_sync") and arguments != ["STREAM.DELETE.M"]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 from zope.interface.verify import verifyObject
@@ -15,7 +14,7 @@ from pubsub.jetstream.store.archive_interfaces import IKeyedArchive, IListedArch
 from pubsub.jetstream.store.s3_archive import S3Archive, S3ArchivePlugin
 from pubsub.store_interfaces import IDistantArchive, ISegmentArchivePlugin
 from tests.jetstream.store.archives import check_archive
-from tests.jetstream.store.s3 import KEYS, client_of, names, s3_server
+from tests.jetstream.store.s3 import KEYS, check_versions, client_of, names, s3_server
 
 
 @pytest.fixture(scope="module")
@@ -41,26 +40,6 @@ def test_names_begin_with_the_prefix(service: str, tmp_path: Path) -> None:
     open_archive(service).add("name", str(tmp_path / "segment"))
     assert names(service, "two/") == ["two/name"]
     assert names(service, "name") == ["name"]
-
-
-def check_versions(archive: S3Archive, client: Any, bucket: str, folder: Path) -> None:
-    client.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
-    (folder / "segment").write_bytes(b"text")
-    archive.remove("pubsub-archive.txt")
-    for name in ("name", "name", "name-2", "hidden"):
-        archive.add(name, str(folder / "segment"))
-    # as an earlier release has removed objects
-    client.delete_object(Bucket=bucket, Key="v/hidden")
-    (earlier,) = archive.sizes().keys() - {"name", "name-2", "hidden"}
-    assert earlier.startswith("name?versionId=")
-    archive.remove(earlier)
-    assert archive.sizes() == {"name": 4, "name-2": 4, "hidden": 4}
-    archive.add("name", str(folder / "segment"))
-    for name in ("name", "hidden", "absent"):
-        archive.remove(name)
-    left = client.list_object_versions(Bucket=bucket, Prefix="v/")
-    keys = {each["Key"] for each in (*left["Versions"], *left.get("DeleteMarkers", ()))}
-    assert keys == {"v/name-2"}
 
 
 def test_all_versions_are_listed_and_removed(service: str, tmp_path: Path) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from pubsub.jetstream.filters import SubjectFilter
 from pubsub.jetstream.store.subjects import SubjectTable
-from tests.jetstream.test_subject_tree import is_match
+from tests.jetstream.patterns import is_match
 
 _MANY = 40_000
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from pubsub.jetstream.streams import arrivals, notices, selection
-from tests.jetstream.consumers.test_removed import Full, numbers
+from tests.jetstream.consumers.hindered import Full, numbers
 from tests.jetstream.world import World
 from tests.support.thorough import rounds
 

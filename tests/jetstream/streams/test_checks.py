@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from pubsub.jetstream.streams import headers
-from tests.jetstream.streams.test_fast_batches import Client, messages
-from tests.jetstream.streams.test_hook import Prices
-from tests.jetstream.streams.test_scheduler import moment, published, schedule
-from tests.jetstream.streams.test_staging import code, publish
+from tests.jetstream.streams.atomic_batches import code, publish
+from tests.jetstream.streams.fast_batches import Client, messages
+from tests.jetstream.streams.prices import Prices
+from tests.jetstream.streams.schedules import moment, published, schedule
 from tests.jetstream.world import World
 
 

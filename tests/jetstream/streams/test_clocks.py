@@ -13,8 +13,8 @@ from pubsub.jetstream.store.memory import MemoryStream
 from pubsub.jetstream.streams import expiry
 from pubsub.jetstream.streams.timeline import Setback, Timeline
 from tests.jetstream.consumers.servers import Restartable
-from tests.jetstream.store.disk import TestDisk
-from tests.jetstream.world import START, SlowClock, World, file_store
+from tests.jetstream.streams.clocks import Server
+from tests.jetstream.world import START, SlowClock, World
 
 SECOND, DAY = 10**9, 86400
 #: two ways to let messages expire after 10 s
@@ -23,31 +23,6 @@ lifetimes = pytest.mark.parametrize(
     [({"max_age": 10 * SECOND}, "A: b"), ({"allow_msg_ttl": True}, "Nats-TTL: 10")],
 )
 restarts = pytest.mark.parametrize("restart", [False, True])
-
-
-class Server(World):
-    def __init__(self, disk: TestDisk | None = None, seconds: float = 0, skew: float = 0) -> None:
-        self.disk, self.skew, clock = disk or TestDisk(), skew, SlowClock()
-        clock.advance(seconds)
-        super().__init__(files=lambda clock: file_store(clock, self.disk), clock=clock)
-
-    def restarted(self, after: float = 0, skew: float = 0) -> Server:
-        self.close()
-        return Server(self.disk, self.clock.seconds() + after, skew)
-
-    def corrected(self, restart: bool) -> Server:
-        if restart:
-            return self.restarted()
-        self.skew = 0
-        return self
-
-    def run(self, seconds: int) -> None:
-        for _ in range(2 * seconds):
-            self.advance(0.5)
-
-    def subjects(self, name: str = "S") -> dict[str, int]:
-        state = self.request(f"STREAM.INFO.{name}", {"subjects_filter": ">"})["state"]
-        return {subject[2:]: count for subject, count in state.get("subjects", {}).items()}
 
 
 @lifetimes

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.jetstream.store.disk import TestDisk
-from tests.jetstream.streams.test_frozen_disk import failing
+from tests.jetstream.streams.limiting import failing
 from tests.jetstream.world import World, file_store
 
 

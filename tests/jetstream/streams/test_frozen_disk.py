@@ -11,6 +11,7 @@ from pubsub.jetstream.streams import direct
 from pubsub.jetstream.streams.expiry import Expiry
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Files, Threads
+from tests.jetstream.streams.limiting import failing
 from tests.jetstream.world import SlowClock, World
 
 
@@ -108,14 +109,6 @@ def test_message_in_the_turn_of_a_stop_is_acknowledged(storage):
     world.client().publish(b"A", b"last", b"ack")
     world.close()
     assert [each.json["seq"] for each in answers] == [1]
-
-
-def failing(operation, number):
-    def fail(name, path):
-        if name == operation and path.endswith(".log"):
-            raise OSError(number, "failed", path)
-
-    return fail
 
 
 def test_commits_that_fail_together_do_not_each_read_the_ttls(monkeypatch):

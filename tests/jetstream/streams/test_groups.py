@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from tests.jetstream.streams.test_hook import Prices
-from tests.jetstream.streams.test_traces import Publisher
+from tests.jetstream.streams.prices import Prices
+from tests.jetstream.streams.tracing import Publisher
 from tests.jetstream.world import World
 
 

@@ -10,7 +10,7 @@ from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.jetstream.streams.intake import Intake
 from pubsub.jetstream.streams.memory_budget import RESERVE, budget_for
 from tests.jetstream.backups.copies import back_up, restore
-from tests.jetstream.consumers import test_dead_letters as jobs
+from tests.jetstream.consumers import dead_letters as jobs
 from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import SlowClock, World, file_store
 

@@ -17,7 +17,7 @@ from pubsub.jetstream.consumers.cursor import Cursor
 from pubsub.jetstream.streams import arrivals, notices, search
 from pubsub.jetstream.streams.context import StreamContext
 from pubsub.jetstream.streams.notices import Notices
-from tests.jetstream.consumers.test_removed import Full, numbers
+from tests.jetstream.consumers.hindered import Full, numbers
 from tests.jetstream.world import World
 from tests.support.thorough import rounds
 

@@ -9,50 +9,17 @@ from typing import Any
 
 import pytest
 from twisted.internet.defer import Deferred
-from twisted.internet.task import Clock
 
 from pubsub.jetstream.store import memory
 from pubsub.jetstream.store.server_records import all_records
-from pubsub.jetstream.store.sqlite.store import SqliteStore
 from pubsub.jetstream.streams import id_records, ids, intake
 from pubsub.jetstream.streams.duplicates import IdColumns
-from pubsub.store_interfaces import IStore
-from tests.jetstream.store.disk import TestDisk
-from tests.jetstream.store.stores import Threads
-from tests.jetstream.world import SlowClock, World, file_store
+from tests.jetstream.streams.restarting import Server, is_known
+from tests.jetstream.world import World
 
 _SECOND = 10**9
 _ID = "Nats-Msg-Id: invoice-1"
 _LAST = "Nats-Expected-Last-Msg-Id: invoice-1"
-
-
-class Server:
-    """A world that can start again with its stored data, at the same time."""
-
-    def __init__(self, directory: Path | None = None, *, crashes: bool = False) -> None:
-        self.disk = TestDisk()
-        self._directory, self._crashes = directory, crashes
-        self.world = World(files=self._open)
-
-    def _open(self, clock: Clock) -> IStore:
-        if self._directory is None:
-            return file_store(clock, self.disk)
-        return SqliteStore(str(self._directory), clock, Threads(clock), 0.0)
-
-    def restart(self) -> World:
-        if self._crashes:
-            self.disk.crash(Random(1))
-        else:
-            self.world.close()
-        clock = SlowClock()
-        clock.advance(self.world.clock.seconds())
-        self.world = World(files=self._open, clock=clock)
-        self.world.advance()
-        return self.world
-
-    def records(self) -> dict[str, bytes]:
-        store = self.world.jetstream.accounts["A"].streams["S"].stream.store
-        return {name: data for name, (data, _) in store.consumers().items() if "server." in name}
 
 
 @pytest.fixture(params=["crash", "sqlite"])
@@ -68,10 +35,6 @@ def consume(world: World, count: int = 1) -> None:
     for message in others:
         world.client().publish(message.reply.encode(), b"+ACK")
     world.send(last.reply, b"+ACK")
-
-
-def is_known(world: World, number: object) -> bool:
-    return bool(world.publish("S.x", b"", f"Nats-Msg-Id: {number}").get("duplicate"))
 
 
 def publish_all(world: World, numbers: range, subjects: int = 1) -> None:

@@ -11,24 +11,8 @@ from pubsub.jetstream import lazy_heap
 from pubsub.jetstream.streams import scheduler
 from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.store.disk import Crash, TestDisk
+from tests.jetstream.streams.schedules import moment, published, schedule
 from tests.jetstream.world import World, file_store, loader
-
-_TARGET = "Nats-Schedule-Target: S.t"
-
-
-def schedule(world: World, pattern: str, *headers: str, subject: str = "S.a") -> Any:
-    return world.publish(subject, b"x", f"Nats-Schedule: {pattern}", _TARGET, *headers)
-
-
-def published(world: World, subject: str = "S.t") -> int:
-    """The number of messages of a subject."""
-    state = world.request("STREAM.INFO.S", {"subjects_filter": subject})["state"]
-    return int(state.get("subjects", {}).get(subject, 0))
-
-
-def moment(seconds: int) -> str:
-    """A pattern for a time after the start of the world."""
-    return f"@at 2026-01-02T03:04:{5 + seconds:02}Z"
 
 
 def test_a_message_is_published_at_its_time(world: World) -> None:

@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 from pubsub import steps
 from pubsub.jetstream.consumers.consumer import Consumer
 from pubsub.jetstream.streams import retention, selection
-from tests.jetstream.consumers.test_removed import Full
+from tests.jetstream.consumers.hindered import Full
 from tests.jetstream.world import World
 
 MANY = 12

@@ -8,17 +8,12 @@ from typing import Any
 import pytest
 from twisted.logger import capturedLogs, formatEvent
 
-from pubsub.jetstream.streams.config import FILE
+from tests.jetstream.streams.limiting import limit
 from tests.jetstream.world import World
 from tests.support.thorough import rounds
 
 _VALUE = b"v" * 100
 _ACCOUNT, _SERVER = 10002, 10023
-
-
-def limit(world: World, size: int, of_server: bool = False) -> None:
-    account = world.jetstream.accounts["A"]
-    account.homes.usages[of_server].most[FILE] = size
 
 
 def state(world: World, name: str = "S") -> Any:

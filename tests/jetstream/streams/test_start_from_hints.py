@@ -15,10 +15,10 @@ from pubsub.jetstream.streams.headers import MSG_ID
 from pubsub.jetstream.streams.stored_headers import HeaderValues, each_part
 from pubsub.steps import complete
 from tests.jetstream.store.files.damaged import Directory
-from tests.jetstream.store.files.test_hints import hints_of, let_work
-from tests.jetstream.store.files.test_released_formats import check, unpack
+from tests.jetstream.store.files.hinted import hints_of, let_work
+from tests.jetstream.store.files.released import check, unpack
 from tests.jetstream.store.stores import CompressedFiles, EncryptedFiles, Files
-from tests.jetstream.streams.test_restart import Server, is_known
+from tests.jetstream.streams.restarting import Server, is_known
 
 COUNT, SIZE, SECOND = 120, 1000, 10**9
 

@@ -8,7 +8,7 @@ from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.files import commit
 from pubsub.jetstream.store.files.store import FileStore
 from pubsub.router.native.backend import NativeBackend
-from tests.jetstream.store.files.test_syncing import Syncs
+from tests.jetstream.store.files.syncs import Syncs
 from tests.jetstream.world import Received, World
 
 pytestmark = pytest.mark.skipif(not COMPILED, reason="not compiled: pip install -e .")

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.jetstream.origins.worlds import add, fill, messages, wait
-from tests.jetstream.streams.test_restart import Server
+from tests.jetstream.streams.restarting import Server
 from tests.jetstream.world import World
 
 SECOND = 10**9

@@ -11,8 +11,8 @@ from urllib.request import urlopen
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
+from tests.launch.workers.asking import arrives
 from tests.launch.workers.server import Client, WorkerServer, running
-from tests.launch.workers.test_leafnodes import arrives
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
 

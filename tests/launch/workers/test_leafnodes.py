@@ -12,12 +12,10 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
+from tests.launch.workers.asking import arrives
 from tests.launch.workers.server import Client, WorkerServer, running
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
-
-#: the numbers of the messages of :func:`arrives`
-_PROBES = itertools.count()
 
 PEERS = {
     "pubsub": OWN_COMMAND,
@@ -47,14 +45,6 @@ def linked(
     other.mkdir()
     with running(tmp_path, ours) as server, ChildServer(other, theirs, command=command) as peer:
         yield server, peer
-
-
-def arrives(publisher: Client, subscriber: Client, subject: str) -> bool:
-    """Whether the subscriber receives a message that is published now. If it does, it has also
-    received those of earlier calls."""
-    text = f"probe {next(_PROBES)}"
-    publisher.run(f"PUB {subject} {len(text)}", text)
-    return text in subscriber.run()
 
 
 def test_all_workers_exchange_messages_with_the_other_server(

@@ -12,6 +12,7 @@ import pytest
 
 from pubsub.launch.workers.pages import _add_match_stats
 from pubsub.monitor.subsz import SUBLIST_STATS
+from tests.launch.workers.asking import ask
 from tests.launch.workers.server import WorkerServer, running
 from tests.monitor.metrics.everything import samples
 from tests.support.patience import PATIENCE, wait_for
@@ -45,22 +46,6 @@ def page(server: WorkerServer, path: str) -> Any:
     """Return a page of the monitoring port."""
     with urlopen(f"{server.child.http_url}/{path}") as answer:
         return json.load(answer)
-
-
-def ask(server: WorkerServer, worker: int, subject: str, body: object = None) -> list[Any]:
-    """Send a request in the system account by way of this worker, and return all answers."""
-    client = server.client(worker, user="s", **{"pass": "s"})
-    text = "" if body is None else json.dumps(body)
-    client.run("SUB answers 1")
-    client.send(f"PUB {subject} answers {len(text)}", text)
-    found = []
-    while not found:
-        lines = client.run()
-        found = [json.loads(line) for line in lines if line.startswith("{")]
-    # another server would have answered by now, too
-    found += [json.loads(line) for line in client.run() if line.startswith("{")]
-    client.close()
-    return found
 
 
 def test_varz_has_the_sums(server: WorkerServer) -> None:

@@ -15,8 +15,8 @@ from pubsub.errors import InvalidOption
 from pubsub.launch.workers.channel import Channel, channel_pair
 from pubsub.launch.workers.reload import SharedReload
 from pubsub.testing.child import ServerFailed
+from tests.launch.workers.asking import ask
 from tests.launch.workers.server import running
-from tests.launch.workers.test_pages import ask
 
 NEW = Options(max_payload=5, config_digest="sha256:new")
 

@@ -12,7 +12,7 @@ from pubsub.interfaces import Identity
 from pubsub.launch.workers import user_connections
 from pubsub.launch.workers.user_connections import SharedUserCounts, WorkerUserConnections
 from pubsub.testing.child import ChildServer
-from tests.auth.oidc.test_provider import client, page
+from tests.auth.oidc.clients import client, page
 from tests.mqtt.device import Device
 
 

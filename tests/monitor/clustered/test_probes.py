@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from pubsub.config.build import configure
 from pubsub.health.conditions import CHANGE_REJECTED, PART_FAILED, HealthCheck
 from pubsub.jetstream.catalog import absences, operations
 from pubsub.jetstream.replicas import lag_watch
@@ -19,6 +18,7 @@ from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import formed, logged
 from tests.jetstream.clustered.looking import clustered
 from tests.monitor.clustered.pages import error, get
+from tests.monitor.clustered.probes import reload, warnings
 from tests.simulation.cluster import Cluster
 from tests.support.finished import finished
 
@@ -34,22 +34,11 @@ def failing(machine: Machine) -> dict[str, str]:
     return {name: page["condition"] for name, (code, page) in pages.items() if code != 200}
 
 
-def warnings(machine: Machine) -> set[tuple[str, str]]:
-    found = get(machine, "/healthz")[1].get("warnings", ())
-    return {(each["condition"], each["stream"]) for each in found}
-
-
 def errors_within(cluster: Cluster, seconds: float, machines: Iterable[Machine]) -> set[str]:
     """Probe after each event."""
     seen: set[str] = set()
     cluster.scheduler.run(seconds, lambda: seen.update(map(error, machines)))
     return seen - {""}
-
-
-def reload(machine: Machine) -> None:
-    options = configure(text=machine.config, flags={"dont_listen": True}).options
-    with machine.process.entered():
-        machine.server.apply_reload(machine.server.prepare_reload(options))
 
 
 def _request(verb: str, account: str = "A", **body: object) -> Callable[[Cluster], object]:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.monitor.dashboard.test_contents import app, page, server, tab
-from tests.monitor.dashboard.test_replays import COUNTS, fail, take
+from tests.monitor.dashboard.failed_jobs import COUNTS, fail, take
+from tests.monitor.dashboard.one_server import app, page, server, tab
 from tests.support.patience import wait_for
 
 __all__ = ["app", "page", "server", "tab"]

@@ -9,7 +9,7 @@ import json
 import random
 import time
 from base64 import urlsafe_b64encode
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
@@ -19,71 +19,25 @@ import pytest
 from nats.js.errors import KeyNotFoundError, ObjectNotFoundError
 
 from pubsub.consensus import library
-from pubsub.credentials.nkeys import KeyPair
 from pubsub.testing.child import ChildServer
 from tests.auth.jwt.world import UNLIMITED, World
+from tests.monitor.dashboard.one_server import (
+    CONFIG,
+    DENIED,
+    MARKUP,
+    NKEY,
+    PASSWORD,
+    app,
+    page,
+    server,
+    tab,
+)
 from tests.monitor.dashboard.page import Application, Page
 from tests.support.certs import Authority
-from tests.support.chromium import Chromium
 from tests.support.overload import Overload
 from tests.support.patience import PATIENCE, wait_for
 
-PASSWORD = "s3cr3t-pä55"
-MARKUP = "<img/src=x/onerror=alert(1)><i>"
-DENIED = "Permissions Violation"
-NKEY = KeyPair.generate("U")
-CONFIG = """
-http_port: -1, debug: true, trace: true, max_traced_msg_len: 20
-authorization { timeout: 60 }
-P: "%s"
-READ: ["$JS.API.*.INFO.>", "$JS.API.STREAM.NAMES", "$JS.API.STREAM.MSG.GET.*"]
-accounts {
-  SHOP { jetstream: enabled, users: [
-    { user: ann, password: $P }
-    { nkey: %s }
-    { user: reader, password: $P, permissions { publish: $READ, subscribe: "_INBOX.>" } }
-    { user: blind, password: $P, permissions { publish: "$JS.API.*.INFO.>" } }
-    { user: keeper, password: $P, permissions { publish { deny: "$JS.API.STREAM.PURGE.*" } } }
-    { user: una, password: $P, permissions {
-        buckets { carts { write: "{{name()}}.>" } }, streams { PARTS { read: "PARTS.{{name()}}" } }
-    } }
-    { user: narrow, password: $P, permissions {
-        publish: ["$JS.API.STREAM.INFO.KV_own", "$JS.API.DIRECT.GET.KV_own"], subscribe: "mine.>"
-    } }
-  ] }
-  OTHER { jetstream: enabled, users: [ { user: bob, password: $P } ] }
-}
-""" % (PASSWORD, NKEY.public_key)  # noqa: UP031  the text is full of braces
-
-
-@pytest.fixture(scope="module")
-def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ChildServer]:
-    with ChildServer(tmp_path_factory.mktemp("server"), CONFIG, jetstream=True) as server:
-        yield server
-
-
-@pytest.fixture
-def app(server: ChildServer) -> Iterator[Application]:
-    with closing(Application(server.url, user="ann", password=PASSWORD)) as app:
-        yield app
-
-
-@pytest.fixture(scope="module")
-def tab(server: ChildServer, chromium: Chromium) -> Page:
-    return Page(chromium, server.http_url)
-
-
-@pytest.fixture
-def page(server: ChildServer, tab: Page) -> Iterator[Page]:
-    """The page of ann, who may do everything. It must not complain, or render markup."""
-    if tab.url != server.http_url or tab.texts("dialog"):
-        tab.open(server.http_url)
-    if "ann · SHOP" not in tab.text("#user"):
-        tab.log_in("ann")
-    tab.browser.complaints.clear()
-    yield tab
-    assert tab.browser.run("document.querySelectorAll('img, i').length") == 0
-    assert tab.browser.complaints == []
+__all__ = ["app", "page", "server", "tab"]
 
 
 def has_sequences(page: Page, oldest_first: Iterable[int]) -> None:
@@ -537,9 +491,9 @@ def test_header_and_views_fit_on_a_phone(page: Page, app: Application) -> None:
     try:
         for width in (800, 360):
             page.browser.resize(width, 700)
-            for tab in ("details", "dead"):
+            for shown in ("details", "dead"):
                 for section in ("stream", "consumer"):
-                    page.go(section, stream="NARROW", consumer="c", tab=tab)
+                    page.go(section, stream="NARROW", consumer="c", tab=shown)
                     assert page.browser.run("document.documentElement.scrollWidth") == width
             parts = "[...document.querySelectorAll('h1, #uptime, .server')]"
             # The server's id and its uptime differ from run to run, so this tries the widest.
@@ -681,12 +635,12 @@ def test_user_without_permissions_reads_and_changes_nothing(page: Page, app: App
     refused("Delete")
     assert everything() == before
     page.log_in("blind")
-    for section, tab in (
+    for section, shown in (
         ("data", ""), ("stream", "messages"), ("stream", "consumers"), ("keys", ""),
         ("objects", ""), ("consumer", "dead"),
     ):  # fmt: skip
         stream = "KEPT" if section == "consumer" else "KEPT_DEAD"
-        page.go(section, tab=tab, stream=stream, consumer="c", bucket="kept")
+        page.go(section, tab=shown, stream=stream, consumer="c", bucket="kept")
         assert DENIED in page.text(".problem")
         assert page.texts(".messages li, tbody tr") == []
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import socket
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
@@ -11,26 +10,13 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.child import ChildServer
+from tests.monitor.dashboard.named_client import Client
 from tests.monitor.dashboard.page import Page
 from tests.mqtt.device import Device
 from tests.support.chromium import Chromium
 from tests.support.patience import wait_for
 
 MARKUP = '<img src="x" onerror="document.title=1"><b>bold</b>'
-
-
-class Client:
-    """A client with a name, which sends lines."""
-
-    def __init__(self, server: ChildServer, name: str, **connect: str) -> None:
-        self._socket = socket.create_connection((server.host, server.port))
-        self.send("CONNECT " + json.dumps({"name": name, "verbose": False, **connect}))
-
-    def send(self, *lines: str) -> None:
-        self._socket.sendall("".join(f"{line}\r\n" for line in lines).encode())
-
-    def close(self) -> None:
-        self._socket.close()
 
 
 @pytest.fixture(scope="module")

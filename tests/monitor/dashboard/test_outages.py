@@ -11,8 +11,8 @@ import pytest
 
 from pubsub.monitor.dashboard.site import MAX_VIEWERS
 from pubsub.testing.child import ChildServer
+from tests.monitor.dashboard.named_client import Client
 from tests.monitor.dashboard.page import Application, Page
-from tests.monitor.dashboard.test_in_chromium import Client
 from tests.support import firefox, ports
 from tests.support.nginx import nginx
 from tests.support.patience import wait_for

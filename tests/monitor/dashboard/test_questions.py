@@ -13,7 +13,7 @@ import pytest
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.consensus.kit import needs_engine
 from tests.monitor.dashboard.page import Application, Page
-from tests.releases.test_rolling_upgrade import RELEASES, previous  # noqa: F401
+from tests.releases.earlier import RELEASES, previous  # noqa: F401
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
 

@@ -10,12 +10,12 @@ from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync.client import connect
 
 from pubsub.testing.logged import logged_exception
-from tests.monitor.dashboard.test_contents import DENIED, MARKUP, PASSWORD, app, page, server, tab
+from tests.monitor.dashboard.failed_jobs import COUNTS, fail, take
+from tests.monitor.dashboard.one_server import DENIED, MARKUP, PASSWORD, app, page, server, tab
 from tests.support.patience import PATIENCE, wait_for
 
 __all__ = ["app", "page", "server", "tab"]
 
-COUNTS = "#reasons td.number"
 #: One deletion seems unanswered, so that the server retries it until it has been told to stop.
 HOLD_DELETIONS = """
 import(new URL("replay.js", document.querySelector("script[type=module]").src)).then(({Replay}) => {
@@ -31,29 +31,6 @@ import(new URL("replay.js", document.querySelector("script[type=module]").src)).
   };
 })
 """
-
-
-def take(app, stream, consumer="c"):
-    subject = f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}"
-    return app(app.client.request(subject, b"", PATIENCE, old_style=True))
-
-
-def fail(app, stream, consumer, *reasons):
-    metadata = {"pubsub.dead_letter_subject": f"{stream}_DEAD.jobs"}
-    subject, before = f"{stream}.{consumer}", app.messages(f"{stream}_DEAD")
-    app(
-        app.js.add_consumer(
-            stream, durable_name=consumer, metadata=metadata, filter_subject=subject
-        )
-    )
-    for number, reason in enumerate(reasons):
-        app(app.js.publish(subject, b"\xff%d" % number))
-        app(
-            app.client.request(
-                take(app, stream, consumer).reply, f"+TERM {reason}".encode(), PATIENCE
-            )
-        )
-    wait_for(lambda: app.messages(f"{stream}_DEAD") == before + len(reasons))
 
 
 def test_a_group_is_replayed_or_deleted_and_its_reason_stays_text(page, app):

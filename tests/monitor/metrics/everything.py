@@ -19,9 +19,7 @@ from tests.cluster.network import Network
 from tests.cluster.raw import member
 from tests.jetstream.world import World, file_store
 from tests.monitor.fakes import FakeAccounts, FakeServer
-from tests.monitor.test_gatewayz import Linked as LinkedGateways
-from tests.monitor.test_leafz import Linked as LinkedLeafs
-from tests.monitor.test_routez import Clustered
+from tests.monitor.links import Clustered, LinkedGateways, LinkedLeafs
 from tests.support.finished import finished
 
 __all__ = ["Everything", "Samples", "linked_server", "page_of", "samples"]

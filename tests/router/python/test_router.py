@@ -11,7 +11,7 @@ import pytest
 from pubsub.interfaces import PeerKind, RouterSettings
 from pubsub.router.python.backend import PythonBackend, PythonRouter
 from tests.router.recording import QUIET, Recorder, World
-from tests.router.test_turns import Turns
+from tests.support.turns import Turns
 
 
 def test_times_come_from_the_given_clocks() -> None:

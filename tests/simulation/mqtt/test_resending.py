@@ -19,7 +19,7 @@ from tests.consensus.kit import needs_engine
 from tests.simulation.machine import Machine
 from tests.simulation.model import require
 from tests.simulation.mqtt.model import STREAMED
-from tests.simulation.mqtt.test_situations import Situation
+from tests.simulation.mqtt.situation import Situation
 from tests.simulation.search import is_exposed
 
 pytestmark = needs_engine

@@ -29,7 +29,7 @@ from twisted.internet.defer import Deferred
 from pubsub.jetstream.replicas.replica import Replica
 from tests.mqtt.device import text
 from tests.releases import contents
-from tests.releases.test_stored_cluster import poll
+from tests.releases.stored import poll
 from tests.simulation.cluster import Cluster
 from tests.simulation.mqtt.connection import MqttConnection
 

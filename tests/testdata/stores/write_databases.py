@@ -15,9 +15,9 @@ from twisted.internet.defer import execute
 from twisted.internet.task import Clock, react
 
 from pubsub.jetstream.store.sqlite.store import SqliteStore
+from tests.jetstream.store.postgresql.dumps import EARLIER, check_streams, dump, restore
 from tests.jetstream.store.postgresql.sites import Site
-from tests.jetstream.store.postgresql.test_formats import EARLIER, check_streams, dump, restore
-from tests.jetstream.store.sqlite.test_migration import check_whole
+from tests.jetstream.store.sqlite.released import check_whole
 
 HERE = Path(__file__).parent
 

@@ -12,10 +12,10 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 
-from tests.jetstream.store.postgresql.test_formats import dump
+from tests.jetstream.store.postgresql.dumps import dump
 from tests.mqtt.device import PUBREC, Device, Nats
 from tests.releases import contents
-from tests.releases.test_stored_server import SocketClient, server_for
+from tests.releases.stored import SocketClient, server_for
 from tests.support.databases import database
 from tests.support.patience import wait_for
 

@@ -4,37 +4,12 @@ import pytest
 from zope.interface.verify import verifyObject
 
 from pubsub.auth.jwt.lookup import AccountBook
-from pubsub.auth.jwt.operators import TrustedOperators
-from pubsub.auth.jwt.resolvers.directory import AccountDirectory, Deletion
-from pubsub.auth.jwt.resolvers.full import FullResolver
+from pubsub.auth.jwt.resolvers.directory import AccountDirectory
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.errors import CredentialsError
 from pubsub.interfaces import IAccountResolver, Identity
-from tests.auth.jwt.world import NOW, FakeClient, FakeServer, World, result
-
-
-class Setting:
-    """A server with a full resolver; several may share a router, as a cluster does."""
-
-    def __init__(self, path, world=None, router=None):
-        self.world = world or World()
-        self.server = FakeServer(self.world.system.public_key, router)
-        self.name = self.world.account.public_key
-        self.directory = AccountDirectory(
-            str(path), deletion=Deletion.RENAMED, wall=self.server.clock.seconds
-        )
-        self.resolver = FullResolver(self.directory, timeout=1.0, interval=60.0)
-        self.book = AccountBook(
-            self.server.accounts,
-            TrustedOperators([self.world.operator_jwt()]),
-            self.resolver,
-            self.server.clock,
-            self.server.clock.seconds,
-        )
-
-    def start(self):
-        self.resolver.start(self.server, self.book)
-        return self
+from tests.auth.jwt.resolvers.setting import Setting
+from tests.auth.jwt.world import NOW, FakeClient, result
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ from pubsub.auth.jwt.resolvers import packs
 from pubsub.auth.jwt.resolvers.directory import Deletion
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.interfaces import Identity
-from tests.auth.jwt.resolvers.test_full import Setting
+from tests.auth.jwt.resolvers.setting import Setting
 from tests.auth.jwt.world import NOW, FakeClient, result
 
 PACK = "$SYS.REQ.CLAIMS.PACK"

@@ -6,15 +6,11 @@ import pytest
 
 from pubsub.config.build import configure
 from pubsub.config.flags import parse_command_line
-from pubsub.config.options import ClusterOptions, Options, RouteUrl
+from pubsub.config.options import ClusterOptions, RouteUrl
 from pubsub.errors import ConfigError
 from pubsub.interfaces import Permissions
 from pubsub.values.compression import FAST, CompressionOptions
-
-
-def read(text: str) -> Options:
-    """Return the options of a configuration text."""
-    return configure(text=text, path="f").options
+from tests.config.reading import read
 
 
 def flags(*argv: str) -> ClusterOptions:

@@ -11,8 +11,8 @@ import pytest
 
 from pubsub.jetstream.store.files import frames, records
 from pubsub.store_interfaces import StoreFailed
-from tests.jetstream.store.files.test_pack import AllFeatures
-from tests.jetstream.store.files.test_recovery import small_segments
+from tests.jetstream.store.files.packed import AllFeatures
+from tests.jetstream.store.files.recovering import small_segments
 from tests.jetstream.store.model import messages_of
 from tests.jetstream.store.stores import CompressedFiles, EncryptedFiles, Files
 

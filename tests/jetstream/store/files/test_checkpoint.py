@@ -14,7 +14,8 @@ from pubsub.jetstream.store.files import checkpoint, consumers, records
 from pubsub.jetstream.store.files.log import StreamLog
 from pubsub.store_interfaces import ConsumerProgress, PendingAck, StoreFailed
 from tests.jetstream.store.disk import Crash
-from tests.jetstream.store.files.test_recovery import small_segments
+from tests.jetstream.store.files.looking import state_of
+from tests.jetstream.store.files.recovering import small_segments
 from tests.jetstream.store.stores import Files
 from tests.support.thorough import rounds
 
@@ -22,8 +23,6 @@ from tests.support.thorough import rounds
 TURN = 0.001
 #: Sequences at this distance are in different parts of a progress.
 APART = 700
-
-State = dict[str, tuple[Any, ...]]
 
 
 @pytest.fixture(autouse=True)
@@ -37,15 +36,6 @@ def _small_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
         steps.Slices, "_next_turn", lambda self, call: self._clock.callLater(TURN, call)
     )
-
-
-def state_of(stream: Any) -> State:
-    """A copy of the configuration and progress of each consumer."""
-    found = {}
-    for name, (config, kept) in stream.consumers().items():
-        delivered, floor, pending, counts = kept.progress()
-        found[name] = (config, delivered, floor, dict(pending), dict(counts))
-    return found
 
 
 def turns(files: Files, count: int = 100) -> None:

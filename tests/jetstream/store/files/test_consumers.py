@@ -17,7 +17,7 @@ from pubsub.jetstream.store.files.consumers import (
 )
 from pubsub.jetstream.store.progress import KeptProgress
 from pubsub.store_interfaces import ConsumerProgress, PendingAck, StoreFailed
-from tests.jetstream.store.files.test_checkpoint import state_of
+from tests.jetstream.store.files.looking import state_of
 from tests.jetstream.store.model import progress_of
 from tests.jetstream.store.stores import Files
 from tests.support.thorough import rounds

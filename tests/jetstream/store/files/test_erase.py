@@ -11,19 +11,9 @@ from pubsub.jetstream.store.files import frames, reclaim, rollover
 from pubsub.jetstream.store.files import stream as stream_module
 from tests.jetstream.store.disk import Crash
 from tests.jetstream.store.files.crashes import contents
-from tests.jetstream.store.files.test_recovery import open_again
+from tests.jetstream.store.files.looking import SECRET, leaks, let_work
+from tests.jetstream.store.files.recovering import open_again
 from tests.jetstream.store.stores import EncryptedFiles, Files
-
-SECRET = b"the secret"
-
-
-def leaks(files: Files) -> bool:
-    return any(SECRET in file.data for file in files.disk.tree.values() if file)
-
-
-def let_work(files: Files) -> None:
-    for _ in range(60):
-        files.clock.advance(0.01)
 
 
 def fill(files: Files) -> None:

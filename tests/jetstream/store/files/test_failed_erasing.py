@@ -7,7 +7,7 @@ import pytest
 from pubsub.jetstream.store.files import reclaim, rollover
 from pubsub.jetstream.store.files import stream as stream_module
 from tests.jetstream.store.files.crashes import contents
-from tests.jetstream.store.files.test_erase import SECRET, let_work
+from tests.jetstream.store.files.looking import SECRET, let_work
 from tests.jetstream.store.stores import EncryptedFiles, Files
 
 

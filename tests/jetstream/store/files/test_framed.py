@@ -12,9 +12,9 @@ from pubsub.jetstream.store.files.framed import FramedDisk, file_id
 from pubsub.jetstream.store.files.keys import encrypted_framing, plain_framing
 from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.store.disk import TestDisk
-from tests.jetstream.store.files import test_recovery
+from tests.jetstream.store.files import recovering
 from tests.jetstream.store.files.crashes import contents
-from tests.jetstream.store.files.test_erase import let_work
+from tests.jetstream.store.files.looking import every_file, let_work
 from tests.jetstream.store.stores import EncryptedFiles, Files
 
 PATH = "/store/x.0123456789abcdef"
@@ -157,19 +157,15 @@ def test_copy_from_a_failed_replacement_is_removed_with_its_file() -> None:
 @pytest.fixture
 def encrypted(monkeypatch: pytest.MonkeyPatch) -> None:
     """Use the tests of the recovery with encrypted files."""
-    monkeypatch.setattr(test_recovery, "Files", EncryptedFiles)
-    small: Callable[[pytest.MonkeyPatch], None] = test_recovery.small_segments
+    monkeypatch.setattr(recovering, "Files", EncryptedFiles)
+    small: Callable[[pytest.MonkeyPatch], None] = recovering.small_segments
     small(monkeypatch)
 
 
 @pytest.mark.usefixtures("encrypted")
 @pytest.mark.parametrize("seed", range(1))
 def test_encrypted_stream_survives_all_crashes(seed: int) -> None:
-    assert test_recovery.check_all_crashes(seed)
-
-
-def every_file(files: Files) -> bytes:
-    return b"".join(bytes(file.data) for file in files.disk.tree.values() if file)
+    assert recovering.check_all_crashes(seed)
 
 
 @pytest.mark.parametrize("make", [Files, EncryptedFiles])

@@ -15,31 +15,10 @@ from twisted.python.failure import Failure
 
 from pubsub.jetstream.store.files import reclaim, reserve, rollover
 from pubsub.jetstream.store.files.disk import Disk
-from tests.jetstream.store.disk import SmallDisk
 from tests.jetstream.store.files.crashes import contents
-from tests.jetstream.store.files.test_erase import SECRET, leaks
-from tests.jetstream.store.files.test_reclaim import size_of
+from tests.jetstream.store.files.looking import SECRET, leaks, size_of
+from tests.jetstream.store.files.small_disk import MEGABYTE, commit, rest, small
 from tests.jetstream.store.stores import CompressedFiles, EncryptedFiles, Files
-
-MEGABYTE = 1 << 20
-
-
-def small(make: type[Files] = Files, capacity: int = 2 * MEGABYTE) -> Any:
-    files = make()
-    files.disk = SmallDisk(capacity)
-    files.restart()
-    return files
-
-
-def rest(files: Files) -> None:
-    for _ in range(3):
-        files.clock.advance(0)
-        files.clock.advance(1)
-    files.clock.advance(0)
-
-
-def commit(files: Files, stream: Any) -> None:
-    assert files.settle(stream.commit()) is None
 
 
 def fill_up(files: Any, stream: Any, size: int = 1000, subjects: int = 3) -> int:

@@ -8,7 +8,7 @@ import pytest
 
 from pubsub.jetstream.store.files import hint_writer, reclaim, rollover
 from pubsub.jetstream.store.files import stream as stream_module
-from tests.jetstream.store.files.test_hints import everything, hints_of, let_work, reopen
+from tests.jetstream.store.files.hinted import everything, hints_of, let_work, reopen
 from tests.jetstream.store.stores import Files, use_small_blocks
 
 MESSAGES = 200

@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 from random import Random
-from typing import Any
 
 import pytest
 
-from pubsub.jetstream.store.files import hints, reclaim, recovery, rollover
+from pubsub.jetstream.store.files import hints, reclaim, rollover
 from pubsub.jetstream.store.files import stream as stream_module
-from pubsub.jetstream.store.files.log import Segment
-from pubsub.store_interfaces import IStreamStore
-from tests.jetstream.store.files.crashes import contents
+from tests.jetstream.store.files.hinted import everything, hints_of, let_work, reopen
 from tests.jetstream.store.stores import Files, use_small_blocks
 
 
@@ -35,36 +32,6 @@ def fill(files: Files, seed: int = 1) -> None:
             assert files.settle(stream.commit()) is None
     assert files.settle(stream.commit()) is None
     let_work(files)
-
-
-def let_work(files: Files) -> None:
-    for _ in range(60):
-        files.clock.advance(0.01)
-
-
-def everything(stream: IStreamStore) -> object:
-    """The state of a stream, and its messages."""
-    sums = stream.messages, stream.size, stream.subject_count, list(stream.lost)
-    return contents(stream), sums, dict(stream.subjects(None))
-
-
-def hints_of(files: Files) -> list[str]:
-    return sorted(path for path in files.disk.tree if path.endswith(".hint"))
-
-
-def reopen(files: Files, monkeypatch: pytest.MonkeyPatch) -> int:
-    """Start again; return the number of segments that are read completely."""
-    read, count = recovery._Reader.read, 0
-
-    def notice(self: Any, segment: Segment) -> bytes:
-        nonlocal count
-        count += 1
-        return read(self, segment)
-
-    with monkeypatch.context() as patch:
-        patch.setattr(recovery._Reader, "read", notice)
-        files.reopen()
-    return count
 
 
 def test_segments_with_hints_are_not_read(monkeypatch: pytest.MonkeyPatch) -> None:

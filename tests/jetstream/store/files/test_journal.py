@@ -15,32 +15,9 @@ from pubsub.jetstream.store.files.journal import Journal, replay_journals
 from pubsub.jetstream.store.files.pending import Write
 from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.store.disk import TestDisk
-from tests.jetstream.store.files.test_recovery import open_again
+from tests.jetstream.store.files.journaled import NAMES, commit_all, make_streams
+from tests.jetstream.store.files.recovering import open_again
 from tests.jetstream.store.stores import Files
-
-NAMES = [f"S{number}" for number in range(20)]
-
-
-def commit_all(files: Files) -> list[str]:
-    """Store a message in each stream; return the paths that were synced."""
-    synced: list[str] = []
-    files.disk.on_call = lambda name, path: synced.append(path) if name == "sync" else None
-    done = []
-    for stream in files.streams.values():
-        stream.append(1, b"a", b"", b"text")
-        done.append(stream.commit())
-    for each in done:
-        assert files.settle(each) is None
-    files.disk.on_call = lambda name, path: None
-    return synced
-
-
-def make_streams() -> Files:
-    files = Files()
-    done = [files.create(name).commit() for name in NAMES]
-    for each in done:
-        assert files.settle(each) is None
-    return files
 
 
 def test_bytes_of_a_journal() -> None:

@@ -13,9 +13,8 @@ from pubsub.jetstream.store.files.ledger import ArchiveLedger
 from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.store.disk import Crash
 from tests.jetstream.store.files.crashes import contents
-from tests.jetstream.store.files.test_erase import let_work
-from tests.jetstream.store.files.test_framed import every_file
-from tests.jetstream.store.files.test_pack import _small, archived, fill  # noqa: F401
+from tests.jetstream.store.files.looking import every_file, let_work
+from tests.jetstream.store.files.packed import _small, archived, fill  # noqa: F401
 from tests.jetstream.store.stores import ArchivedFiles, ArchiveInMemory, DistantFiles
 
 both = pytest.mark.parametrize("make", [ArchivedFiles, DistantFiles])

@@ -10,8 +10,8 @@ from pubsub.jetstream.store.files import commit, journal, manifest, records
 from pubsub.jetstream.store.files.log import StreamLog, number_in
 from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.store.files.crashes import contents
-from tests.jetstream.store.files.test_journal import commit_all, make_streams
-from tests.jetstream.store.files.test_recovery import check_all_crashes, small_segments
+from tests.jetstream.store.files.journaled import commit_all, make_streams
+from tests.jetstream.store.files.recovering import check_all_crashes, small_segments
 from tests.jetstream.store.interleavings import STORES, Interleaving, use_small_segments
 from tests.jetstream.store.stores import ArchivedFiles, EncryptedFiles, Files
 

@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 import pytest
 
-from pubsub.jetstream.store.files import frames, rollover
+from pubsub.jetstream.store.files import frames
 from pubsub.jetstream.store.files import stream as stream_module
 from pubsub.jetstream.store.files.pack import Packer
 from pubsub.jetstream.store.files.references import is_reference
 from pubsub.jetstream.store.files.stream import FileStream
-from pubsub.store_interfaces import IStreamStore
-from tests.jetstream.store.files import test_recovery
+from tests.jetstream.store.files import recovering
 from tests.jetstream.store.files.crashes import contents
-from tests.jetstream.store.files.test_erase import let_work
-from tests.jetstream.store.files.test_framed import every_file
+from tests.jetstream.store.files.looking import every_file, let_work
+from tests.jetstream.store.files.packed import TEXT, AllFeatures, _small, archived, fill, segments
 from tests.jetstream.store.stores import (
     ArchivedFiles,
     ArchiveInMemory,
@@ -25,39 +24,11 @@ from tests.jetstream.store.stores import (
     Files,
 )
 
-TEXT = b"text that repeats itself, "
-
-
-class AllFeatures(ArchivedFiles, CompressedFiles, EncryptedFiles):
-    """Encrypted and compressed files with an archive."""
+__all__ = ["_small"]
 
 
 class Packed(CompressedFiles, EncryptedFiles):
     """Encrypted and compressed files."""
-
-
-@pytest.fixture(autouse=True)
-def _small(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rollover, "SMALLEST_SEGMENT", 4000)
-    monkeypatch.setattr(rollover, "LARGEST_SEGMENT", 4000)
-    monkeypatch.setattr(frames, "PART", 2000)
-
-
-def fill(files: Files, count: int = 60) -> IStreamStore:
-    """Store messages with a commit for each, and let the store work."""
-    stream = files.streams.get("S") or files.create()
-    for number in range(count):
-        stream.append(number, b"a.%d" % (number % 5), b"", b"%d" % number + TEXT * 10)
-        assert files.settle(stream.commit()) is None
-    let_work(files)
-    return stream
-
-
-def segments(files: Files) -> Iterator[bytes]:
-    """The bytes of all segments, the oldest first."""
-    for path in sorted(files.disk.tree):
-        if path.endswith(".log"):
-            yield files.disk.copy_of(path)
 
 
 @pytest.mark.parametrize("make", [CompressedFiles, Packed])
@@ -146,13 +117,6 @@ def test_message_in_a_compressed_segment_is_erased(make: type[Files]) -> None:
     assert contents(stream) == left
     files.reopen()
     assert contents(files.streams["S"]) == left
-
-
-def archived(files: Files) -> dict[str, int]:
-    """The names of the copies in the archive, and their sizes."""
-    return {
-        name: len(files.disk.copy_of(f"/archive/{name}")) for name in files.disk.list("/archive")
-    }
 
 
 @pytest.mark.parametrize("make", [ArchivedFiles, AllFeatures, DistantFiles])
@@ -306,9 +270,9 @@ def test_stream_stays_closed_without_its_archive() -> None:
 
 @pytest.mark.parametrize("make", [CompressedFiles, ArchivedFiles, AllFeatures])
 def test_stream_survives_all_crashes(make: type[Files], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(test_recovery, "Files", make)
-    test_recovery.small_segments(monkeypatch)
-    assert test_recovery.check_all_crashes(3)
+    monkeypatch.setattr(recovering, "Files", make)
+    recovering.small_segments(monkeypatch)
+    assert recovering.check_all_crashes(3)
 
 
 def test_copy_that_was_read_back_takes_no_room_in_the_cache() -> None:

@@ -10,6 +10,7 @@ from pubsub.jetstream.store.blocks import BLOCK
 from pubsub.jetstream.store.files import reclaim, rollover
 from pubsub.jetstream.store.files import stream as stream_module
 from tests.jetstream.store.files.crashes import contents
+from tests.jetstream.store.files.looking import size_of
 from tests.jetstream.store.stores import EncryptedFiles, Files, use_small_blocks
 
 
@@ -23,11 +24,6 @@ def _small_segments(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(stream_module, "RECLAIM_AFTER", 1000)
     monkeypatch.setattr(reclaim, "_LITTLE", 800)
     monkeypatch.setattr(reclaim, "_SORTED", 3)
-
-
-def size_of(files: Files) -> int:
-    """The size of all segments in bytes."""
-    return sum(len(file.data) for path, file in files.disk.tree.items() if file and ".log" in path)
 
 
 def let_work(files: Files) -> None:

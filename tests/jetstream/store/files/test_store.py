@@ -15,7 +15,7 @@ from twisted.internet.task import Clock
 from pubsub.jetstream.store.files.directories import quote
 from pubsub.jetstream.store.files.store import FileBackend, FileStore
 from pubsub.store_interfaces import StoreFailed
-from tests.jetstream.store.files.test_recovery import open_again
+from tests.jetstream.store.files.recovering import open_again
 from tests.jetstream.store.stores import CREATED, Files
 
 

@@ -11,7 +11,7 @@ from twisted.internet.defer import CancelledError, Deferred, fail
 from twisted.internet.task import deferLater
 
 from pubsub.jetstream.store.files import reclaim, reserve, rollover
-from tests.jetstream.store.files.test_full_disk import MEGABYTE, commit, rest, small
+from tests.jetstream.store.files.small_disk import MEGABYTE, commit, rest, small
 from tests.jetstream.store.stores import Files, Threads
 
 _DISK, _VALUE = 16 * MEGABYTE, bytes(4000)

@@ -13,8 +13,8 @@ from pubsub.jetstream.store.files.placed import offset_of
 from pubsub.jetstream.store.files.references import is_reference
 from pubsub.store_interfaces import IStreamStore
 from tests.jetstream.store.files.crashes import contents
-from tests.jetstream.store.files.test_erase import SECRET, leaks, let_work
-from tests.jetstream.store.files.test_pack import archived, segments
+from tests.jetstream.store.files.looking import SECRET, leaks, let_work
+from tests.jetstream.store.files.packed import archived, segments
 from tests.jetstream.store.stores import (
     ArchivedFiles,
     ArchiveInMemory,

@@ -18,7 +18,7 @@ from twisted.internet.threads import deferToThread
 from twisted.logger import LogLevel, formatEvent
 
 from tests.jetstream.store.postgresql.relay import Relay
-from tests.parts.test_jetstream import server
+from tests.parts.jetstream_servers import server
 from tests.support.databases import Database
 from tests.support.patience import PATIENCE
 

@@ -21,19 +21,12 @@ from pubsub.jetstream.store.postgresql.primary_keys import RETRY, PrimaryKeys
 from pubsub.jetstream.store.postgresql.sessions import Sessions, connection_options
 from pubsub.jetstream.store.postgresql.writer import FencedWriter
 from pubsub.store_interfaces import CatalogRecord
-from tests.jetstream.store.postgresql.test_shared import Server
+from tests.jetstream.store.postgresql.dumps import without_key
+from tests.jetstream.store.postgresql.sharing import Server
 
 Connection = psycopg.Connection[Any]
 
-_TABLES = "SELECT oid FROM pg_class WHERE relkind = 'r' AND relname ~ '^pubsub'"
 _DROP_KEY = "ALTER TABLE {0} DROP CONSTRAINT {0}_pkey"
-
-
-def without_key(url: str) -> list[str]:
-    """The tables in the ``search_path`` that have no primary key."""
-    sql = f"""SELECT oid::regclass::text FROM ({_TABLES}) tables WHERE pg_table_is_visible(oid)
-        AND oid NOT IN (SELECT indrelid FROM pg_index WHERE indisprimary)"""
-    return sorted(name for (name,) in database().sql(sql, url))
 
 
 def dump(url: str) -> Connection:

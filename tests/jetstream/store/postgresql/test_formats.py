@@ -2,41 +2,22 @@
 
 from __future__ import annotations
 
-import gzip
-import re
-import subprocess
-from pathlib import Path
 from typing import Any
 
 import pytest
 import pytest_twisted
 
 from pubsub.errors import ConfigError
-from tests.jetstream.store.postgresql.sites import Node, Site, eventually
+from tests.jetstream.store.postgresql.dumps import (
+    EARLIER,
+    KEY,
+    check_streams,
+    restore,
+)
+from tests.jetstream.store.postgresql.sites import Site, eventually
 from tests.support.databases import database
 
-STORES = Path(__file__).parents[3] / "testdata" / "stores"
-KEY = 'encryption_key: "the key of the stored streams, 32+"'
 OTHER = 'encryption_key: "another key, which is long enough"'
-#: the files of earlier formats, and the options of their servers
-EARLIER: dict[str, dict[str, Any]] = {
-    "plain": {},
-    "encrypted-shards": {"shards": 2, "jetstream": KEY},
-}
-
-
-def dump(url: str) -> bytes:
-    """The statements that create a database, without session settings and commands of psql."""
-    text = subprocess.check_output(["pg_dump", "--inserts", "--no-owner", "--no-acl", url])
-    return re.sub(rb"(?m)^((--|\\|SET |SELECT pg_catalog.set_config).*)?\n", b"", text)
-
-
-def restore(kind: str, version: int = 1) -> str:
-    """Create a database from a dump; return its connection string."""
-    url = database().url_of(database().new_database())
-    text = gzip.decompress((STORES / f"postgresql-{version}-{kind}.sql.gz").read_bytes())
-    database().sql(text.decode(), url)
-    return url
 
 
 def contents(url: str) -> dict[str, list[Any]]:
@@ -48,19 +29,6 @@ def contents(url: str) -> dict[str, list[Any]]:
         for (table,) in database().sql(tables, url)
     }
     return {**found, **{name: [] for (name,) in schemas}}
-
-
-async def check_streams(node: Node) -> None:
-    assert await node.names() == ["EVENTS", "Größe", "ORDERS"]
-    assert await node.messages("ORDERS") == {1: b"orders 1", 3: b"orders 3"}
-    assert await node.messages("Größe") == {seq: b"size %d" % seq for seq in (1, 2, 3)}
-    info = await node.api("STREAM.INFO.ORDERS")
-    assert info["config"]["description"] == "secret of orders"
-    consumer = await node.api("CONSUMER.INFO.ORDERS.C")
-    assert (consumer["ack_floor"]["stream_seq"], consumer["num_pending"]) == (1, 1)
-    overlapping = await node.api("STREAM.CREATE.T", name="T", subjects=["size.b"])
-    assert overlapping["error"]["err_code"] == 10065
-    assert not await node.problem()
 
 
 @pytest.mark.parametrize("version", [1, 2, 3, 4])

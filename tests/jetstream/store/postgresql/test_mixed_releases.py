@@ -9,15 +9,15 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.releases.test_rolling_upgrade import RELEASES, previous  # noqa: F401
+from tests.releases.earlier import RELEASES, previous  # noqa: F401
 from tests.support.databases import database, missing
 from tests.support.patience import make_nats_py_patient, wait_for
 
 if missing():
     pytest.skip(missing(), allow_module_level=True)
 
-from tests.jetstream.store.postgresql.test_aging import without_key
-from tests.jetstream.store.postgresql.test_takeover import (
+from tests.jetstream.store.postgresql.dumps import without_key
+from tests.jetstream.store.postgresql.takeovers import (
     Acked,
     _stale_answer,
     check,

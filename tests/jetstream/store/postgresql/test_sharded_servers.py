@@ -14,7 +14,7 @@ import pytest
 from nats.errors import Error as NatsError
 
 from pubsub.testing.child import ChildServer
-from tests.jetstream.store.postgresql.test_takeover import connect, make_server
+from tests.jetstream.store.postgresql.takeovers import connect, make_server
 from tests.support.databases import database, missing
 from tests.support.patience import PATIENCE, make_nats_py_patient
 from tests.support.ports import free_port
