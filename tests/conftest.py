@@ -173,7 +173,7 @@ def logged_failures() -> Iterator[LoggedFailures]:
             gc.collect(1)
     finally:
         globalLogPublisher.removeObserver(observed)
-        if disks := sys.modules.get("tests.jetstream.store.disk"):
+        if disks := sys.modules.get("tests.support.disk"):
             disks.free_discarded()
         # The collection above resets the count that starts automatic ones, so Python itself may
         # never collect the oldest generation. A simulated cluster leaves 7 MB there.

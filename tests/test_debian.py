@@ -19,8 +19,8 @@ from pathlib import Path
 import pytest
 
 from tests.docs.pages import BLOCKS
-from tests.docs.terminal import need
 from tests.support.distributions import ENGINE, copy_tree, run
+from tests.support.terminal import need
 
 pytestmark = [pytest.mark.slow, pytest.mark.time_limit(2400)]
 

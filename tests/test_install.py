@@ -23,10 +23,10 @@ from websockets.sync.client import connect
 import twisted
 from pubsub.testing.child import ChildServer
 from tests.docs.pages import PAGES
-from tests.docs.terminal import need
 from tests.support.distributions import copy_tree, run
 from tests.support.paths import ROOT
 from tests.support.patience import PATIENCE, wait_for
+from tests.support.terminal import need
 
 OFFLINE = {
     "PIP_NO_INDEX": "1",

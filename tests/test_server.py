@@ -30,7 +30,7 @@ from pubsub.server import PubSubServer
 from pubsub.state.interfaces import IServerControl, IServerState
 from pubsub.transport.inprocess import InProcessRefused
 from tests.server.conftest import Serve, router, serve
-from tests.server.peer import Peer, connect
+from tests.support.reactor_peer import Peer, connect
 
 __all__ = ["router", "serve"]
 

@@ -18,8 +18,8 @@ from pubsub.config.options import Options
 from pubsub.errors import ListenError
 from pubsub.service import PubSubService
 from tests.server.conftest import router, serve
-from tests.server.peer import connect
 from tests.support.patience import PATIENCE
+from tests.support.reactor_peer import connect
 
 __all__ = ["router", "serve"]
 

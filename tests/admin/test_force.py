@@ -12,7 +12,6 @@ import pytest
 
 from pubsub.admin.main import main
 from pubsub.jetstream.store.files.stream import FileStream
-from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import health
 from tests.jetstream.replicas.recovering import (
     converge,
@@ -28,9 +27,10 @@ from tests.jetstream.replicas.recovering import (
     text,
     use_short_logs,
 )
-from tests.jetstream.store.disk import TestDisk
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
+from tests.support.disk import TestDisk
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -24,11 +24,11 @@ from tests.admin.moving import (
     take,
 )
 from tests.cluster.processes import command_of
-from tests.consensus.kit import needs_engine
-from tests.interop.conftest import version_of
 from tests.jetstream.processes.clients import NO_RESPONDERS, account_jwt, code
 from tests.mqtt.device import Device
-from tests.server.auth_nsc import Key, Operator, creds_file, user_token
+from tests.support.credentials.nsc import Key, Operator, creds_file, user_token
+from tests.support.needs.engine import needs_engine
+from tests.support.needs.programs import version_of
 from tests.support.overload import Overload
 from tests.support.patience import wait_for
 from tests.support.ports import free_port

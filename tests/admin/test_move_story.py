@@ -12,8 +12,8 @@ import nats
 import pytest
 
 from tests.admin.moving import USERS, lines_with, move, site, start_clusters
-from tests.consensus.kit import needs_engine
 from tests.jetstream.processes.clients import code
+from tests.support.needs.engine import needs_engine
 from tests.support.patience import PATIENCE, wait_for
 
 __all__ = ["move", "site"]

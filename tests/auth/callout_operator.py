@@ -16,7 +16,7 @@ from pubsub.errors import AuthenticationFailed
 from pubsub.interfaces import Identity
 from pubsub.process.identity import ServerIdentity
 from tests.auth.callout_service import Case, Others, Request, Service
-from tests.credentials.tokens import encode
+from tests.support.credentials.tokens import encode
 from tests.system.fakes import NOW
 
 

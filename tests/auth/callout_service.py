@@ -18,7 +18,7 @@ from pubsub.errors import AuthenticationFailed
 from pubsub.interfaces import ConnectionAttempt, Identity, InternalMessage, Permissions
 from pubsub.process.identity import ServerIdentity
 from pubsub.wire.headers import get_header
-from tests.credentials.tokens import encode
+from tests.support.credentials.tokens import encode
 from tests.system.fakes import NOW, FakeServer
 
 _SECRET = ("$SYS.REQ.USER.AUTH", "_INBOX._AUTH.>", "$SYS._INBOX.>")

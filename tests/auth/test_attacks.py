@@ -23,8 +23,8 @@ from pubsub.config.options import AuthorizationOptions, Options, TlsOptions
 from pubsub.errors import AuthenticationFailed, LoginNotChecked
 from pubsub.interfaces import ConnectionAttempt, Identity
 from pubsub.values.accounts import UserOptions
-from tests.auth.certificates import certificate
 from tests.auth.support import Key, Threads, outcome_of
+from tests.support.credentials.self_signed import certificate
 
 SECRET = "correct-horse-battery"
 BCRYPT = bcrypt.hashpw(SECRET.encode(), bcrypt.gensalt(4)).decode()

@@ -15,7 +15,7 @@ from pubsub.interfaces import Identity
 from pubsub.process.identity import ServerIdentity
 from pubsub.values.accounts import AccountOptions
 from tests.auth.callout_service import Case, Request, attempt_of
-from tests.credentials.tokens import encode
+from tests.support.credentials.tokens import encode
 from tests.system.fakes import NOW
 
 #: creates the answer for a test, with changed claims

@@ -13,7 +13,7 @@ from pubsub.credentials.allowed import AllowedAlgorithms
 from pubsub.credentials.nkeys import KeyPair, algorithm_of
 from pubsub.process.identity import ServerIdentity
 from tests.auth.callout_service import Case
-from tests.credentials.post_quantum import key_pair
+from tests.support.credentials.post_quantum import key_pair
 
 LONG_USER = key_pair("user").public_key
 

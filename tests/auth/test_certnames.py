@@ -5,7 +5,7 @@ import pytest
 from pubsub.auth.certnames import read_names
 from pubsub.auth.dn import parse_dn
 from pubsub.errors import AuthenticationFailed
-from tests.auth.certificates import certificate
+from tests.support.credentials.self_signed import certificate
 
 
 def test_alternative_names_are_read_in_order():

@@ -21,8 +21,8 @@ from tests.client.restricted import pub, site, user  # noqa: F401 (a fixture)
 from tests.client.sessions import reload
 from tests.grants.shop import User, shop
 from tests.http_gateway.conftest import lab  # noqa: F401 (a fixture)
-from tests.router.recording import native_backend
-from tests.server.auth_nsc import ACCOUNT_LIMITS, USER_LIMITS, Key, Operator
+from tests.support.credentials.nsc import ACCOUNT_LIMITS, USER_LIMITS, Key, Operator
+from tests.support.needs.router import native_backend
 from tests.support.passwords import RIGHT
 from tests.support.patience import wait_for
 from tests.support.ports import free_port

@@ -4,7 +4,7 @@ import pytest
 
 from pubsub.auth.known_urls import is_known_server, matches_known_urls
 from pubsub.errors import AuthenticationFailed
-from tests.auth.certificates import certificate
+from tests.support.credentials.self_signed import certificate
 
 URLS = ("nats-route://a.example.com:6222", "b.example.com:6222", "nats://user:pass@C.Example.com")
 

@@ -15,7 +15,7 @@ from pubsub.interfaces import Identity, Permissions
 from pubsub.values import accounts as values
 from tests.auth.jwt.claims import EXPORTER, account, user
 from tests.auth.jwt.world import FakeServer
-from tests.credentials.tokens import read
+from tests.support.credentials.tokens import read
 
 VALID = "xy"
 pytestmark = pytest.mark.parametrize("text", [VALID, "x\ry", "x\ny", "x\n"])

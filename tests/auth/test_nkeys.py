@@ -18,7 +18,7 @@ from pubsub.interfaces import (
     Permissions,
 )
 from pubsub.values.accounts import AccountOptions, UserOptions
-from tests.credentials import post_quantum
+from tests.support.credentials import post_quantum
 
 NONCE = b"a8Xf_0-nonce"
 

@@ -12,7 +12,7 @@ from pubsub.credentials.signatures import CLIENT_NONCE, LEAF_NONCE
 from pubsub.errors import AuthenticationFailed
 from pubsub.interfaces import ConnectionAttempt
 from pubsub.values.links import PeerKind
-from tests.credentials.post_quantum import NONCE, key_pair, made_signature
+from tests.support.credentials.post_quantum import NONCE, key_pair, made_signature
 
 
 def attempt(signature: str, kind: PeerKind = PeerKind.CLIENT) -> ConnectionAttempt:

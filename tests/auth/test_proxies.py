@@ -10,7 +10,7 @@ from pubsub.credentials.nkeys import KeyKind
 from pubsub.credentials.signatures import CLIENT_NONCE, PROXY_NONCE
 from pubsub.errors import AuthenticationFailed, InvalidOption, ProxyNotTrusted, ProxyRequired
 from pubsub.interfaces import ConnectionAttempt
-from tests.credentials.post_quantum import key_pair
+from tests.support.credentials.post_quantum import key_pair
 
 NONCE = b"a8Xf_0-nonce"
 

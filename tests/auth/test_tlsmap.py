@@ -18,7 +18,7 @@ from pubsub.interfaces import (
     IThreadedAuthenticator,
 )
 from pubsub.values.accounts import UserOptions
-from tests.auth.certificates import certificate
+from tests.support.credentials.self_signed import certificate
 
 SUBJECT = [
     ("DC", "foo2"),

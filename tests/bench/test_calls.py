@@ -3,7 +3,7 @@
 import pytest
 
 from bench.calls.__main__ import main
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 
 @pytest.mark.slow

@@ -13,8 +13,8 @@ from bench.cloud import __main__ as command
 from bench.cloud.disk import CloudDisk, cloud_disk
 from bench.generator import Failure
 from pubsub.testing.child import OWN_COMMAND
-from tests.consensus.kit import needs_engine
-from tests.router.recording import native_backend
+from tests.support.needs.engine import needs_engine
+from tests.support.needs.router import native_backend
 
 _NEEDED = ("/dev/fuse", "/dev/loop-control", "/usr/include/fuse3")
 needs_disk = pytest.mark.skipif(

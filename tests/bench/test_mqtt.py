@@ -10,7 +10,7 @@ import pytest
 from bench.mqtt import __main__ as command
 from pubsub.testing.child import OWN_COMMAND
 from tests.bench.made_up import cells
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the load generator needs epoll: use Linux")

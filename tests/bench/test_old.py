@@ -15,7 +15,7 @@ from bench.old.report import OURS, PEER, Results, checks, tables
 from bench.old.rows import ROWS
 from bench.servers import Server
 from pubsub.testing.child import OWN_COMMAND
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 NAMES = [row.name for row in ROWS]
 FINE = {"young": {"memory": 2.0}, "old": {"memory": 2.0}}

@@ -10,8 +10,8 @@ from bench.replicas import __main__ as command
 from bench.replicas.rows import ROWS
 from pubsub.testing.child import OWN_COMMAND
 from tests.bench.made_up import cells, rounds_of
-from tests.consensus.kit import needs_engine
-from tests.router.recording import native_backend
+from tests.support.needs.engine import needs_engine
+from tests.support.needs.router import native_backend
 
 
 def test_each_peer_with_a_figure_has_a_ratio() -> None:

@@ -11,8 +11,8 @@ from bench.publishing import Conditions
 from bench.rounds import Rounds
 from pubsub.testing.child import OWN_COMMAND
 from tests.bench.made_up import lines_of
-from tests.consensus.kit import needs_engine
-from tests.router.recording import native_backend
+from tests.support.needs.engine import needs_engine
+from tests.support.needs.router import native_backend
 
 
 def test_table_has_both_servers_in_each_cell():

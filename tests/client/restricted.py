@@ -9,7 +9,8 @@ import pytest
 from pubsub.interfaces import Identity, PeerKind, Permissions
 from pubsub.router.python.backend import PythonBackend
 from tests.client.conftest import Server
-from tests.router.recording import Recorder, native_backend
+from tests.router.recording import Recorder
+from tests.support.needs.router import native_backend
 
 GRANTS = ("$GRANT.WRITE.KV_b.$KV.b.a.*", "$GRANT.CONSUME.S.c")
 ACK = b"$JS.ACK.S.c.1.1.1.1.0"

@@ -26,7 +26,7 @@ from pubsub.values.accounts import (
 )
 from tests.client.conftest import Server
 from tests.client.fakes import NOW
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 E = AccountOptions(
     "E",

@@ -25,8 +25,8 @@ from pubsub.router.python.backend import PythonBackend
 from pubsub.wire.headers import get_header
 from tests.client.restricted import ACK, Site, pub, site, user
 from tests.router.importing import Prefix, Streams
-from tests.router.recording import native_backend
 from tests.router.tracing import Tracer
+from tests.support.needs.router import native_backend
 
 __all__ = ["site"]
 

@@ -12,7 +12,7 @@ from twisted.logger import LogEvent, LogLevel, formatEvent, globalLogPublisher
 from pubsub.router.python.backend import PythonBackend
 from tests.cluster.leafnodes.world import World
 from tests.cluster.processes import Cluster, Processes
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 
 @pytest.fixture(params=["python", "native"])

@@ -14,8 +14,8 @@ from typing import Any
 from urllib.request import urlopen
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.interop.conftest import newer_server, program
-from tests.router.recording import native_backend
+from tests.support.needs.programs import newer_server, program
+from tests.support.needs.router import native_backend
 from tests.support.patience import PATIENCE
 from tests.support.ports import free_port
 

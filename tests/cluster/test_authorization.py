@@ -12,9 +12,9 @@ from pubsub.cluster.authorization import Terms, admit, has_known_certificate
 from pubsub.config.options import RouteUrl, TlsOptions
 from pubsub.connection.handshake_settings import PeerCertificate, TlsDetails
 from pubsub.errors import ClosedState
-from tests.auth.certificates import certificate
 from tests.cluster.network import Network, Node
 from tests.cluster.raw import CONNECT, INFO, Raw, accepted, line
+from tests.support.credentials.self_signed import certificate
 from tests.support.passwords import RIGHT
 
 

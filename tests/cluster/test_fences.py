@@ -7,11 +7,11 @@ import pytest
 from pubsub.cluster.fences import ReceivedFences
 from pubsub.cluster.relay import MarkerRelay
 from pubsub.parts.interest_flush import InterestFlush
-from tests.consensus.kit import needs_engine
 from tests.jetstream.clustered.looking import config
 from tests.jetstream.clustered.topologies import _edit, _link_by_gateways, _start, _turn_off
 from tests.jetstream.replicas.hubs import behind, ignore_signals
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -22,8 +22,8 @@ from pubsub.system import remote_servers
 from pubsub.testing.child import ChildServer
 from tests.cluster.processes import Cluster, command_of, free_port
 from tests.cluster.processes import until as true
-from tests.server.peer import Peer, connect
 from tests.support.patience import until
+from tests.support.reactor_peer import Peer, connect
 
 pytestmark = pytest.mark.compared
 

@@ -20,7 +20,7 @@ from nats.aio.client import Client
 from pubsub.credentials.nkeys import KeyPair
 from tests.auth.jwt.world import World
 from tests.cluster.processes import Cluster, until
-from tests.credentials.tokens import encode, format_credentials
+from tests.support.credentials.tokens import encode, format_credentials
 from tests.support.patience import PATIENCE
 from tests.support.ports import free_port
 

@@ -18,8 +18,8 @@ from nats.aio.msg import Msg
 
 from tests.cluster.exchange import exchange_messages, until_delivered
 from tests.cluster.processes import Cluster, until
-from tests.interop.conftest import program, version_of
 from tests.support.certs import Authority
+from tests.support.needs.programs import program, version_of
 from tests.support.patience import PATIENCE, wait_for
 
 pytestmark = pytest.mark.compared

@@ -22,7 +22,7 @@ from pubsub.errors import (
     UnknownOption,
     UnsupportedOption,
 )
-from tests.config.minted import ACCOUNT, USER, jwt
+from tests.support.credentials.minted import ACCOUNT, USER, jwt
 
 
 def options(text: str, flags: Mapping[str, object] | None = None) -> Options:

@@ -9,7 +9,7 @@ from pubsub.config.complete import IMPLIED_USER
 from pubsub.config.options import Options, ResolverOptions
 from pubsub.errors import ConfigError, ConfigErrors, InvalidOption
 from pubsub.values.accounts import UserOptions
-from tests.config.minted import ACCOUNT, OTHER_ACCOUNT, SEED, USER, jwt
+from tests.support.credentials.minted import ACCOUNT, OTHER_ACCOUNT, SEED, USER, jwt
 
 OPERATOR_JWT = jwt("operator", system_account=ACCOUNT, account_server_url="https://h/jwt/v1/")
 FILES = {

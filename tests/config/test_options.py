@@ -8,7 +8,7 @@ import pytest
 
 from pubsub.config.options import RANDOM_PORT, AuthorizationOptions, Options, TlsOptions
 from pubsub.values.accounts import UserOptions
-from tests.credentials.post_quantum import key_pair
+from tests.support.credentials.post_quantum import key_pair
 
 
 def test_options_are_immutable() -> None:

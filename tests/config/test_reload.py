@@ -11,7 +11,7 @@ from pubsub.config.options import Options
 from pubsub.config.reload import Change, diff
 from pubsub.config.table import TABLE
 from pubsub.errors import ReloadRefused
-from tests.config.minted import ACCOUNT, OPERATOR, USER, jwt
+from tests.support.credentials.minted import ACCOUNT, OPERATOR, USER, jwt
 
 TLS = "tls { cert_file: c, key_file: k, %s }"
 

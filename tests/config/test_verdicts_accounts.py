@@ -7,7 +7,7 @@ import pytest
 
 from pubsub.config.build import configure
 from pubsub.errors import ConfigError
-from tests.config.minted import ACCOUNT, SEED, USER
+from tests.support.credentials.minted import ACCOUNT, SEED, USER
 
 
 def exports(text: str) -> str:

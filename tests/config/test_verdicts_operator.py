@@ -7,7 +7,15 @@ import pytest
 
 from pubsub.config.build import configure
 from pubsub.errors import ConfigError
-from tests.config.minted import ACCOUNT, CURVE, OPERATOR, OTHER_ACCOUNT, SEED, USER, jwt
+from tests.support.credentials.minted import (
+    ACCOUNT,
+    CURVE,
+    OPERATOR,
+    OTHER_ACCOUNT,
+    SEED,
+    USER,
+    jwt,
+)
 
 OPJWT = jwt("operator")
 OPSYS = jwt("operator", system_account=ACCOUNT)

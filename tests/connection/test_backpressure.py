@@ -20,9 +20,9 @@ from pubsub.jetstream.replicas import leadership
 from pubsub.monitor.healthz import HealthzOptions, findings
 from pubsub.steps import complete
 from tests.client.conftest import Peer, Server
-from tests.consensus.kit import needs_engine
 from tests.simulation.client import Client, Connection
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 STEP = 65536
 MESSAGE = b"PUB x %d\r\n%b\r\n" % (STEP, bytes(STEP))

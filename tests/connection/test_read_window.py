@@ -12,9 +12,9 @@ from pubsub.connection import read_window
 from pubsub.connection.backpressure import READS, RemoteQueues
 from pubsub.connection.read_window import ReadWindow
 from pubsub.values.jetstream import REPORTED_READS
-from tests.consensus.kit import needs_engine
 from tests.simulation.client import Client
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 
 def test_clients_beyond_the_window_go_on_in_their_order():

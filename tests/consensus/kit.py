@@ -19,14 +19,12 @@ from random import Random
 from typing import Any, TypeVar
 from zlib import crc32
 
-import pytest
 from twisted.internet.base import DelayedCall
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from pubsub.consensus import library
 from pubsub.consensus.frames import OVERHEAD, RECORD_HEAD
 from pubsub.consensus.group import RaftGroup
 from pubsub.consensus.host import RaftHost
@@ -44,8 +42,6 @@ from pubsub.consensus.interfaces import (
 from pubsub.consensus.limits import HostLimits
 
 T = TypeVar("T")
-
-needs_engine = pytest.mark.skipif(bool(library.missing()), reason=library.missing() or "")
 
 
 @implementer(IReactorTime)

@@ -13,7 +13,7 @@ from twisted.internet.task import Clock
 from pubsub.consensus.interfaces import LogFailed, LoggedEntry
 from pubsub.consensus.log import LogSizes, RaftLog
 from pubsub.jetstream.store.files.io import DiskThreads, perform
-from tests.jetstream.store.disk import Crash, TestDisk
+from tests.support.disk import Crash, TestDisk
 
 SIZES = LogSizes(4096, 8 * 4096)
 HEAD = "/store/raft-head"

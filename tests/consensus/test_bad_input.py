@@ -19,7 +19,8 @@ from pubsub.consensus.frames import (
 from pubsub.consensus.library import RECORD, Command, Event, RaftEngine
 from pubsub.consensus.limits import HostLimits
 from tests.conftest import LoggedFailures
-from tests.consensus.kit import RaftCluster, needs_engine
+from tests.consensus.kit import RaftCluster
+from tests.support.needs.engine import needs_engine
 from tests.support.thorough import rounds
 
 pytestmark = needs_engine

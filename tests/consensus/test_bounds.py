@@ -8,7 +8,8 @@ import pytest
 from twisted.internet.defer import Deferred, fail
 
 from pubsub.consensus.limits import HostLimits
-from tests.consensus.kit import ListMachine, RaftCluster, needs_engine
+from tests.consensus.kit import ListMachine, RaftCluster
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -7,7 +7,8 @@ from zope.interface.verify import verifyObject
 
 from pubsub.consensus.interfaces import IGroup, IHost, IRaftLog, NoAnswer, NotLeader, server_of
 from pubsub.consensus.memory import MemoryRaftLog
-from tests.consensus.kit import RaftCluster, needs_engine
+from tests.consensus.kit import RaftCluster
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -12,7 +12,7 @@ import pytest
 
 from pubsub.consensus import library
 from pubsub.consensus.library import EngineUnavailable, RaftEngine
-from tests.consensus.kit import needs_engine
+from tests.support.needs.engine import needs_engine
 
 
 def _output(script: str) -> str:

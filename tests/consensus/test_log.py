@@ -11,7 +11,7 @@ from zope.interface.verify import verifyObject
 from pubsub.consensus.interfaces import IRaftLog, LogFailed, LoggedEntry, LoggedGroup
 from pubsub.consensus.log import LogSizes, RaftLog
 from tests.consensus.log_histories import HEAD, SIZES, History, files, open_log, outcome
-from tests.jetstream.store.disk import SmallDisk, TestDisk
+from tests.support.disk import SmallDisk, TestDisk
 
 
 def append(log: RaftLog, group: int, index: int, body: bytes = bytes(900)) -> str:

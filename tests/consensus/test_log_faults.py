@@ -17,8 +17,8 @@ from pubsub.consensus import log_format, replay
 from pubsub.consensus.interfaces import LogFailed, LoggedEntry
 from pubsub.consensus.log import RaftLog
 from tests.consensus.log_histories import HEAD, History, contents, files, open_log, outcome
-from tests.jetstream.store.disk import Crash, TestDisk
-from tests.jetstream.store.failing import Failing
+from tests.support.disk import Crash, TestDisk
+from tests.support.failing_disk import Failing
 from tests.support.thorough import rounds
 
 

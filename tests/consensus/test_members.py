@@ -7,7 +7,8 @@ import pytest
 from pubsub.consensus.frames import MEMBERSHIP, RecordKind
 from pubsub.consensus.interfaces import server_of
 from pubsub.consensus.members import Members, decode_members
-from tests.consensus.kit import ListMachine, RaftCluster, needs_engine
+from tests.consensus.kit import ListMachine, RaftCluster
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

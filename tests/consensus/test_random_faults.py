@@ -10,7 +10,8 @@ from twisted.python.failure import Failure
 
 from pubsub.consensus.interfaces import NotLeader
 from pubsub.consensus.limits import HostLimits
-from tests.consensus.kit import ListMachine, RaftCluster, RaftNode, needs_engine
+from tests.consensus.kit import ListMachine, RaftCluster, RaftNode
+from tests.support.needs.engine import needs_engine
 from tests.support.thorough import rounds
 
 pytestmark = needs_engine

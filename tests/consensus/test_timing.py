@@ -6,7 +6,8 @@ from collections import Counter
 
 import pytest
 
-from tests.consensus.kit import ListMachine, RaftCluster, needs_engine
+from tests.consensus.kit import ListMachine, RaftCluster
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -21,7 +21,7 @@ from pathlib import Path
 from random import Random
 from typing import NamedTuple
 
-from tests.jetstream.store.disk import File, TestDisk
+from tests.support.disk import File, TestDisk
 
 __all__ = ["Control", "Storage", "build_recorder"]
 

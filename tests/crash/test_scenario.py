@@ -16,9 +16,9 @@ from tests.crash.clients import Totals
 from tests.crash.lab import Broken
 from tests.crash.recording import build_recorder
 from tests.crash.scenario import Plan, Scenario
-from tests.router.recording import native_backend
 from tests.support.databases import missing
 from tests.support.hints import any_seed
+from tests.support.needs.router import native_backend
 
 pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="uses LD_PRELOAD"),

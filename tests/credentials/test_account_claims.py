@@ -13,7 +13,7 @@ from pubsub.credentials.account_claims import (
 from pubsub.credentials.claims import PermissionClaims
 from pubsub.errors import CredentialsError
 from pubsub.wire.gojson import InvalidJson
-from tests.credentials.tokens import read
+from tests.support.credentials.tokens import read
 
 
 def account(**nats):

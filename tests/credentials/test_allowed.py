@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pubsub.credentials.algorithms import Algorithm
 from pubsub.credentials.allowed import ALL_ALGORITHMS, AllowedAlgorithms
-from tests.credentials.post_quantum import key_pair, made_id
+from tests.support.credentials.post_quantum import key_pair, made_id
 
 
 def test_all_algorithms_are_allowed_by_default() -> None:

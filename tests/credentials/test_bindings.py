@@ -12,7 +12,7 @@ from pubsub.credentials.claims import AuthorizationResponseClaims, Claims
 from pubsub.credentials.jwt import decode, encode
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.errors import CredentialsError
-from tests.credentials.post_quantum import key_pair
+from tests.support.credentials.post_quantum import key_pair
 
 LONG = {name: key_pair(name) for name in ("operator", "account", "user")}
 SHORT = {name: KeyPair.generate(name[0].upper()) for name in LONG}

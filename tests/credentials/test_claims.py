@@ -15,7 +15,7 @@ from pubsub.credentials.claims import (
 )
 from pubsub.errors import CredentialsError
 from pubsub.wire.gojson import InvalidJson
-from tests.credentials.tokens import read
+from tests.support.credentials.tokens import read
 
 
 def payload(**nats):

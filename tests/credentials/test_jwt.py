@@ -22,12 +22,12 @@ from pubsub.credentials.claims import (
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.errors import CredentialsError, UnknownIssuer
 from tests.auth.jwt.world import NOW, World
-from tests.config.minted import ACCOUNT, key
-from tests.config.minted import jwt as minted
-from tests.credentials.post_quantum import key_pair, made_id
-from tests.credentials.post_quantum import token as made_token
 from tests.credentials.signing import part, signed
-from tests.credentials.tokens import encode, format_credentials
+from tests.support.credentials.minted import ACCOUNT, key
+from tests.support.credentials.minted import jwt as minted
+from tests.support.credentials.post_quantum import key_pair, made_id
+from tests.support.credentials.post_quantum import token as made_token
+from tests.support.credentials.tokens import encode, format_credentials
 
 GOOD = minted("operator", system_account=ACCOUNT)
 ACCOUNT_KEY = key(nkeys.PREFIX_BYTE_ACCOUNT, 2)

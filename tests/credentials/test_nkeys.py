@@ -27,7 +27,7 @@ from pubsub.credentials.nkeys import (
 )
 from pubsub.credentials.signatures import is_signed_by
 from pubsub.errors import CredentialsError
-from tests.credentials.post_quantum import key_pair, made_id
+from tests.support.credentials.post_quantum import key_pair, made_id
 
 KINDS = {
     KeyKind.ACCOUNT: nkeys.PREFIX_BYTE_ACCOUNT,

@@ -7,7 +7,7 @@ import pytest
 from pubsub.credentials import xwing
 from pubsub.credentials.xwing import CurvePublicKey
 from pubsub.errors import CredentialsError
-from tests.credentials.post_quantum import key_pair, sealed_message
+from tests.support.credentials.post_quantum import key_pair, sealed_message
 
 SEEDS = bytes(range(32)), bytes(range(1, 33))
 

@@ -6,10 +6,10 @@ import pytest
 
 from pubsub.declared import drift
 from pubsub.jetstream.advisories import Advisories
-from tests.consensus.kit import needs_engine
 from tests.monitor.clustered.pages import get
 from tests.monitor.clustered.probes import reload
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 #: The server fills in or rewrites most of these values.
 ENTRIES = """

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from pubsub.declared.part import DeclaredStreams
-from tests.consensus.kit import needs_engine
 from tests.monitor.clustered.probes import reload, warnings
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 DELAYS = "pubsub.retry_delays"
 CONSUMER = f'consumers {{ c {{ max_deliver: 4, metadata {{ "{DELAYS}": "1s" }} }} }}'

@@ -23,12 +23,12 @@ from pubsub.part_interfaces import IReportingPart, IServerPartPlugin
 from pubsub.server import PubSubServer
 from pubsub.testing.child import ChildServer
 from tests.auth.jwt.world import UNLIMITED, World
-from tests.consensus.kit import needs_engine
 from tests.monitor.clustered import probes
 from tests.monitor.dashboard.page import Application
 from tests.mqtt.device import Nats
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
+from tests.support.needs.engine import needs_engine
 from tests.support.overload import Overload
 from tests.support.patience import wait_for
 from tests.support.ports import free_port

@@ -30,8 +30,8 @@ from docs.refresh.pages import COPY
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.testing.child import ChildServer
 from tests.auth.jwt.world import World
-from tests.credentials.tokens import encode, format_credentials
 from tests.support.certs import Authority
+from tests.support.credentials.tokens import encode, format_credentials
 from tests.support.patience import PATIENCE
 
 ROOT = Path(__file__).parent.parent.parent

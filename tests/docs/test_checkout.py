@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.docs.checkout import SWITCH, Checkout, fingerprint
-from tests.docs.terminal import need
+from tests.support.terminal import need
 
 
 @pytest.fixture

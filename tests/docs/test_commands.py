@@ -21,12 +21,12 @@ import pytest
 
 from pubsub.consensus import library
 from tests.admin.stores import damage, fill, write_stream
-from tests.auth.oidc.provider import packages
 from tests.docs.commands import NOT_RUN, OWN_TEST, PAGES, commands, for_session, lines
 from tests.docs.pages import BLOCKS, EXAMPLES
-from tests.docs.terminal import Terminal, need
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
+from tests.support.oidc_provider import packages
 from tests.support.paths import ROOT
+from tests.support.terminal import Terminal, need
 
 Start = Callable[..., Terminal]
 Session = Callable[[list[str], Start], None]

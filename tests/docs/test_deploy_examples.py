@@ -20,12 +20,12 @@ from pubsub.errors import PubSubError
 from pubsub.health.conditions import LIVENESS, READINESS, STARTUP
 from pubsub.runtime.text_files import read_file
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.consensus.kit import needs_engine
 from tests.docs.deploying import DEPLOY, status
-from tests.docs.terminal import need
 from tests.jetstream.processes.clients import Site
+from tests.support.needs.engine import needs_engine
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
+from tests.support.terminal import need
 
 
 def test_systemd_accepts_the_units(tmp_path: Path) -> None:

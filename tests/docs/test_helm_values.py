@@ -21,9 +21,9 @@ import pytest
 from pubsub.config.build import configure
 from pubsub.health.conditions import LIVENESS, READINESS, STARTUP
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.consensus.kit import needs_engine
 from tests.docs.deploying import DEPLOY, status
 from tests.jetstream.processes.clients import Client
+from tests.support.needs.engine import needs_engine
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
 

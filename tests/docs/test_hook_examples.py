@@ -16,7 +16,7 @@ import pytest
 from nats.js.errors import BadRequestError
 
 from pubsub.testing.plugin import ServerFactory
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 from tests.support.patience import PATIENCE
 
 EXAMPLES = Path(__file__).parents[2] / "examples"

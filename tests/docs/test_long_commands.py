@@ -21,8 +21,8 @@ import pytest
 from tests.docs.checkout import SWITCH, Checkout, fingerprint
 from tests.docs.commands import commands, documented, for_test
 from tests.docs.pages import BLOCKS
-from tests.docs.terminal import Terminal, need
 from tests.support.paths import ROOT
+from tests.support.terminal import Terminal, need
 
 pytestmark = [
     pytest.mark.skipif(

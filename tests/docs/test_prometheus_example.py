@@ -13,9 +13,9 @@ from pubsub.monitor.metrics.page import GROUPS
 from pubsub.monitor.metrics.replicas import FOLLOWERS, REPLICAS, REPLICATION
 from pubsub.monitor.metrics.streams import RETRIES
 from tests.docs.pages import EXAMPLES
-from tests.docs.terminal import need
 from tests.monitor.metrics.everything import linked_server, page_of
 from tests.support.paths import ROOT
+from tests.support.terminal import need
 
 EXAMPLE = EXAMPLES / "prometheus"
 #: Labels that Prometheus adds.

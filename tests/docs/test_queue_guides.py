@@ -11,10 +11,10 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests.consensus.kit import needs_engine
 from tests.docs.commands import commands
 from tests.docs.pages import EXAMPLES
 from tests.monitor.dashboard.page import Application
+from tests.support.needs.engine import needs_engine
 from tests.support.patience import PATIENCE, wait_for
 
 pytestmark = [needs_engine, pytest.mark.slow]

@@ -10,11 +10,11 @@ from contextlib import closing
 import pytest
 
 from pubsub.admin.main import main
-from tests.consensus.kit import needs_engine
 from tests.docs.commands import commands
 from tests.docs.queue_workers import EXAMPLE, running
 from tests.monitor.dashboard.page import Application, Page
 from tests.support.chromium import PROGRAM, Chromium
+from tests.support.needs.engine import needs_engine
 from tests.support.patience import wait_for
 
 JOBS = 1000

@@ -18,10 +18,10 @@ import pytest
 
 from tests.docs.commands import documented
 from tests.docs.pages import BLOCKS, EXAMPLES
-from tests.docs.terminal import Terminal, need
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 from tests.support.paths import ROOT
 from tests.support.patience import PATIENCE
+from tests.support.terminal import Terminal, need
 
 READY = "Server is ready"
 

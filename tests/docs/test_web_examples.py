@@ -10,8 +10,8 @@ import pytest
 
 from tests.docs.commands import commands, documented, lines
 from tests.docs.pages import EXAMPLES
-from tests.docs.terminal import Terminal, need
 from tests.support.patience import wait_for
+from tests.support.terminal import Terminal, need
 
 pytestmark = pytest.mark.slow
 CUSTOMER = f"python {Path(__file__).with_name('django_customer.py')}"

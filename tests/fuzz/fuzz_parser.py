@@ -38,7 +38,7 @@ with atheris.instrument_imports(include=["pubsub"]):
     from tests.wire.frame_readers import compare
 
 from tests.fuzz.mutations import CORPUS, run
-from tests.wire.peer_frames import PING, masked
+from tests.support.peer_frames import PING, masked
 
 
 def router(data: bytes) -> None:

@@ -17,7 +17,7 @@ import pytest
 from pubsub.interfaces import IRouterBackend
 from pubsub.router.python.backend import PythonBackend
 from tests.fuzz.mutations import CORPUS, mutate, run
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 from tests.support.thorough import rounds
 
 pytestmark = pytest.mark.thorough

@@ -10,10 +10,10 @@ from pubsub.client import login_notices
 from pubsub.config.build import configure
 from pubsub.jetstream.api import labelled
 from pubsub.jetstream.routing import router
-from tests.consensus.kit import needs_engine
 from tests.grants.clusters import _begin, _payloads
 from tests.jetstream.clustered.topologies import _edit, _link_by_gateways, _turn_off
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

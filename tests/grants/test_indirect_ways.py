@@ -13,13 +13,13 @@ from pubsub.router.requester_info import with_requester_info
 from pubsub.stamps.headers import with_stamps
 from pubsub.wire.headers import get_header
 from tests.client.restricted import pub, site, user  # noqa: F401 (a fixture)
-from tests.consensus.kit import needs_engine
 from tests.grants.clusters import _begin, _payloads
 from tests.grants.shop import ALLOW, User, shop
 from tests.jetstream.clustered.topologies import _edit, _turn_off
 from tests.router.importing import Prefix
 from tests.router.recording import Recorder
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 DEAD = "pubsub.dead_letter_subject"
 ONCE = "Nats-Schedule: @at 2020-01-01T00:00:00Z", "Nats-Schedule-Target: S.a.2"

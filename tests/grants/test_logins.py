@@ -13,7 +13,7 @@ from pubsub.values.identity import Identity, Permissions
 from tests.grants.carts import CONFIG, Shop
 from tests.http_gateway.conftest import lab  # noqa: F401
 from tests.mqtt.device import LastWill, text
-from tests.server.auth_nsc import (
+from tests.support.credentials.nsc import (
     ACCOUNT_LIMITS,
     USER_LIMITS,
     Key,

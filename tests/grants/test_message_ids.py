@@ -6,7 +6,7 @@ import pytest
 
 from tests.grants.shop import User
 from tests.jetstream.world import World, file_store
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 ID = "Nats-Msg-Id: 1"
 

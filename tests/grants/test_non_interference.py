@@ -24,7 +24,7 @@ from tests.grants.shop import User, shop
 from tests.http_gateway.conftest import Lab
 from tests.jetstream.world import World, file_store
 from tests.mqtt.device import LastWill, expiry, text
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 from tests.support.patience import wait_for
 from tests.support.thorough import rounds
 

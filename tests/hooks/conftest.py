@@ -11,7 +11,7 @@ from pubsub.interfaces import ILink, IMessageHook, IRouter, IRouterBackend, Rout
 from pubsub.router.python.backend import PythonBackend
 from pubsub.router.python.router import PythonRouter
 from tests.client.conftest import Server
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 
 class HookedServer(Server):

@@ -22,8 +22,8 @@ from pubsub.errors import (
 )
 from tests.launch.embedding.clients import REFUSED, TRY_AGAIN, log_in
 from tests.mqtt.device import Device, LastWill, Nats
-from tests.router.recording import native_backend
 from tests.support import ports
+from tests.support.needs.router import native_backend
 from tests.support.patience import PATIENCE, wait_for
 
 SCHEDULE = "Nats-Schedule: @every 1h\r\nNats-Schedule-Target: "

@@ -14,7 +14,7 @@ from bench.bystanders.action import Action
 from tests.hostile.bystanders import check_delay
 from tests.hostile.peers import PATIENCE, Witness, hello
 from tests.hostile.servers import Server, Starter, needs_proc
-from tests.wire.peer_frames import CLOSE, COMPRESSED, PING, REQUEST, masked
+from tests.support.peer_frames import CLOSE, COMPRESSED, PING, REQUEST, masked
 
 CONFIG = 'websocket { listen: "127.0.0.1:-1", no_tls: true, compression: true }\n'
 MEBIBYTE = 1 << 20

@@ -15,9 +15,9 @@ from urllib.parse import urlsplit
 import pytest
 
 from pubsub.testing.cluster import ChildCluster
-from tests.consensus.kit import needs_engine
 from tests.http_gateway.caller import GATEWAY
 from tests.support.chromium import PROGRAM, Chromium
+from tests.support.needs.engine import needs_engine
 from tests.support.paths import ROOT
 from tests.support.patience import PATIENCE, wait_for
 

@@ -18,7 +18,7 @@ from urllib.error import HTTPError
 from urllib.request import urlopen
 
 from pubsub.testing.child import ChildServer
-from tests.interop.json_differences import Names
+from tests.support.json_differences import Names
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
 

@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 from pubsub.testing.child import ChildServer
-from tests.interop.conftest import program
+from tests.support.needs.programs import program
 from tests.support.patience import PATIENCE
 
 

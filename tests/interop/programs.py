@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.conftest import program
+from tests.support.needs.programs import program
 
 
 @pytest.fixture(scope="session")

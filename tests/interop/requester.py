@@ -9,8 +9,8 @@ from typing import Any
 
 from pubsub.testing.child import ChildServer
 from tests.interop.jetstream_requests import Step
-from tests.interop.json_differences import Names
 from tests.interop.monitored_system import PlainClient
+from tests.support.json_differences import Names
 
 #: members that exist in both answers, with different values
 VARIABLE = """

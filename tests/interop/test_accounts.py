@@ -22,7 +22,7 @@ from pubsub.testing.child import ChildServer
 from tests.interop.conftest import Start
 from tests.interop.nats_cli import Commands
 from tests.interop.nats_py import Recorder, asynchronous, connected, settle, texts
-from tests.server.auth_nsc import Key, Operator, creds_file, user_token
+from tests.support.credentials.nsc import Key, Operator, creds_file, user_token
 from tests.support.patience import PATIENCE
 
 #: a shop that exports, a customer that imports, and the system account

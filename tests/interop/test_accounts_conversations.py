@@ -18,9 +18,9 @@ import pytest
 
 from pubsub.testing.child import ChildServer
 from tests.interop.accounts_play import AccountsPlay, configurations
-from tests.interop.conftest import newer_server, program, version_of
 from tests.interop.conversation import Chapter, Conversation, read_chapter, write_chapter
 from tests.interop.transcripts import DIFFERENCES, RECORD, RECORDED, Answer, Servers
+from tests.support.needs.programs import newer_server, program, version_of
 from tests.support.patience import PATIENCE
 
 CHAPTERS = [read_chapter(path) for path in sorted(Path(__file__).parent.glob("accounts/*.txt"))]

@@ -18,7 +18,7 @@ import pytest
 from pubsub.config.digest import config_digest
 from pubsub.config.parser import parse
 from pubsub.errors import ConfigError
-from tests.interop.conftest import program, version_of
+from tests.support.needs.programs import program, version_of
 from tests.support.thorough import rounds
 
 pytestmark = pytest.mark.interop

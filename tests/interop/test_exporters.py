@@ -20,9 +20,9 @@ from urllib.request import urlopen
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.interop.conftest import program
 from tests.interop.monitored_system import PlainClient, running
 from tests.monitor import strangers
+from tests.support.needs.programs import program
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
 

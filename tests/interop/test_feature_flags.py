@@ -11,10 +11,10 @@ import pytest
 from nats.aio.msg import Msg
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.interop.conftest import newer_server, program
 from tests.interop.nats_py import asynchronous, connected
 from tests.interop.origins import active, ask, create, messages, publish
-from tests.router.recording import native_backend
+from tests.support.needs.programs import newer_server, program
+from tests.support.needs.router import native_backend
 from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.interop

@@ -15,8 +15,6 @@ from nats.js.errors import APIError
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from pubsub.testing.cluster import ChildCluster
-from tests.consensus.kit import needs_engine
-from tests.interop.conftest import program
 from tests.interop.programs import (  # noqa: F401
     _environment,
     go_program,
@@ -24,6 +22,8 @@ from tests.interop.programs import (  # noqa: F401
 )
 from tests.mqtt.device import Nats
 from tests.releases.earlier import previous  # noqa: F401
+from tests.support.needs.engine import needs_engine
+from tests.support.needs.programs import program
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
 

@@ -14,8 +14,8 @@ import pytest
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.interop.grouped_messages import FAST_PLAYS, PLAYS, Fast
 from tests.interop.jetstream_requests import Step, api, create, put
-from tests.interop.json_differences import Names, assert_alike
 from tests.interop.requester import VARIABLE, Requester, label
+from tests.support.json_differences import Names, assert_alike
 from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.interop

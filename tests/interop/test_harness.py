@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND
-from tests.interop.conftest import program
+from tests.support.needs.programs import program
 from tests.support.patience import PATIENCE
 from tests.support.patience import wait_for as wait_until
 from tests.support.ports import free_port

@@ -10,8 +10,8 @@ import pytest
 from pubsub.admin.main import main
 from pubsub.testing.child import OWN_COMMAND
 from pubsub.testing.cluster import ChildCluster
-from tests.consensus.kit import needs_engine
 from tests.jetstream.processes.clients import NO_RESPONDERS, Client, code
+from tests.support.needs.engine import needs_engine
 from tests.support.patience import wait_for
 
 pytestmark = [needs_engine, pytest.mark.slow]

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND
-from tests.interop.conftest import program
 from tests.interop.jetstream_requests import PLAYS
-from tests.interop.json_differences import MISSING, Allowed, assert_alike, differences
 from tests.interop.requester import VARIABLE, play
+from tests.support.json_differences import MISSING, Allowed, assert_alike, differences
+from tests.support.needs.programs import program
 
 pytestmark = pytest.mark.interop
 

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.interop.json_differences import Allowed, Names, assert_alike
 from tests.interop.monitored_system import PlainClient, read_page
+from tests.support.json_differences import Allowed, Names, assert_alike
 
 pytestmark = pytest.mark.interop
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.interop.json_differences import (
+from tests.support.json_differences import (
     MISSING,
     Allowed,
     Difference,

@@ -20,7 +20,7 @@ import pytest
 from pubsub.testing.child import ChildServer
 from tests.auth.jwt.cases import CASES, Case, Scene
 from tests.auth.jwt.world import World
-from tests.interop.conftest import program, version_of
+from tests.support.needs.programs import program, version_of
 from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.interop

@@ -13,7 +13,7 @@ import nats
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 from tests.support.patience import PATIENCE
 from tests.support.ports import free_port
 

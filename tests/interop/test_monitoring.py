@@ -15,8 +15,8 @@ import pytest
 
 from pubsub.monitor.profilez import PROFILES
 from pubsub.testing.child import OWN_COMMAND
-from tests.interop.json_differences import Allowed, assert_alike
 from tests.interop.monitored_system import System, running
+from tests.support.json_differences import Allowed, assert_alike
 
 pytestmark = pytest.mark.interop
 

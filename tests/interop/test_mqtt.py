@@ -14,10 +14,10 @@ import pytest
 from paho.mqtt import client as paho
 
 from pubsub.admin.main import main as admin
-from tests.interop.conftest import program
 from tests.mqtt.conftest import Site, Start, start, unused_cluster  # noqa: F401  fixtures
 from tests.mqtt.device import PUBCOMP, PUBREC, PUBREL, LastWill
 from tests.support.certs import Authority
+from tests.support.needs.programs import program
 from tests.support.overload import Overload
 from tests.support.patience import PATIENCE, wait_for
 

@@ -14,7 +14,6 @@ from nats.js.api import AckPolicy, ConsumerConfig
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.docs.howtos import run
-from tests.interop.conftest import program, version_of
 from tests.interop.nats_cli import Commands
 from tests.interop.various_streams import (
     ask,
@@ -24,6 +23,7 @@ from tests.interop.various_streams import (
     new_stream,
     publish,
 )
+from tests.support.needs.programs import program, version_of
 from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.interop

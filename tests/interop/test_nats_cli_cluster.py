@@ -20,9 +20,9 @@ from typing import Any
 
 import pytest
 
-from tests.consensus.kit import needs_engine
-from tests.interop.conftest import program
 from tests.jetstream.processes.clients import Site
+from tests.support.needs.engine import needs_engine
+from tests.support.needs.programs import program
 from tests.support.patience import PATIENCE, WaitTimedOut, wait_for
 from tests.support.ports import free_port
 

@@ -11,8 +11,8 @@ from urllib.request import urlopen
 import pytest
 
 from pubsub.testing.child import ChildServer
-from tests.interop.conftest import program
 from tests.interop.nats_cli import Commands
+from tests.support.needs.programs import program
 from tests.support.patience import PATIENCE
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]

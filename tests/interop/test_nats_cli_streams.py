@@ -19,8 +19,8 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.interop.conftest import program
-from tests.router.recording import native_backend
+from tests.support.needs.programs import program
+from tests.support.needs.router import native_backend
 from tests.support.patience import PATIENCE
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]

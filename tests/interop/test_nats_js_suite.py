@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.conftest import program
+from tests.support.needs.programs import program
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]
 

@@ -26,7 +26,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.interop.nats_py_suites import VARIABLE, taken_ports, write_program
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]
 

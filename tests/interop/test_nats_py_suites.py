@@ -15,7 +15,7 @@ import pytest
 
 from pubsub.testing.logged import logged_exception
 from tests.interop.nats_py_suites import VARIABLE, taken_ports, write_program
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 pytestmark = pytest.mark.interop
 

@@ -12,7 +12,6 @@ import pytest
 from pubsub.admin.main import main
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.docs.howtos import run
-from tests.interop.conftest import version_of
 from tests.interop.stored_messages import stored_messages
 from tests.interop.various_streams import (
     create_streams,
@@ -21,6 +20,7 @@ from tests.interop.various_streams import (
     new_stream,
     publish,
 )
+from tests.support.needs.programs import version_of
 from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.interop

@@ -22,7 +22,7 @@ from nats.errors import Error
 
 from pubsub.testing.child import ChildServer
 from pubsub.testing.plugin import ServerFactory
-from tests.interop.conftest import program
+from tests.support.needs.programs import program
 from tests.support.patience import PATIENCE, wait_for
 
 pytestmark = pytest.mark.interop

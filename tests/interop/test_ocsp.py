@@ -16,13 +16,13 @@ import pytest
 from cryptography.x509.ocsp import load_der_ocsp_response
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer, ServerFailed
-from tests.interop.json_differences import differences
 from tests.support.certs import Authority, Issued
+from tests.support.json_differences import differences
 from tests.support.ocsp_responder import OcspResponder
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
 from tests.support.status_client import visit
-from tests.transport.tls_peer import client_context
+from tests.support.tls_peer import client_context
 
 pytestmark = pytest.mark.interop
 

@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.interop.json_differences import Allowed, Names, assert_alike
 from tests.interop.monitored_system import PlainClient, read_page
-from tests.server.auth_nsc import Key, Operator, user_token
 from tests.support.certs import Authority
+from tests.support.credentials.nsc import Key, Operator, user_token
+from tests.support.json_differences import Allowed, Names, assert_alike
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
 

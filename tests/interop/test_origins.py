@@ -14,8 +14,8 @@ import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.docs.howtos import run
-from tests.interop.conftest import program
 from tests.interop.origins import active, ask, create, messages, publish
+from tests.support.needs.programs import program
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
 

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND
-from tests.interop.json_differences import Allowed, assert_alike
 from tests.interop.origin_requests import PLAYS
 from tests.interop.requester import VARIABLE, play
+from tests.support.json_differences import Allowed, assert_alike
 
 pytestmark = pytest.mark.interop
 

@@ -15,8 +15,8 @@ import pytest
 
 from pubsub.credentials.signatures import CLIENT_NONCE
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.credentials.post_quantum import key_pair, made_id, token
-from tests.interop.conftest import program, version_of
+from tests.support.credentials.post_quantum import key_pair, made_id, token
+from tests.support.needs.programs import program, version_of
 from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.interop

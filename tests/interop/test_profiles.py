@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.child import ChildServer
-from tests.interop.conftest import program
+from tests.support.needs.programs import program
 from tests.support.patience import PATIENCE
 from tests.support.ports import free_port
 

@@ -13,7 +13,7 @@ import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.mqtt.device import Nats
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.interop

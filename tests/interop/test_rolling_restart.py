@@ -12,8 +12,8 @@ import nats
 import pytest
 from nats.js import api
 
-from tests.consensus.kit import needs_engine
 from tests.interop.programs import go_program  # noqa: F401
+from tests.support.needs.engine import needs_engine
 from tests.support.patience import PATIENCE
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, needs_engine]

@@ -20,7 +20,6 @@ from urllib.request import urlopen
 import pytest
 
 from pubsub.testing.child import ChildServer
-from tests.interop.conftest import version_of
 from tests.interop.conversation import Chapter, Conversation, Play, read_chapter, write_chapter
 from tests.interop.transcripts import (
     DIFFERENCES,
@@ -29,6 +28,7 @@ from tests.interop.transcripts import (
     Servers,
     _command,
 )
+from tests.support.needs.programs import version_of
 from tests.support.patience import PATIENCE
 
 CHAPTERS = [

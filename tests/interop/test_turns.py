@@ -13,9 +13,9 @@ import pytest
 from nats.js.api import ConsumerConfig
 
 from pubsub.testing.child import ChildServer
-from tests.interop.conftest import program
 from tests.interop.programs import go_program  # noqa: F401
 from tests.monitor.dashboard.page import Application
+from tests.support.needs.programs import program
 from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.interop

@@ -23,10 +23,11 @@ from nats.aio.msg import Msg
 from nats.errors import NoRespondersError
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.interop.conftest import Start, program
+from tests.interop.conftest import Start
 from tests.interop.nats_py import asynchronous
+from tests.support.needs.programs import program
 from tests.support.patience import PATIENCE, wait_for
-from tests.wire.peer_frames import CLOSE, PING, REQUEST, masked
+from tests.support.peer_frames import CLOSE, PING, REQUEST, masked
 
 pytestmark = pytest.mark.interop
 

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.interop.conftest import newer_server, program
-from tests.router.recording import native_backend
+from tests.support.needs.programs import newer_server, program
+from tests.support.needs.router import native_backend
 
 Answer = tuple[str, bytes]
 RECORD = bool(os.environ.get("PUBSUB_RECORD"))

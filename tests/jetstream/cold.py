@@ -11,10 +11,10 @@ from twisted.internet.task import Clock
 from pubsub.interfaces import RouterSettings
 from pubsub.jetstream.store.files.store import FileStore
 from pubsub.store_interfaces import EncryptionKeys, StoreExtras
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import ArchiveInMemory, DistantArchiveInMemory, Threads
 from tests.jetstream.world import Received, World
-from tests.router.recording import native_backend
+from tests.support.disk import TestDisk
+from tests.support.needs.router import native_backend
 
 GET, API_GET = "DIRECT.GET.S", "STREAM.MSG.GET.S"
 ARCHIVES = {"archived": ArchiveInMemory, "distant": DistantArchiveInMemory}

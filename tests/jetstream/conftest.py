@@ -9,7 +9,7 @@ from pubsub.jetstream.store.keyvalue import stream as key_value_stream
 from pubsub.store_interfaces import IStore
 from tests.jetstream.store.stores import DictBackend, Threads
 from tests.jetstream.world import World, example_store, file_store
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 #: The tests of streams also run on the example store. Those that write records do so in each run.
 _WITH_RECORDS = {"test_conditions", "test_expiry", "test_retention", "test_scheduler"}

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from pubsub.jetstream.store.files.store import FileStore
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Threads
 from tests.jetstream.world import SlowClock, World
+from tests.support.disk import TestDisk
 
 
 class Hanging(World):

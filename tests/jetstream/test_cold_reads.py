@@ -12,11 +12,11 @@ from pubsub.jetstream.store.files import cold_reads
 from pubsub.jetstream.streams.fetching import load_now, retrying
 from pubsub.steps import complete
 from tests.jetstream.cold import API_GET, ARCHIVES, GET, Cold, consume, numbers
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.interleavings import use_small_segments
 from tests.jetstream.store.stores import Threads
 from tests.jetstream.world import Received
 from tests.support import blocking
+from tests.support.disk import TestDisk
 
 SECOND = 10**9
 

@@ -30,10 +30,10 @@ from tests.jetstream.failed_operations import (
     give,
     seen,
 )
-from tests.jetstream.store.disk import TestDisk
-from tests.jetstream.store.failing import AFFECTED, Failing
 from tests.jetstream.store.stores import Threads
 from tests.jetstream.world import World, example_store
+from tests.support.disk import TestDisk
+from tests.support.failing_disk import AFFECTED, Failing
 from tests.support.thorough import THOROUGH
 
 

@@ -23,11 +23,11 @@ from pubsub.store_interfaces import EncryptionKeys, StoreExtras
 from pubsub.values.jetstream import NO_LIMITS
 from tests.jetstream.clustered.looking import holders, problems
 from tests.jetstream.failed_operations import give
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Threads
 from tests.jetstream.world import World, example_store
-from tests.router.recording import native_backend
 from tests.simulation.cluster import Cluster
+from tests.support.disk import TestDisk
+from tests.support.needs.router import native_backend
 
 NOT_STORED, OFFLINE = 10077, 10194
 ID = "Nats-Msg-Id: refused"

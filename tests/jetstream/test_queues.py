@@ -14,7 +14,7 @@ from pubsub.jetstream.streams import direct
 from tests.jetstream.cold import GET, Cold
 from tests.jetstream.hanging import Hanging
 from tests.jetstream.world import World
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 REFUSED = ["NATS/1.0 429 Too Many Requests"]
 

@@ -18,11 +18,11 @@ from pubsub.jetstream.streams.context import StreamContext
 from pubsub.jetstream.streams.prefixes import PlainPrefixTable
 from pubsub.jetstream.streams.quota_rule import MAX_KEYS, MAX_MSGS, PREFIX_TOKENS
 from pubsub.store_interfaces import IStore
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Threads
 from tests.jetstream.streams.limiting import limit
 from tests.jetstream.world import World, example_store, file_store
-from tests.router.recording import native_backend
+from tests.support.disk import TestDisk
+from tests.support.needs.router import native_backend
 from tests.support.thorough import THOROUGH
 
 DELETE, ROLLUP = "KV-Operation: DEL", "Nats-Rollup: sub"

@@ -15,7 +15,7 @@ from pubsub.jetstream.consumers.delivery import Sender
 from pubsub.jetstream.store import blocks
 from pubsub.jetstream.store.files import cold_reads, records
 from tests.jetstream.cold import Cold, consume
-from tests.jetstream.store.disk import TestDisk
+from tests.support.disk import TestDisk
 
 STREAMS, SUBJECTS = ["S", "T", "U", "V"], 4
 

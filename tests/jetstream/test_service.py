@@ -25,8 +25,8 @@ from pubsub.jetstream.streams import ids
 from pubsub.jetstream.streams.config import StreamConfig
 from pubsub.router_interfaces import IOutlet
 from pubsub.values.jetstream import JetStreamLimits
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import World, file_store
+from tests.support.disk import TestDisk
 
 
 def test_the_contracts_are_kept(world: World) -> None:

@@ -21,9 +21,9 @@ from pubsub.store_interfaces import IReportingStore, IStore, IStreamStore, Store
 from pubsub.values.jetstream import NO_LIMITS, JetStreamLimits
 from tests.jetstream import world as worlds
 from tests.jetstream.failed_operations import give
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Threads
 from tests.jetstream.world import World, file_store
+from tests.support.disk import TestDisk
 
 OFFLINE, NOT_ENABLED = 10194, 10039
 Files = Callable[[Clock], IStore]

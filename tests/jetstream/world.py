@@ -26,8 +26,8 @@ from pubsub.router.python.backend import PythonBackend
 from pubsub.store_interfaces import IStore
 from pubsub.values.accounts import AccountOptions
 from pubsub.values.jetstream import NO_LIMITS, JetStreamLimits
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Threads
+from tests.support.disk import TestDisk
 
 __all__ = ["START", "SlowClock", "Received", "World", "example_store", "file_store", "loader"]
 

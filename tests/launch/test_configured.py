@@ -16,8 +16,8 @@ from pubsub.config.flags import parse_command_line
 from pubsub.config.options import ClusterOptions, Options, TlsOptions
 from pubsub.errors import NotConfigured, PubSubError
 from pubsub.launch.configured import make_server, read_again, try_out
-from tests.config.minted import ACCOUNT, jwt
 from tests.support.certs import Authority
+from tests.support.credentials.minted import ACCOUNT, jwt
 
 PAIR = 'cert_file: "/absent/c.pem", key_file: "/absent/k.pem"'
 LISTENING, OTHER = "name: a, port: -1", 'name: b, url: "nats://b:1"'

@@ -10,10 +10,10 @@ from pubsub.config.options import AuthorizationOptions, OcspPeerOptions, Options
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.monitor.varz import varz
 from tests.auth.jwt.world import World
-from tests.credentials.post_quantum import key_pair
-from tests.credentials.post_quantum import token as made_token
 from tests.credentials.signing import signed
 from tests.monitor.fakes import FakeServer, fields
+from tests.support.credentials.post_quantum import key_pair
+from tests.support.credentials.post_quantum import token as made_token
 
 #: What nats-server 2.15.2 shows when started with ``-m`` and nothing else, in its order.
 KEYS = fields("""

@@ -10,8 +10,8 @@ import pytest
 
 from tests.mqtt.conftest import Start
 from tests.mqtt.device import AUTH, CONNACK, Device, LastWill, sized, text
-from tests.server.auth_nsc import ACCOUNT_LIMITS, Key, Operator, user_token
 from tests.support.certs import Authority
+from tests.support.credentials.nsc import ACCOUNT_LIMITS, Key, Operator, user_token
 from tests.support.patience import wait_for
 
 _NKEY = b"\x15" + text("nkey")

@@ -25,13 +25,13 @@ from pubsub.config.table import TABLE
 from pubsub.monitor.pages import Pages
 from pubsub.testing.child import OWN_COMMAND
 from pubsub.testing.logged import logged_exception
-from tests.consensus.kit import needs_engine
-from tests.interop.conftest import program
 from tests.interop.programs import go_program  # noqa: F401 - a fixture
 from tests.operations.actions import PATHS, ROWS
 from tests.operations.changes import NOT_CHANGED, paths
 from tests.operations.deployment import SERVERS
 from tests.operations.runner import running
+from tests.support.needs.engine import needs_engine
+from tests.support.needs.programs import program
 
 #: the crowd has over 700 connections
 _FILES = 2048

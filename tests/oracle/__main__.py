@@ -26,10 +26,10 @@ from itertools import count, islice
 from typing import NamedTuple
 
 from pubsub._release import NATS_VERSION
-from tests.interop.conftest import version_of
 from tests.oracle.findings import explore, is_confirmed, shrink
 from tests.oracle.run import Programs
 from tests.oracle.ways import WAYS
+from tests.support.needs.programs import version_of
 
 #: Seconds between two lines of progress.
 _PROGRESS = 30.0

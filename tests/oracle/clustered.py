@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from itertools import dropwhile
 
-from tests.interop.json_differences import MISSING, Difference
 from tests.oracle.rows import Row, code_of
 from tests.oracle.situation import Rules, Situation, matches
 from tests.oracle.view import Info
+from tests.support.json_differences import MISSING, Difference
 
 RULES = Rules()
 _TTL_ERRORS = (10165, 10166), ("invalid per-message TTL", "per-message TTL is disabled")

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 
-from tests.interop.json_differences import MISSING, Difference
 from tests.oracle.rows import Row, consumer_of, selected
 from tests.oracle.situation import Situation
 from tests.oracle.view import filters
+from tests.support.json_differences import MISSING, Difference
 
 
 def _is_same_position(d: Difference, s: Situation) -> bool:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from tests.interop.json_differences import MISSING, Difference
 from tests.oracle.rows import Row, code_of, consumer_of, is_higher, selected, stream_of
 from tests.oracle.situation import Situation
 from tests.oracle.view import origins
+from tests.support.json_differences import MISSING, Difference
 
 
 def _counts_removed_messages(d: Difference, s: Situation) -> bool:

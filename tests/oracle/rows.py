@@ -6,9 +6,9 @@ import re
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from tests.interop.json_differences import MISSING, Difference
 from tests.oracle.situation import Situation
 from tests.oracle.view import Info
+from tests.support.json_differences import MISSING, Difference
 
 
 class Row(NamedTuple):

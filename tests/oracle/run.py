@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from pubsub.testing.child import OWN_COMMAND, ServerFailed
-from tests.interop.json_differences import MISSING, Difference, differences
 from tests.oracle.avoided import is_avoided
 from tests.oracle.clustered import CLUSTERED
 from tests.oracle.connection import ConnectionFailed
@@ -30,6 +29,7 @@ from tests.oracle.situation import Situation
 from tests.oracle.steps import Step
 from tests.oracle.symbols import Timeline, Unresolved
 from tests.oracle.view import View
+from tests.support.json_differences import MISSING, Difference, differences
 
 #: Maximum seconds for a timer that a step waits for, or until a mirror or source has found its
 #: origin: nats-server tries again after 2 to 15 seconds.

@@ -14,8 +14,8 @@ from random import Random
 from typing import Any
 
 from pubsub.credentials.nkeys import KeyPair
-from tests.credentials.tokens import encode
 from tests.oracle.ways import WAYS, add_guests
+from tests.support.credentials.tokens import encode
 
 #: The limits of an account by their names in JWTs, or ``None`` for no JetStream. In a JWT, those
 #: with ``tiered`` are the tier of the streams' replicas.

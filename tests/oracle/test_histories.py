@@ -11,12 +11,12 @@ from dataclasses import replace
 import pytest
 
 from pubsub.consensus import library
-from tests.interop.conftest import followed_server
 from tests.oracle.findings import explore, is_confirmed, is_finding, repeat, shrink
 from tests.oracle.run import Programs
 from tests.oracle.setups import Setup
 from tests.oracle.steps import HOUR, SECOND, Message, Step, Until, api, request, send
 from tests.oracle.ways import WAYS
+from tests.support.needs.programs import followed_server
 from tests.support.thorough import rounds
 
 __all__ = ["followed_server"]

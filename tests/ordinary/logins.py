@@ -7,7 +7,7 @@ that people write for nats-server: no route has a password, and no monitoring po
 import json
 from urllib.request import urlopen
 
-from tests.config import minted
+from tests.support.credentials import minted
 from tests.support.patience import wait_for
 
 #: ``app`` does the work, and ``sys`` is for tools that watch the servers.

@@ -15,7 +15,7 @@ from pubsub.config.build import configure
 from pubsub.errors import ConfigError, PubSubError
 from pubsub.server import PubSubServer
 from tests.parts.jetstream_servers import Reloaded, api_request, closed, server
-from tests.server.peer import connect
+from tests.support.reactor_peer import connect
 
 
 @pytest_twisted.inlineCallbacks

@@ -13,9 +13,9 @@ from pubsub.monitor import usage
 from pubsub.parts.memory import limit_memory
 from pubsub.process import limits
 from pubsub.runtime import container
-from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import logged
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 _MIB = 1 << 20
 _HARD = {"memory.max": 704 * _MIB}

@@ -52,9 +52,9 @@ from pubsub.plugin_support import threads as plugin_threads
 from pubsub.service import PubSubService
 from pubsub.testing.child import ChildServer
 from tests.launch.embedding.clients import PONG, REFUSED, connected, log_in
-from tests.server.peer import connect
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
+from tests.support.reactor_peer import connect
 
 DOWN = HealthCondition("guard_down", (HealthCheck.READINESS, HealthCheck.ALERT), "", "Wake it.")
 SLOW = HealthCondition("guard_slow", (), "", "Wait.")

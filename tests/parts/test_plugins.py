@@ -18,7 +18,7 @@ from pubsub.interfaces import IServerAccess
 from pubsub.part_interfaces import IServerPart, IServerPartPlugin, Reload
 from pubsub.parts.part import ServerPart
 from pubsub.server import PubSubServer
-from tests.server.peer import connect
+from tests.support.reactor_peer import connect
 
 
 class Diary(ServerPart):

@@ -18,10 +18,10 @@ from pubsub.errors import ConfigError, ReloadRefused
 from pubsub.jetstream.store.files.directories import StreamDirectories
 from pubsub.jetstream.store.files.ownership import STORE_MARK
 from pubsub.jetstream.store.files.references import make_reference
-from tests.jetstream.store.s3 import KEYS, names, s3_server
 from tests.jetstream.store.scripted_s3 import DENIED, RIGHT, STORED, service  # noqa: F401
 from tests.parts.jetstream_servers import Reloaded, api_request, server
 from tests.support.patience import until
+from tests.support.s3 import KEYS, names, s3_server
 
 
 @pytest_twisted.inlineCallbacks

@@ -25,13 +25,13 @@ from pubsub.monitor.connz import ConnzOptions, connz
 from pubsub.monitor.query import Query
 from pubsub.parts.websocket import WebSockets
 from pubsub.server import PubSubServer
-from tests.config.minted import ACCOUNT, jwt
-from tests.server.browser import browser
-from tests.server.peer import connect
 from tests.support.certs import Authority
+from tests.support.credentials.minted import ACCOUNT, jwt
 from tests.support.finished import finished
 from tests.support.patience import PATIENCE
-from tests.wire.peer_frames import CLOSE, REQUEST, masked
+from tests.support.peer_frames import CLOSE, REQUEST, masked
+from tests.support.reactor_peer import connect
+from tests.support.websocket_peer import browser
 
 reactor: Any = installed
 

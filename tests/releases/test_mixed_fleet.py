@@ -14,12 +14,12 @@ from typing import Any
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.interop.conftest import followed_server  # noqa: F401
 from tests.mqtt.device import Nats
 from tests.releases.earlier import RELEASES, previous  # noqa: F401
 from tests.releases.load import Caller
 from tests.simulation.fleet import template
 from tests.simulation.fleet.template import DOWN, UP
+from tests.support.needs.programs import followed_server  # noqa: F401
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
 

@@ -28,13 +28,13 @@ from pubsub._release import VERSION
 from pubsub.testing.child import OWN_COMMAND, ServerFailed
 from pubsub.testing.cluster import ChildCluster, ClusterServer
 from pubsub.values.levels import LEVEL, OLDEST
-from tests.consensus.kit import needs_engine
 from tests.jetstream.processes.edge import WAYS, Edge
 from tests.mqtt.device import Device
 from tests.mqtt.fleet import Fleet
 from tests.releases.earlier import RELEASES, previous
 from tests.releases.load import Caller, Load, plain_publishers
 from tests.releases.surge import QUEUE_LIMIT, create_consumers
+from tests.support.needs.engine import needs_engine
 from tests.support.patience import PATIENCE, wait_for
 
 __all__ = ["previous"]

@@ -17,7 +17,6 @@ from pubsub.jetstream.catalog import founding, upgrade
 from pubsub.jetstream.origins.positions import StoredPosition
 from pubsub.mqtt.store.checkpoint import Checkpoint
 from pubsub.values.levels import LEVEL, OLDEST
-from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import health, logged
 from tests.mqtt.device import PUBLISH, text
 from tests.releases import contents
@@ -25,6 +24,7 @@ from tests.releases.stored import poll
 from tests.simulation.cluster import Cluster
 from tests.simulation.hooks import Hooks
 from tests.simulation.mqtt.connection import MqttConnection
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -6,7 +6,8 @@ import pytest
 
 from pubsub.interfaces import IRouterBackend
 from pubsub.router.python.backend import PythonBackend
-from tests.router.recording import World, native_backend
+from tests.router.recording import World
+from tests.support.needs.router import native_backend
 
 
 @pytest.fixture(params=["python", "native"])

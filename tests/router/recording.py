@@ -7,12 +7,9 @@ every position, and checks that the results are equal.
 
 from __future__ import annotations
 
-import importlib
-import os
 from collections.abc import Callable, Sequence
 from typing import Any
 
-import pytest
 from zope.interface import implementer
 
 from pubsub.errors import ClientFault
@@ -29,23 +26,6 @@ from pubsub.interfaces import (
 #: The options that most clients send in CONNECT.
 SERVERS = (PeerKind.ROUTE, PeerKind.GATEWAY, PeerKind.LEAF)
 QUIET = LinkOptions(verbose=False, pedantic=False, headers=True, no_responders=True)
-
-
-_NATIVE = "pubsub.router.native.backend"
-
-
-def native_backend() -> IRouterBackend:
-    """The compiled backend; skips the test if it is not available."""
-    if os.environ.get("PUBSUB_NO_EXTENSIONS") == "1":
-        pytest.skip("PUBSUB_NO_EXTENSIONS switches the native backend off: unset it")
-    try:
-        module = importlib.import_module(_NATIVE)
-    except ImportError as error:
-        pytest.skip(f"the native backend is not built ({error}): pip install -e .")
-    backend: IRouterBackend = module.NativeBackend()
-    if backend.unavailable() and os.environ.get("PUBSUB_EXPECT") != "native":
-        pytest.skip(f"{backend.unavailable()}: pip install -e .")
-    return backend
 
 
 @implementer(ILinkHandler)

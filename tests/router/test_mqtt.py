@@ -21,7 +21,7 @@ from pubsub.wire.mqtt.headers import parse_reply
 from pubsub.wire.mqtt.reasons import NotCommitted
 from pubsub.wire.mqtt.topics import parse_filter
 from tests.router.devices import OPTIONS, PING, PONG, REFUSED, STORED, Fleet, ack, publish
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 QOS1, QOS2, RETAIN, DUP = 2, 4, 1, 8
 PUBACK, PUBREC, PUBREL, PUBCOMP = 0x40, 0x50, 0x62, 0x70

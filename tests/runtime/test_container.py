@@ -17,8 +17,8 @@ from pubsub.launch.configured import try_out
 from pubsub.launch.workers.check import count_workers
 from pubsub.monitor.usage import UsageMeter
 from pubsub.runtime import container
-from tests.consensus.kit import needs_engine
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 MIB = 1 << 20
 PHYSICAL = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")

@@ -11,7 +11,7 @@ from twisted.internet.task import Clock
 
 from pubsub.runtime.end_of_turn import EndOfTurnCall
 from pubsub.transport.reactor import batching_reactor, python_reactor
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 
 class Event:

@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.protocol import Protocol, connectionDone
 from twisted.python.failure import Failure
 
-from tests.server.auth_nsc import CurveKey, Key, read_token, token
+from tests.support.credentials.nsc import CurveKey, Key, read_token, token
 
 __all__ = ["CalloutService", "Decide"]
 

@@ -27,7 +27,7 @@ from tests.server.auth_kinds import (
     nothing,
     sends,
 )
-from tests.server.auth_nsc import Key, Operator, creds_file, token, user_token
+from tests.support.credentials.nsc import Key, Operator, creds_file, token, user_token
 
 __all__ = ["KEYS", "read_creds"]
 

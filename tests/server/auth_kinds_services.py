@@ -23,7 +23,7 @@ from tests.server.auth_kinds import (
     nothing,
     sends,
 )
-from tests.server.auth_nsc import CurveKey, Key
+from tests.support.credentials.nsc import CurveKey, Key
 
 __all__ = ["SERVICES", "install"]
 

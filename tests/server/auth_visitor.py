@@ -10,8 +10,8 @@ from typing import Any
 from twisted.internet import ssl
 
 from tests.server.conftest import Served
-from tests.server.peer import Peer
 from tests.support.certs import Authority, Issued
+from tests.support.reactor_peer import Peer
 
 __all__ = ["accepted", "connect_line", "join", "refused", "welcomed"]
 

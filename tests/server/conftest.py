@@ -15,9 +15,9 @@ from pubsub.client.protocol import ClientProtocol
 from pubsub.config.options import RANDOM_PORT, Options
 from pubsub.connection.kinds import CLIENT
 from pubsub.server import PubSubServer
-from tests.router.recording import native_backend
-from tests.server.peer import Peer, connect
+from tests.support.needs.router import native_backend
 from tests.support.patience import PATIENCE, until
+from tests.support.reactor_peer import Peer, connect
 
 reactor: Any = installed
 

@@ -10,7 +10,7 @@ from twisted.internet import reactor as installed
 from pubsub.config.build import configure
 from pubsub.config.options import Options
 from pubsub.server import PubSubServer
-from tests.server.peer import Peer, connect
+from tests.support.reactor_peer import Peer, connect
 
 reactor: Any = installed
 

@@ -11,8 +11,8 @@ from pubsub.config.build import configure
 from pubsub.values.accounts import AccountLimits, AccountOptions, UserOptions
 from tests.server.auth_visitor import refused, welcomed
 from tests.server.conftest import Serve, Served
-from tests.server.peer import Peer
 from tests.support.patience import until
+from tests.support.reactor_peer import Peer
 
 FULL = b"-ERR 'maximum account active connections exceeded'\r\n"
 LOGIN = {"user": "a", "pass": "a"}

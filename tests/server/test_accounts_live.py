@@ -26,10 +26,10 @@ from pubsub.values.accounts import (
     UserOptions,
     WeightedDestination,
 )
-from tests.server.auth_nsc import Key
 from tests.server.auth_visitor import connect_line, refused, welcomed
 from tests.server.conftest import Serve, Served
-from tests.server.peer import Peer
+from tests.support.credentials.nsc import Key
+from tests.support.reactor_peer import Peer
 
 reactor: Any = installed
 

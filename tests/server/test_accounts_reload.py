@@ -23,12 +23,12 @@ from pubsub.config.options import Options
 from pubsub.errors import ConfigError, PubSubError, ReloadRefused
 from tests.server.auth_kinds import PASSWORDS, Place
 from tests.server.auth_kinds_keys import by_creds
-from tests.server.auth_nsc import Key, Operator, creds_file, user_token
 from tests.server.auth_visitor import accepted, join, refused, welcomed
 from tests.server.conftest import Serve, Served
-from tests.server.peer import Peer
 from tests.support.certs import Authority
+from tests.support.credentials.nsc import Key, Operator, creds_file, user_token
 from tests.support.patience import PATIENCE, until
+from tests.support.reactor_peer import Peer
 
 reactor: Any = installed
 

@@ -13,8 +13,8 @@ from pubsub.values.accounts import AccountOptions, UserOptions
 from pubsub.values.jetstream import NO_LIMITS
 from tests.server.auth_visitor import welcomed
 from tests.server.conftest import Serve, Served
-from tests.server.peer import Peer
 from tests.support.patience import until
+from tests.support.reactor_peer import Peer
 
 
 async def _request(peer: Peer, subject: bytes, payload: bytes = b"") -> None:

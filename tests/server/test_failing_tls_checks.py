@@ -27,7 +27,7 @@ from tests.interop.certificate_table import URN, Row, issue
 from tests.support.certs import Authority
 from tests.support.ocsp_responder import OcspResponder
 from tests.support.patience import until
-from tests.transport.tls_peer import Conversation, client_context
+from tests.support.tls_peer import Conversation, client_context
 
 VERIFICATION = "pubsub.transport.verification"
 PINS = "pubsub.connection.handshake_settings.TlsDetails.is_pinned"

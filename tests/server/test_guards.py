@@ -11,14 +11,14 @@ import nats
 import pytest
 import pytest_twisted
 
-from tests.consensus.kit import needs_engine
 from tests.http_gateway.conftest import lab  # noqa: F401 (a fixture)
 from tests.jetstream.clustered.topologies import _edit, _start
 from tests.mqtt.device import Device, LastWill, text
-from tests.server.peer import Peer
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 from tests.support.patience import PATIENCE, until
 from tests.support.ports import free_port
+from tests.support.reactor_peer import Peer
 
 USERS = """authorization { users: [
   { user: admin, password: secret }

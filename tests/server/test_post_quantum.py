@@ -9,9 +9,9 @@ import pytest_twisted
 
 from pubsub.credentials.signatures import CLIENT_NONCE
 from pubsub.values.accounts import UserOptions
-from tests.credentials.post_quantum import key_pair
 from tests.server.conftest import Serve, Served
-from tests.server.peer import Peer
+from tests.support.credentials.post_quantum import key_pair
+from tests.support.reactor_peer import Peer
 
 
 async def authenticated(served: Served, name: str) -> Peer:

@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND
-from tests.router.recording import native_backend
 from tests.server import exchange
 from tests.server.processes import TWISTD, Client, Process, own, running
 from tests.support.certs import Authority
+from tests.support.needs.router import native_backend
 from tests.support.patience import PATIENCE, wait_for
 
 #: a program for ``python -c`` that installs a given reactor, then runs the server

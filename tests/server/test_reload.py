@@ -28,9 +28,9 @@ from pubsub.errors import InvalidOption, PubSubError, ReloadRefused
 from pubsub.logs.server_log import LogSettings, ServerLog
 from pubsub.server import PubSubServer
 from tests.server.conftest import Serve
-from tests.server.peer import Peer
 from tests.support.certs import Authority
 from tests.support.patience import PATIENCE, until
+from tests.support.reactor_peer import Peer
 
 reactor: Any = installed
 

@@ -25,13 +25,13 @@ from pubsub.config.options import Options
 from pubsub.errors import AuthenticationFailed, ReloadRefused
 from pubsub.interfaces import ConnectionAttempt, Identity
 from pubsub.monitor.healthz import HealthzOptions, healthz
-from tests.server.auth_nsc import Key, Operator, creds_file, user_token
 from tests.server.auth_visitor import accepted, join
-from tests.server.peer import Peer
 from tests.server.revocations import KINDS, Changing, Kind, reactor
 from tests.support.certs import Authority, Issued
+from tests.support.credentials.nsc import Key, Operator, creds_file, user_token
 from tests.support.finished import finished
 from tests.support.patience import PATIENCE, until
+from tests.support.reactor_peer import Peer
 
 #: The options of the reloaded server before and after, and whether the link stays open. OWN is its
 #: own certificate, CA its authority, PIN the certificate of the other server.

@@ -25,8 +25,8 @@ from pubsub.config.options import Options
 from pubsub.errors import InvalidOption
 from pubsub.monitor.healthz import HealthzOptions, healthz
 from pubsub.server import PubSubServer
-from tests.config import minted
 from tests.support.certs import Authority
+from tests.support.credentials import minted
 from tests.support.finished import finished
 from tests.support.patience import PATIENCE
 from tests.support.ports import free_port

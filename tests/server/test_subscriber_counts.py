@@ -10,8 +10,8 @@ from pubsub.config.build import configure
 from pubsub.config.options import Options
 from tests.server.auth_visitor import welcomed
 from tests.server.conftest import Serve, Served
-from tests.server.peer import Peer
 from tests.support.patience import until
+from tests.support.reactor_peer import Peer
 
 HUB = """
 leafnodes { listen: "127.0.0.1:-1" }

@@ -17,9 +17,9 @@ from pubsub.config.options import TlsOptions
 from pubsub.errors import ClosedState
 from tests.server.conftest import Serve, Served
 from tests.server.exchange import CONNECT, PROXY_1, PROXY_2, blocking, converse, trusting
-from tests.server.peer import Peer, connect
 from tests.support.certs import Authority
 from tests.support.patience import until
+from tests.support.reactor_peer import Peer, connect
 
 reactor: Any = installed
 

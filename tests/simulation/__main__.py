@@ -28,7 +28,6 @@ from typing import Any
 
 from twisted.logger import globalLogBeginner
 
-from tests.jetstream.store.disk import free_discarded
 from tests.simulation.controls import CONTROLS
 from tests.simulation.fleet.controls import FLEET_CONTROLS
 from tests.simulation.fleet.simulation import FleetSimulation
@@ -39,6 +38,7 @@ from tests.simulation.mqtt.simulation import MqttSimulation
 from tests.simulation.simulation import Simulation
 from tests.simulation.turns import TURN_CONTROLS, TurnSimulation
 from tests.simulation.volumes import VOLUME_CONTROLS, VolumeSimulation
+from tests.support.disk import free_discarded
 
 _CONTROLS: dict[str, Any] = {**CONTROLS, **MQTT_CONTROLS, **FLEET_CONTROLS, **JOB_CONTROLS}
 _CONTROLS |= VOLUME_CONTROLS | TURN_CONTROLS

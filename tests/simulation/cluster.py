@@ -22,13 +22,13 @@ import pytest
 from twisted.internet.defer import DebugInfo
 from twisted.logger import LogEvent, LogLevel, formatEvent, globalLogPublisher
 
-from tests.jetstream.store import disk as disks
 from tests.simulation.client import Client
 from tests.simulation.machine import Machine
 from tests.simulation.network import Network
 from tests.simulation.scheduler import Scheduler
 from tests.simulation.surroundings import running, surround
 from tests.support import blocking
+from tests.support import disk as disks
 
 __all__ = ["Cluster"]
 

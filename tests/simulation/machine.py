@@ -15,9 +15,9 @@ from pubsub.config.build import configure
 from pubsub.errors import PubSubError
 from pubsub.server import PubSubServer
 from pubsub.store_interfaces import StoreFailed
-from tests.jetstream.store.disk import Crash, TestDisk
 from tests.jetstream.world import START
 from tests.simulation.scheduler import Reactor
+from tests.support.disk import Crash, TestDisk
 
 if TYPE_CHECKING:
     from tests.simulation.network import Network

@@ -22,7 +22,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from tests.jetstream.store.disk import Crash
+from tests.support.disk import Crash
 
 __all__ = ["Reactor", "Scheduler"]
 

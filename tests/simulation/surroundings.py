@@ -20,7 +20,7 @@ from pubsub.jetstream.store.files.disk import Disk
 from pubsub.parts import gateways, leafnodes, mqtt, routes, stores
 from pubsub.state.interfaces import ProcessUsage
 from pubsub.transport.listen import BoundAddress, Listeners
-from tests.jetstream.store.disk import TestDisk
+from tests.support.disk import TestDisk
 
 if TYPE_CHECKING:
     import pytest

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.consensus.kit import needs_engine
 from tests.simulation.client import NO_RESPONDERS
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 
 @pytest.fixture

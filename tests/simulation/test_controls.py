@@ -11,7 +11,6 @@ import pytest
 
 from pubsub.consensus.frames import RecordKind
 from pubsub.consensus.peers import RaftPeer
-from tests.consensus.kit import needs_engine
 from tests.linearizability.checker import needs_go
 from tests.simulation.cluster import Cluster
 from tests.simulation.command import COMMAND
@@ -21,6 +20,7 @@ from tests.simulation.quorums import PRE_VOTE, VOTE, VOTE_RESPONSE, Quorums, mes
 from tests.simulation.search import is_exposed
 from tests.simulation.simulation import Simulation
 from tests.simulation.surroundings import running
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.consensus.kit import needs_engine
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -8,11 +8,11 @@ from collections.abc import Iterator
 import pytest
 
 from pubsub.mqtt.names import RETAINED_STREAM, STATE_STREAM
-from tests.consensus.kit import needs_engine
 from tests.mqtt.device import CONNACK, PUBACK, PUBLISH, SUBACK, text
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
 from tests.simulation.mqtt.connection import PORT, MqttConnection
+from tests.support.needs.engine import needs_engine
 
 pytestmark = [needs_engine, pytest.mark.slow]
 

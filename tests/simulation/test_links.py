@@ -13,11 +13,11 @@ from pubsub.cluster.relay import MarkerRelay
 from pubsub.connection.backpressure import FullSignals, Pause
 from pubsub.jetstream.lifecycle.fence import Fence
 from pubsub.jetstream.replicas.handover_buffer import HandoverBuffer
-from tests.consensus.kit import needs_engine
 from tests.jetstream.replicas.handovers import warnings
 from tests.simulation.links import Link, connections, linked
 from tests.simulation.model import Violation
 from tests.simulation.routine import Routine
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

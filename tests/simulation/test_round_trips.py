@@ -12,9 +12,9 @@ from pubsub.consensus.group import RaftGroup
 from pubsub.jetstream.api.dispatcher import PREFIX, ROWS, find_row
 from pubsub.jetstream.catalog.operations import MetaOperations
 from pubsub.jetstream.lifecycle.shared import SharedCatalog
-from tests.consensus.kit import needs_engine
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

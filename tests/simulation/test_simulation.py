@@ -12,9 +12,9 @@ from collections import Counter
 
 import pytest
 
-from tests.consensus.kit import needs_engine
 from tests.simulation.command import COMMAND
 from tests.simulation.simulation import Simulation
+from tests.support.needs.engine import needs_engine
 from tests.support.thorough import rounds
 
 pytestmark = needs_engine

@@ -12,12 +12,12 @@ from twisted.internet.defer import execute
 
 from pubsub.consensus import host
 from pubsub.consensus.limits import HostLimits
-from tests.consensus.kit import needs_engine
 from tests.monitor.clustered.pages import error, metrics
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import READS, WRITES, Machine
 from tests.simulation.trials import Trial
 from tests.support import blocking
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -6,9 +6,9 @@ from collections import Counter
 
 import pytest
 
-from tests.consensus.kit import needs_engine
 from tests.simulation.search import is_exposed
 from tests.simulation.turns import TURN_CONTROLS, TurnSimulation
+from tests.support.needs.engine import needs_engine
 from tests.support.thorough import rounds
 
 pytestmark = needs_engine

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.consensus.kit import needs_engine
 from tests.simulation.search import is_exposed
 from tests.simulation.volumes import VOLUME_CONTROLS, VolumeSimulation
+from tests.support.needs.engine import needs_engine
 from tests.support.thorough import rounds
 
 pytestmark = needs_engine

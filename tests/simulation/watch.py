@@ -26,12 +26,12 @@ from pubsub.jetstream.store.replicated import ReplicatedStream
 from pubsub.jetstream.streams.intake import Intake
 from pubsub.router.internal import MessageSink
 from pubsub.store_interfaces import StoreFailed
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.replicas import state_of
 from tests.simulation.hooks import Hooks
 from tests.simulation.model import TOKEN, require
 from tests.simulation.quorums import Quorums
 from tests.simulation.surroundings import running
+from tests.support.disk import TestDisk
 
 if TYPE_CHECKING:
     from pubsub.consensus.interfaces import Position

@@ -28,7 +28,7 @@ from pubsub.wire.headers import parse_headers
 from pubsub.wire.mqtt.headers import to_properties
 from pubsub.wire.mqtt.properties import Property
 from tests.mqtt.device import Device, LastWill, Nats, text
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
 

@@ -14,8 +14,8 @@ from twisted.internet.protocol import Factory, Protocol
 from twisted.logger import LogEvent, Logger, formatEvent
 
 from pubsub.transport.accepting import FIRST_REST, LONGEST_REST, RestingPort
-from tests.router.recording import native_backend
 from tests.server.processes import Client, running
+from tests.support.needs.router import native_backend
 from tests.support.patience import PATIENCE
 from tests.transport.accepting import LIMITED, Reactor
 

@@ -15,7 +15,7 @@ from pubsub.config.options import OcspPeerOptions, TlsOptions
 from pubsub.transport import checked_handshake
 from pubsub.transport.tls import ClientTls, ServerTls
 from tests.support.certs import Authority, Issued
-from tests.transport.tls_peer import Closing, Conversation, Recorder, client_context
+from tests.support.tls_peer import Closing, Conversation, Recorder, client_context
 
 
 @pytest.fixture(scope="module")

@@ -14,7 +14,7 @@ from twisted.python import log
 
 from pubsub.transport.reactor import batching_reactor, python_reactor
 from pubsub.values.links import TURN
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has epoll")
 

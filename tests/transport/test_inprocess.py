@@ -28,7 +28,7 @@ from pubsub.transport.inprocess import (
 from pubsub.transport.tls import ServerTls
 from tests.support.certs import Authority
 from tests.support.patience import PATIENCE
-from tests.transport.tls_peer import client_context
+from tests.support.tls_peer import client_context
 
 
 class End(Protocol):

@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from pubsub.transport.reactor import install_if_possible
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 from tests.transport.programs import run
 
 needs_epoll = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has epoll")

@@ -23,14 +23,14 @@ from pubsub.transport import tls_protocol
 from pubsub.transport.compiled_tls import RecordLayer, record_layer
 from pubsub.transport.tcp import input_silence
 from pubsub.transport.tls_records import PIECE, TlsRecords
-from tests.router.recording import native_backend
 from tests.server.revocations import KINDS, Changing
 from tests.support.certs import Authority
+from tests.support.needs.router import native_backend
 from tests.support.patience import until
 from tests.support.ports import free_port
+from tests.support.tls_peer import client_context
 from tests.transport.programs import run
 from tests.transport.tls_keys import Keys
-from tests.transport.tls_peer import client_context
 
 HELLO = b'CONNECT {"verbose":false}\r\nSUB a 1\r\nPING\r\n'
 PING, PONG = b"PING\r\n", b"PONG\r\n"

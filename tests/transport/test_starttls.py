@@ -35,7 +35,7 @@ from pubsub.transport.tcp import listen_tcp
 from pubsub.transport.tls import ClientTls, ServerTls
 from tests.support.certs import Authority, Issued
 from tests.support.patience import PATIENCE
-from tests.transport.tls_peer import client_context
+from tests.support.tls_peer import client_context
 
 INFO = b"INFO {}\r\n"
 PROXY = b"PROXY TCP4 192.0.2.1 198.51.100.7 35646 4222\r\n"

@@ -30,10 +30,11 @@ from pubsub.router.python.backend import PythonBackend
 from pubsub.transport.tcp import AcceptedConnection, listen_tcp, round_trip
 from pubsub.transport.tls import ServerTls
 from tests.conftest import LoggedFailures
-from tests.router.recording import Recorder, native_backend
-from tests.server.peer import Peer, connect
+from tests.router.recording import Recorder
 from tests.support.certs import Authority
+from tests.support.needs.router import native_backend
 from tests.support.patience import PATIENCE, until
+from tests.support.reactor_peer import Peer, connect
 
 reactor: Any = installed
 

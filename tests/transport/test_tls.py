@@ -26,7 +26,7 @@ from pubsub.transport import ciphers
 from pubsub.transport.tls import ClientTls, ServerTls
 from tests.support.certs import Authority, Issued
 from tests.support.ocsp_responder import make_response
-from tests.transport.tls_peer import Closing, Conversation, Recorder, client_context
+from tests.support.tls_peer import Closing, Conversation, Recorder, client_context
 
 
 @pytest.fixture(scope="module")

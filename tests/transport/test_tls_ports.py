@@ -16,7 +16,7 @@ from tests.cluster.processes import command_of
 from tests.support.certs import Authority
 from tests.support.patience import PATIENCE
 from tests.support.ports import free_port
-from tests.transport.tls_peer import client_context
+from tests.support.tls_peer import client_context
 
 _NEEDS_TLS = b"Client sent an HTTP request to an HTTPS server.\n"
 

@@ -26,7 +26,7 @@ from pubsub.transport.tcp import listen_tcp
 from pubsub.transport.tls import ServerTls
 from tests.support.certs import Authority
 from tests.support.patience import PATIENCE, until
-from tests.transport.tls_peer import Conversation, client_context
+from tests.support.tls_peer import Conversation, client_context
 
 reactor: Any = installed
 

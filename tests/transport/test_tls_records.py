@@ -14,11 +14,11 @@ from twisted.internet.protocol import connectionDone
 
 from pubsub.transport import compiled_tls
 from pubsub.transport.tls_records import TlsRecords
-from tests.router.recording import native_backend
 from tests.support.certs import Authority
+from tests.support.needs.router import native_backend
 from tests.support.thorough import rounds
+from tests.support.tls_peer import client_context
 from tests.transport.tls_keys import Keys
-from tests.transport.tls_peer import client_context
 
 _SIZES = 1, 2, 100, 16383, 16384, 16385, 40_000, 100_000
 _ENDS = "none", "close_notify", "corrupt", "truncated", "oversized", "empty", "garbage"

@@ -20,7 +20,7 @@ from pubsub.transport.tls import ClientTls, ServerTls
 from pubsub.transport.tls_details import describe_certificate
 from pubsub.transport.verification import CertificateRefused
 from tests.support.certs import Authority, Issued
-from tests.transport.tls_peer import Conversation, client_context
+from tests.support.tls_peer import Conversation, client_context
 
 UNKNOWN = "certificate signed by unknown authority"
 LATE = "certificate has expired or is not yet valid"

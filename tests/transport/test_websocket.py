@@ -25,7 +25,7 @@ from pubsub.errors import ClosedState
 from pubsub.transport import websocket
 from pubsub.transport.websocket import UpgradeFactory, UpgradeProtocol, WebSocketSettings
 from pubsub.wire.upgrade import Upgrade, UpgradeRules
-from tests.wire.peer_frames import ACCEPTED, CLOSE, COMPRESSED, PING, REQUEST, frames, masked
+from tests.support.peer_frames import ACCEPTED, CLOSE, COMPRESSED, PING, REQUEST, frames, masked
 
 BAD_REQUEST = b"HTTP/1.1 400 Bad Request\r\n"
 

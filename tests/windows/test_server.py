@@ -30,7 +30,7 @@ from tests.jetstream.store.files.damaged import Directory
 from tests.launch.embedding.clients import PONG, REFUSED, connected, log_in, store
 from tests.support.certs import Authority
 from tests.support.patience import PATIENCE, wait_for
-from tests.transport.tls_peer import client_context
+from tests.support.tls_peer import client_context
 
 pytestmark = pytest.mark.skipif(sys.platform != "win32", reason="python -m tests.windows runs it")
 

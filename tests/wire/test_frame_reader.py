@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from tests.support.peer_frames import BINARY, CLOSE, COMPRESSED, PING, TEXT, masked
 from tests.wire.frame_readers import CLASSES, compare
-from tests.wire.peer_frames import BINARY, CLOSE, COMPRESSED, PING, TEXT, masked
 
 both = pytest.mark.parametrize("reader_class", CLASSES.values(), ids=CLASSES)
 

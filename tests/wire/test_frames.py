@@ -12,7 +12,7 @@ from websockets.frames import Opcode
 
 from pubsub.errors import ClosedState
 from pubsub.wire.frames import MAX_COMPRESSED, FrameCodec, close_status
-from tests.wire.peer_frames import (
+from tests.support.peer_frames import (
     BINARY,
     CLOSE,
     COMPRESSED,

@@ -15,7 +15,7 @@ from pubsub.wire.upgrade import (
     read_request,
     too_late,
 )
-from tests.wire.peer_frames import ACCEPTED, REQUEST
+from tests.support.peer_frames import ACCEPTED, REQUEST
 
 #: Thu, 24 Dec 2026 02:58:31 GMT
 NOW = 1798081111.0

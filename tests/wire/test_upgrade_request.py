@@ -9,7 +9,7 @@ import pytest
 from pubsub.wire.frames import FrameCodec
 from pubsub.wire.upgrade import UpgradeRules, check_request, read_request
 from pubsub.wire.upgrade_request import UpgradeRequest
-from tests.wire.peer_frames import received
+from tests.support.peer_frames import received
 
 EXTENSION = b"permessage-deflate; server_no_context_takeover; client_no_context_takeover"
 

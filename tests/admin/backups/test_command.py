@@ -34,9 +34,9 @@ from tests.admin.backups.kit import (
     stored_messages,
 )
 from tests.admin.moving import check_goes_on, fill, take
-from tests.consensus.kit import needs_engine
 from tests.jetstream.processes.clients import code
 from tests.mqtt.device import Device
+from tests.support.needs.engine import needs_engine
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
 

@@ -18,9 +18,9 @@ import pytest
 from pubsub.admin.main import main
 from tests.admin.backups.kit import Commands, contents, empty_server, site, start_cluster
 from tests.admin.moving import take
-from tests.consensus.kit import needs_engine
 from tests.docs.commands import commands
 from tests.jetstream.processes.clients import code
+from tests.support.needs.engine import needs_engine
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
 from tests.support.seaweed import s3_url, seaweed, use_s3

@@ -29,8 +29,8 @@ from tests.admin.backups.kit import (
     site,
     start_cluster,
 )
-from tests.consensus.kit import needs_engine
 from tests.jetstream.processes.clients import code
+from tests.support.needs.engine import needs_engine
 from tests.support.patience import wait_for
 from tests.support.seaweed import s3_url, seaweed
 from tests.support.thorough import rounds

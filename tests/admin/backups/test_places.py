@@ -24,8 +24,8 @@ from pubsub.admin.backups.places import (
 )
 from pubsub.jetstream.store import s3_client
 from pubsub.jetstream.store.s3_archive import S3ArchivePlugin
-from tests.jetstream.store.s3 import check_versions
 from tests.jetstream.store.scripted_s3 import service  # noqa: F401
+from tests.support.s3 import check_versions
 from tests.support.seaweed import client_of, s3_url, seaweed, use_s3  # noqa: F401
 
 MIB = 1024 * 1024

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pubsub.credentials.nkeys import KeyPair
 from tests.auth.jwt.scenes import Scene, case, scene
 from tests.auth.jwt.world import UNLIMITED, World
-from tests.credentials.tokens import encode
+from tests.support.credentials.tokens import encode
 
 
 @case(False)

@@ -6,7 +6,7 @@ from pubsub.credentials.account_claims import AccountClaims
 from pubsub.credentials.claims import UserClaims
 from pubsub.credentials.nkeys import KeyPair
 from tests.auth.jwt.world import UNLIMITED
-from tests.credentials.tokens import read
+from tests.support.credentials.tokens import read
 
 USER = UserClaims(
     issuer="AKEY", subject="USUB", name="bob", issuer_account="ASUB",

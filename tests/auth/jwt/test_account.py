@@ -25,7 +25,7 @@ from pubsub.values.accounts import (
 from pubsub.values.digests import short_hash
 from pubsub.values.identity import Permissions, ResponsePermission
 from tests.auth.jwt.world import NOW, UNLIMITED
-from tests.credentials.tokens import encode, read
+from tests.support.credentials.tokens import encode, read
 
 A, B, KEY = KeyPair.generate("A"), KeyPair.generate("A"), KeyPair.generate("A")
 

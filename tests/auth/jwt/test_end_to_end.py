@@ -16,7 +16,7 @@ from pubsub.credentials.nkeys import KeyPair
 from pubsub.testing.child import ChildServer
 from pubsub.testing.plugin import ServerFactory
 from tests.auth.jwt.world import World
-from tests.credentials.tokens import encode, format_credentials
+from tests.support.credentials.tokens import encode, format_credentials
 from tests.support.patience import PATIENCE
 
 

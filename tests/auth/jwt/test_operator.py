@@ -21,7 +21,7 @@ from pubsub.errors import (
 )
 from pubsub.interfaces import ConnectionAttempt, IAuthenticatorPlugin, IServerAuthenticator
 from tests.auth.jwt.world import NONCE, NOW, FakeServer, World, result
-from tests.credentials.tokens import encode, format_credentials
+from tests.support.credentials.tokens import encode, format_credentials
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from pubsub.config.options import Options
 from pubsub.errors import AuthenticationFailed, CredentialsError
 from pubsub.interfaces import ConnectionAttempt, Identity, Permissions
 from tests.auth.jwt.world import NOW, FakeServer, result
-from tests.credentials.post_quantum import NONCE, key_pair, made_id, made_signature, token
+from tests.support.credentials.post_quantum import NONCE, key_pair, made_id, made_signature, token
 
 #: by account, the name of its JWT
 ACCOUNTS = {"account": "account", "other_account": "other_account", "system_account": ""}

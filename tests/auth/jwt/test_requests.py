@@ -19,7 +19,7 @@ from pubsub.credentials.nkeys import KeyPair
 from pubsub.errors import AccountAuthenticationExpired
 from pubsub.interfaces import Identity
 from tests.auth.jwt.world import NOW, FakeClient, FakeServer, World
-from tests.credentials.tokens import encode
+from tests.support.credentials.tokens import encode
 
 
 class Setting:

@@ -19,7 +19,7 @@ from pubsub.errors import (
 from pubsub.values.accounts import AccountOptions
 from pubsub.values.identity import Permissions
 from tests.auth.jwt.world import NOW, UNLIMITED, World
-from tests.credentials.post_quantum import token as made_token
+from tests.support.credentials.post_quantum import token as made_token
 
 
 @pytest.fixture

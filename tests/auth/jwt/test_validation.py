@@ -15,8 +15,8 @@ from pubsub.credentials.claims import ActivationClaims, Claims, time_problem
 from pubsub.credentials.nkeys import KeyKind, KeyPair, encode_public_key
 from tests.auth.jwt.claims import EXPORTER, IMPORTER, account, user
 from tests.auth.jwt.world import UNLIMITED
-from tests.credentials.post_quantum import key_pair, made_id
-from tests.credentials.tokens import encode
+from tests.support.credentials.post_quantum import key_pair, made_id
+from tests.support.credentials.tokens import encode
 
 USER = KeyPair.generate("U").public_key
 CURVE = encode_public_key(KeyKind.CURVE, bytes(32))

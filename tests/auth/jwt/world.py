@@ -16,7 +16,7 @@ from pubsub.errors import ClientFault
 from pubsub.interfaces import ConnectionAttempt, Identity, IServerAccess, RouterSettings
 from pubsub.router.internal import InternalClient
 from pubsub.router.python.backend import PythonBackend
-from tests.credentials.tokens import encode
+from tests.support.credentials.tokens import encode
 
 #: epoch seconds: the current time in these tests
 NOW = 1_800_000_000.0

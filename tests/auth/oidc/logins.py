@@ -14,8 +14,8 @@ from pubsub.auth.oidc.provider import OidcProvider
 from pubsub.config.build import configure
 from pubsub.config.options import Options
 from pubsub.interfaces import ConnectionAttempt
-from tests.auth.oidc.provider import rsa_key
 from tests.auth.support import FakeServer, outcome_of
+from tests.support.oidc_provider import rsa_key
 
 ISSUER = "http://127.0.0.1:1"
 BASE = 'permissions { publish: "to.{{name()}}" }'

@@ -31,8 +31,8 @@ from pubsub.interfaces import (
     ResponsePermission,
 )
 from tests.auth.oidc.logins import BASE, ISSUER, Logins, config, options_of, public, token
-from tests.auth.oidc.provider import rsa_key
 from tests.auth.support import outcome_of
+from tests.support.oidc_provider import rsa_key
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from pubsub.launch.configured import try_out
 from pubsub.testing.child import ChildServer
 from tests.auth.oidc.clients import page, refusal
 from tests.auth.oidc.logins import BASE, Logins, config, options_of, public, token
-from tests.auth.oidc.provider import rsa_key
+from tests.support.oidc_provider import rsa_key
 from tests.support.patience import wait_for
 
 

@@ -20,8 +20,8 @@ from pubsub.embed import serve
 from pubsub.interfaces import Identity
 from pubsub.testing.child import ChildServer
 from tests.auth.oidc.clients import client, page, refusal
-from tests.auth.oidc.provider import Provider, running
 from tests.support.certs import Authority
+from tests.support.oidc_provider import Provider, running
 from tests.support.patience import PATIENCE, wait_for
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]

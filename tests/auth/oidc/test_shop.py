@@ -11,9 +11,9 @@ import pytest
 
 from pubsub.testing.child import ChildServer
 from tests.auth.oidc.clients import EXAMPLE, page
-from tests.auth.oidc.provider import node, packages
 from tests.interop.web_site import Site
 from tests.support.chromium import PROGRAM, Chromium
+from tests.support.oidc_provider import node, packages
 from tests.support.paths import ROOT
 from tests.support.patience import wait_for
 from tests.support.ports import free_port

@@ -3,7 +3,7 @@
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND
-from tests.interop.conftest import followed_server  # noqa: F401
+from tests.support.needs.programs import followed_server  # noqa: F401
 
 
 @pytest.fixture(

@@ -16,8 +16,15 @@ from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.auth.oidc import logins as oidc
 from tests.auth.restrictions.rows import STORAGE, Row
 from tests.auth.restrictions.ways import CLIENT, WAYS, Credentials, Way, connect
-from tests.server.auth_nsc import ACCOUNT_LIMITS, USER_LIMITS, Key, Operator, read_token, token
 from tests.support.certs import Authority
+from tests.support.credentials.nsc import (
+    ACCOUNT_LIMITS,
+    USER_LIMITS,
+    Key,
+    Operator,
+    read_token,
+    token,
+)
 from tests.support.ports import free_port
 
 _PERMISSIONS = {"pub", "sub", "resp"}

@@ -9,7 +9,7 @@ import pytest
 from pubsub.testing.child import OWN_COMMAND
 from tests.auth.restrictions.logins import Certificate, Site, bearer, password, signed
 from tests.auth.restrictions.ways import CLIENT, SHARED_WAYS, WAYS, Credentials
-from tests.server.auth_nsc import USER_LIMITS, Key, Operator
+from tests.support.credentials.nsc import USER_LIMITS, Key, Operator
 
 
 def is_admitted(site, credentials, way=CLIENT):

@@ -17,9 +17,9 @@ from typing import Any, NamedTuple
 
 from tests.http_gateway.caller import Caller, basic
 from tests.mqtt.device import Device
-from tests.server.auth_nsc import Key
+from tests.support.credentials.nsc import Key
 from tests.support.patience import PATIENCE
-from tests.wire.peer_frames import CLOSE, REQUEST, masked
+from tests.support.peer_frames import CLOSE, REQUEST, masked
 
 _numbers = itertools.count()
 

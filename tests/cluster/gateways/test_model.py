@@ -18,7 +18,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 
 from tests.cluster.gateways.world import World
 from tests.cluster.network import Client
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 from tests.support.thorough import rounds
 
 pytestmark = pytest.mark.thorough

@@ -22,7 +22,7 @@ import pytest
 from pubsub.interfaces import IRouterBackend
 from tests.cluster.gateways.world import World
 from tests.cluster.network import Cable, Client
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 DIRECTORY = Path(__file__).parents[2] / "testdata" / "gateways"
 PATHS = sorted(DIRECTORY.glob("*.txt"))

@@ -9,7 +9,7 @@ from pubsub.config.options import LeafRemoteOptions, LeafUrl
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.credentials.signatures import LEAF_NONCE, decode_signature, is_signed_by
 from pubsub.errors import CredentialsError
-from tests.credentials.post_quantum import key_pair
+from tests.support.credentials.post_quantum import key_pair
 
 URL = LeafUrl("h")
 FILE = (

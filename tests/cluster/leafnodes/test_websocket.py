@@ -13,11 +13,11 @@ from pubsub.config.build import configure
 from pubsub.monitor.leafz import LeafzOptions, leafz
 from pubsub.monitor.query import Query
 from pubsub.server import PubSubServer
-from tests.server.browser import browser
 from tests.support.certs import Authority
 from tests.support.finished import finished
 from tests.support.patience import until
-from tests.wire.peer_frames import REQUEST
+from tests.support.peer_frames import REQUEST
+from tests.support.websocket_peer import browser
 
 CONFIG = """
 listen: "127.0.0.1:-1"

@@ -12,7 +12,7 @@ from pubsub.wire.frames import FrameCodec
 from pubsub.wire.upgrade import UpgradeRules, check_request, read_request
 from tests.cluster.leafnodes.soliciting import connect_of, info, second
 from tests.cluster.leafnodes.world import Hub, Server, World
-from tests.wire.peer_frames import received
+from tests.support.peer_frames import received
 
 PROXY = 'proxy { url: "http://127.0.0.1:3128" }'
 

@@ -15,8 +15,8 @@ from pubsub.cluster.routes.protocol import Target
 from pubsub.config.options import RouteUrl
 from pubsub.parts import routes
 from tests.cluster.network import Network
-from tests.consensus.kit import needs_engine
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 from tests.support.thorough import rounds
 
 A, B, C, D = (f"192.0.2.{number}" for number in range(1, 5))

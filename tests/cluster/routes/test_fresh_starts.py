@@ -10,8 +10,8 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests.consensus.kit import needs_engine
 from tests.support.certs import Authority
+from tests.support.needs.engine import needs_engine
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
 from tests.support.thorough import rounds

@@ -10,7 +10,7 @@ from pubsub.cluster.routes.protocol import RouteProtocol
 from pubsub.errors import ClosedState
 from tests.cluster.network import Network
 from tests.cluster.raw import member
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 
 @pytest.fixture(params=["python", "native"])

@@ -12,7 +12,6 @@ import sys
 
 import pytest
 
-from tests.consensus.kit import needs_engine
 from tests.crash.clients import Totals
 from tests.crash.cluster import faults, requests
 from tests.crash.cluster.requests import Unknown
@@ -21,6 +20,7 @@ from tests.crash.lab import Broken
 from tests.crash.recording import build_recorder
 from tests.crash.requests import Refused
 from tests.linearizability.checker import needs_go
+from tests.support.needs.engine import needs_engine
 
 pytestmark = [
     pytest.mark.skipif(sys.platform != "linux", reason="uses LD_PRELOAD"),

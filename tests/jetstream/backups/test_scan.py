@@ -31,9 +31,9 @@ from tests.jetstream.backups.busy_bucket import (
 from tests.jetstream.backups.copies import restore
 from tests.jetstream.origins.copying import load, save
 from tests.jetstream.origins.worlds import add, wait
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import DictBackend, Threads
 from tests.jetstream.world import World, example_store, file_store
+from tests.support.disk import TestDisk
 
 __all__ = ["small_parts"]
 

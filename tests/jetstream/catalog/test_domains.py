@@ -6,10 +6,10 @@ import re
 
 import pytest
 
-from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import formed, health, logged, meta_of, stored
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -7,10 +7,10 @@ import pytest
 from pubsub.jetstream.catalog import founding
 from pubsub.jetstream.catalog.founding import Founding
 from pubsub.parts.replication import Replication
-from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import formed, health, logged, meta_of, route, stored
 from tests.simulation.cluster import Cluster
 from tests.simulation.surroundings import running
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

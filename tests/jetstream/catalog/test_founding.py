@@ -17,11 +17,11 @@ from pubsub.jetstream.catalog.records import ServerRecord
 from pubsub.jetstream.catalog.snapshot import MetaMembership
 from pubsub.jetstream.replicas import raft_log
 from pubsub.parts.jetstream import Streams
-from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import formed, health, logged, meta_of, reload, route, stored
 from tests.simulation.client import NO_RESPONDERS
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

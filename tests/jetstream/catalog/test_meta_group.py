@@ -19,10 +19,10 @@ from pubsub.jetstream.catalog.records import Change, Confirm, Delete, StreamReco
 from pubsub.jetstream.catalog.state import Conflict
 from pubsub.jetstream.errors import ApiError
 from pubsub.values.levels import LEVEL
-from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import formed, health, logged, meta_of, stored
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

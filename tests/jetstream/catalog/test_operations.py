@@ -9,9 +9,9 @@ import pytest
 
 from pubsub.jetstream.catalog import operations
 from pubsub.jetstream.catalog.info import peer_id
-from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import formed, health, logged, meta_of, servers_of, stored
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -11,9 +11,9 @@ from pubsub.jetstream.catalog.placement import Candidate, choose_servers
 from pubsub.jetstream.catalog.records import ServerRecord
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.streams.config import StreamConfig
-from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import formed, meta_of, reload, servers_of
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 NO_PEERS = "no suitable peers for placement"
 

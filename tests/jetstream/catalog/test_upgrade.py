@@ -8,10 +8,10 @@ import pytest
 
 from pubsub.jetstream.catalog import founding, snapshot
 from pubsub.values.levels import LEVEL, OLDEST
-from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import formed, health, logged, meta_of, stored
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

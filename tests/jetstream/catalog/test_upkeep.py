@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from pubsub.parts.replication import Replication
-from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import formed, health, logged, reload, servers_of, stored
 from tests.jetstream.operations.kit import tagged
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -18,10 +18,10 @@ from tests.jetstream.clustered.looking import (
     messages,
     problems,
 )
-from tests.jetstream.store.disk import TestDisk
 from tests.simulation.client import NO_RESPONDERS, Client
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
+from tests.support.disk import TestDisk
 
 
 @pytest.fixture

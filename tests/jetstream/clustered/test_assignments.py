@@ -20,10 +20,10 @@ from tests.jetstream.clustered.looking import (
     problems,
     record,
 )
-from tests.jetstream.store.disk import SmallDisk
 from tests.jetstream.world import World
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
+from tests.support.disk import SmallDisk
 
 
 def _assert_consistent(cluster: Cluster) -> None:

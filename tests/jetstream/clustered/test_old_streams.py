@@ -29,12 +29,12 @@ from pubsub.jetstream.store.blocks import BLOCK
 from pubsub.mqtt.names import RETAINED_STREAM
 from pubsub.mqtt.store import queues
 from pubsub.wire.s2 import frames
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Sqlite
 from tests.jetstream.world import START
 from tests.mqtt.device import text
 from tests.simulation.cluster import Cluster
 from tests.simulation.mqtt.connection import PORT, MqttConnection
+from tests.support.disk import TestDisk
 
 pytestmark = [
     pytest.mark.skipif(not COMPILED, reason="needs the compiled modules"),

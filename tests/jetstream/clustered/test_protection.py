@@ -5,9 +5,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.consensus.kit import needs_engine
 from tests.monitor.clustered.probes import reload
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 KEY = "pubsub.protected"
 ON, OFF = {KEY: "true"}, {KEY: "false"}

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.consensus.kit import needs_engine
 from tests.monitor.clustered.probes import reload, warnings
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -13,8 +13,8 @@ from twisted.internet.defer import Deferred, succeed
 
 from pubsub.jetstream.store.files.store import FileStore
 from pubsub.jetstream.store.sqlite.store import SqliteStore
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import World
+from tests.support.disk import TestDisk
 
 
 def _in_thread(function: Callable[..., object], *arguments: object) -> Deferred[object]:

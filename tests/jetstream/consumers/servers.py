@@ -18,8 +18,8 @@ from pubsub.router_interfaces import Batch
 from pubsub.steps import Slices, complete
 from pubsub.store_interfaces import IStore
 from tests.jetstream.backups.copies import back_up, restore
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import Received, SlowClock, World
+from tests.support.disk import TestDisk
 
 SECOND = 10**9
 HOUR = 3600 * SECOND

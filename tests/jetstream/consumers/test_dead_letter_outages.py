@@ -13,8 +13,8 @@ from pubsub.jetstream.consumers.dead_letter_target import DeadLetterTarget
 from pubsub.jetstream.consumers.dead_letters import MOVE, SUBJECT, DeadLetters
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.subscribers import Subscribers
-from tests.consensus.kit import needs_engine
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 # A simulated cluster chooses its own router and store.
 pytestmark = [needs_engine, pytest.mark.parametrize("backend", ["python"], indirect=True)]

@@ -17,8 +17,8 @@ from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams.headers import MAX_HEADERS, read_headers
 from pubsub.store_interfaces import StoredMessage
 from tests.jetstream.consumers.dead_letters import MOVE, MOVING, SUBJECT
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import START, World, file_store
+from tests.support.disk import TestDisk
 
 
 @pytest.fixture

@@ -10,8 +10,8 @@ from pubsub.jetstream.consumers import namesakes
 from pubsub.jetstream.consumers.acks import Delivery, write_delivery
 from pubsub.jetstream.streams.fetching import NotCached
 from tests.jetstream.world import START, World
-from tests.router.recording import native_backend
 from tests.simulation.cluster import Cluster
+from tests.support.needs.router import native_backend
 
 
 def _foreign(reply: str) -> str:

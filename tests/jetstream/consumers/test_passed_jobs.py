@@ -12,7 +12,6 @@ from pubsub.jetstream.backups.packing import PACKERS
 from pubsub.jetstream.consumers.delivery import Sender
 from pubsub.jetstream.consumers.key_rule import LIMIT, TOKENS
 from pubsub.jetstream.consumers.keys import KeyOrder
-from tests.consensus.kit import needs_engine
 from tests.jetstream.consumers.keyed import drain
 from tests.jetstream.consumers.servers import HOUR, fetch, sequences, standing
 from tests.jetstream.origins.copying import restored
@@ -20,6 +19,7 @@ from tests.jetstream.origins.worlds import wait
 from tests.jetstream.streams.restarting import Server
 from tests.jetstream.world import Received, World
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 _RULES = [{}, {LIMIT: "100"}, {LIMIT: "100", TOKENS: "3"}]
 

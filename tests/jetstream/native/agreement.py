@@ -6,8 +6,8 @@ import json
 from typing import Any, NamedTuple
 
 from pubsub.interfaces import IRouterBackend, RouterSettings
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import Received, World, file_store
+from tests.support.disk import TestDisk
 
 
 class Publish(NamedTuple):

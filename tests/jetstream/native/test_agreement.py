@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from pubsub.router.python.backend import PythonBackend
 from tests.jetstream.native.agreement import Publish, play
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 from tests.support.thorough import rounds
 
 #: ordinary headers, and those that need more work than storing the message

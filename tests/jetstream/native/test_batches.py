@@ -16,7 +16,7 @@ from pubsub.jetstream.streams.fast_batches import FastBatches
 from pubsub.router.python.backend import PythonBackend
 from tests.jetstream.native.agreement import Publish, play
 from tests.jetstream.world import World
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 
 def message(

@@ -11,9 +11,9 @@ import pubsub
 from pubsub.interfaces import RouterSettings
 from tests.jetstream.consumers.servers import HOUR, standing
 from tests.jetstream.native.client import Client
-from tests.jetstream.store.disk import SmallDisk
 from tests.jetstream.world import World, file_store
-from tests.router.recording import native_backend
+from tests.support.disk import SmallDisk
+from tests.support.needs.router import native_backend
 
 _PENDING = 3000
 

@@ -11,7 +11,7 @@ import pytest
 from pubsub.router.python.backend import PythonBackend
 from tests.jetstream.origins.worlds import Stored, add, messages, wait
 from tests.jetstream.world import World, file_store
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 _HEADERS = (
     (),

@@ -13,9 +13,9 @@ from pubsub.jetstream.consumers import push
 from pubsub.jetstream.limits import ServerLimits
 from pubsub.router.python.backend import PythonBackend
 from tests.jetstream.native.client import Client
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import World, file_store
-from tests.router.recording import native_backend
+from tests.support.disk import TestDisk
+from tests.support.needs.router import native_backend
 
 _SUBJECTS = ("S.a", "S.b", "S.c.d")
 _POSTPONING = ("-NAK", "-NAK 7s", "+WPI")

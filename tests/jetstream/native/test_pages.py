@@ -13,7 +13,7 @@ from pubsub.interfaces import IRouterBackend, RouterSettings
 from pubsub.jetstream.streams.pages import AnswerPage
 from pubsub.router.python.backend import PythonBackend
 from tests.jetstream.world import Received, World, file_store
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 _REQUESTS = st.fixed_dictionaries(
     {"batch": st.integers(-1, 60)},

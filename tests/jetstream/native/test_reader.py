@@ -7,9 +7,9 @@ import json
 import pytest
 
 from pubsub.interfaces import RouterSettings
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import World, file_store
-from tests.router.recording import native_backend
+from tests.support.disk import TestDisk
+from tests.support.needs.router import native_backend
 
 _COUNT = 60
 _SIZE = 1000

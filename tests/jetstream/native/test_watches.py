@@ -13,7 +13,7 @@ from pubsub.interfaces import RouterSettings
 from pubsub.router.python.backend import PythonBackend
 from tests.jetstream.native.client import Client
 from tests.jetstream.world import World, file_store
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 
 def _bucket(keys: int, history: int = 1, *, compiled: bool = True, **config: Any) -> World:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import health, logged, reload
 from tests.simulation.client import Client
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from tests.consensus.kit import needs_engine
 from tests.jetstream.clustered.topologies import _link_by_gateways, _start
 from tests.jetstream.operations.kit import at_rest, copies, filled, running, servers, tagged
 from tests.jetstream.world import Received, World
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from tests.consensus.kit import needs_engine
 from tests.jetstream.operations.kit import at_rest, filled, running, tagged
 from tests.jetstream.world import Received
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 from tests.support.thorough import rounds
 
 pytestmark = [needs_engine, pytest.mark.slow]

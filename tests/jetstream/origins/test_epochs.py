@@ -17,15 +17,15 @@ from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.store.sqlite.store import SqliteStore
 from pubsub.jetstream.streams import epochs
 from pubsub.jetstream.streams.epochs import Epoch, Epochs, StreamEpochs, agreement, read_epochs
-from tests.consensus.kit import needs_engine
 from tests.jetstream.origins.copying import copying, load, payloads, save
 from tests.jetstream.origins.pairs import Pair
 from tests.jetstream.origins.worlds import Files, fill, wait
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Threads
 from tests.jetstream.world import World, example_store, file_store
 from tests.simulation.cluster import Cluster
 from tests.simulation.fleet.site import hosted
+from tests.support.disk import TestDisk
+from tests.support.needs.engine import needs_engine
 
 _SITE = {"name": "O", "external": {"api": "$JS.site.API"}}
 each_retention = pytest.mark.parametrize("retention", ["limits", "workqueue", "interest"])

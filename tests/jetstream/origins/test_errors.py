@@ -13,8 +13,8 @@ from twisted.logger import capturedLogs, formatEvent
 from pubsub.values.jetstream import NO_LIMITS
 from tests.jetstream.origins.scripted import _Origin
 from tests.jetstream.origins.worlds import add, fill, messages, state, wait
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import World, file_store
+from tests.support.disk import TestDisk
 
 
 @pytest.fixture

@@ -13,9 +13,9 @@ from pubsub.jetstream.origins import held
 from pubsub.jetstream.origins.reader import OriginReader
 from pubsub.jetstream.origins.rollback import RollbackCheck
 from pubsub.jetstream.streams.epochs import StreamEpochs
-from tests.consensus.kit import needs_engine
 from tests.jetstream.origins.pairs import _ORIGIN, Pair
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 each_retention = pytest.mark.parametrize("retention", ["limits", "workqueue"])
 

@@ -11,10 +11,10 @@ import pytest
 from pubsub.jetstream.origins.positions import StoredPosition
 from pubsub.jetstream.origins.predecessors import Predecessor
 from pubsub.jetstream.store.server_records import OwnRecord
-from tests.consensus.kit import needs_engine
 from tests.jetstream.origins.worlds import Files, add, messages, wait
 from tests.jetstream.world import World
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 
 def _source(letters: str, **fields: Any) -> dict[str, Any]:

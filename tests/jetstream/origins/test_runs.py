@@ -11,7 +11,7 @@ from pubsub.jetstream.streams.config import StreamSource
 from pubsub.router.python.backend import PythonBackend
 from tests.jetstream.origins.worlds import add, fill, messages
 from tests.jetstream.world import World
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 
 def test_plain_code_copies_no_runs() -> None:

@@ -11,8 +11,8 @@ from pubsub.jetstream.origins import positions, stream
 from pubsub.jetstream.origins.names import read_source, source_keys
 from pubsub.jetstream.streams.stored_headers import each_part
 from tests.jetstream.origins.worlds import add, fill, messages, wait
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import World, file_store
+from tests.support.disk import TestDisk
 
 
 def _start(disk: TestDisk) -> World:

@@ -15,8 +15,8 @@ from pubsub.jetstream.origins.positions import StoredPosition
 from pubsub.jetstream.origins.source import SourceCopier
 from pubsub.jetstream.streams.config import StreamSource
 from tests.jetstream.origins.worlds import add, fill, messages, wait
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import World, file_store
+from tests.support.disk import TestDisk
 
 
 def test_the_contracts_are_kept(world: World) -> None:

@@ -15,9 +15,9 @@ from pubsub.jetstream.store.sqlite.store import SqliteStore
 from pubsub.wire.s2 import S2Reader, frames
 from tests.jetstream.origins.copying import copying, load, payloads, save
 from tests.jetstream.origins.worlds import add, fill, state, wait
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Threads
 from tests.jetstream.world import World, file_store
+from tests.support.disk import TestDisk
 
 
 def last_seq(world: World) -> int:

@@ -13,7 +13,7 @@ from urllib.error import HTTPError
 from urllib.request import urlopen
 
 from tests.cluster.processes import Cluster
-from tests.server.auth_nsc import ACCOUNT_LIMITS, Key, Operator, token, user_token
+from tests.support.credentials.nsc import ACCOUNT_LIMITS, Key, Operator, token, user_token
 from tests.support.patience import PATIENCE, wait_for
 
 __all__ = ["NO_RESPONDERS", "Client", "Site", "account_jwt", "code"]

@@ -11,7 +11,7 @@ import pytest
 from pubsub.credentials.account_claims import JetStreamClaims
 from pubsub.testing.child import ServerFailed
 from tests.jetstream.processes.clients import NO_RESPONDERS, Client, Site, account_jwt, code
-from tests.server.auth_nsc import Key, Operator
+from tests.support.credentials.nsc import Key, Operator
 
 NOT_ENABLED = 10039
 

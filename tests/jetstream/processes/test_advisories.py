@@ -8,7 +8,7 @@ import re
 import pytest
 
 from tests.jetstream.processes.clients import Client, Site, account_jwt
-from tests.server.auth_nsc import Key, Operator
+from tests.support.credentials.nsc import Key, Operator
 from tests.support.patience import wait_for
 
 ACCOUNTS = """accounts {

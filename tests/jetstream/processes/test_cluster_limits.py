@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from tests.consensus.kit import needs_engine
 from tests.jetstream.processes.clients import Client, Site, account_jwt, code
-from tests.server.auth_nsc import Key, Operator
+from tests.support.credentials.nsc import Key, Operator
+from tests.support.needs.engine import needs_engine
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
 

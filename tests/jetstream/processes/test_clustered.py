@@ -6,7 +6,7 @@ import pytest
 
 from pubsub.consensus import library
 from tests.jetstream.processes.clients import Site, account_jwt, code
-from tests.server.auth_nsc import Key, Operator
+from tests.support.credentials.nsc import Key, Operator
 from tests.support.patience import wait_for
 
 pytestmark = pytest.mark.skipif(bool(library.missing()), reason="needs the library for consensus")

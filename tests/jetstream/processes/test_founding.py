@@ -12,10 +12,10 @@ import pytest
 
 from pubsub.testing.child import ChildServer
 from tests.cluster.processes import free_port
-from tests.consensus.kit import needs_engine
-from tests.interop.conftest import program
 from tests.jetstream.processes.clients import Client, Site, account_jwt
-from tests.server.auth_nsc import Key, Operator
+from tests.support.credentials.nsc import Key, Operator
+from tests.support.needs.engine import needs_engine
+from tests.support.needs.programs import program
 from tests.support.patience import PATIENCE, wait_for
 
 pytestmark = needs_engine

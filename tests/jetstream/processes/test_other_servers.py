@@ -8,9 +8,9 @@ import socket
 import pytest
 
 from tests.cluster.processes import free_port
-from tests.consensus.kit import needs_engine
 from tests.jetstream.processes.clients import Client, Site
 from tests.support.databases import database, missing
+from tests.support.needs.engine import needs_engine
 from tests.support.patience import wait_for
 
 ACCOUNTS = """

@@ -5,10 +5,10 @@ from collections import Counter
 from contextlib import ExitStack
 
 from tests.cluster.processes import command_of
-from tests.consensus.kit import needs_engine
 from tests.jetstream.clustered.remote_changes import life, once
 from tests.jetstream.processes.clients import code
 from tests.jetstream.processes.edge import WAYS, Edge
+from tests.support.needs.engine import needs_engine
 from tests.support.patience import wait_for
 
 pytestmark = needs_engine

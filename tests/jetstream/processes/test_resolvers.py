@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from tests.jetstream.processes.clients import Client, Site, account_jwt, code
-from tests.server.auth_nsc import ACCOUNT_LIMITS, Key, Operator, token
+from tests.support.credentials.nsc import ACCOUNT_LIMITS, Key, Operator, token
 from tests.support.patience import wait_for
 
 STORAGE = {"disk_storage": -1}

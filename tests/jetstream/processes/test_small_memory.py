@@ -18,8 +18,8 @@ from bench.replicas.cluster import running_cluster
 from bench.requester import Requester
 from bench.servers import RunningServer, our_servers
 from pubsub.testing.child import OWN_COMMAND
-from tests.consensus.kit import needs_engine
-from tests.router.recording import native_backend
+from tests.support.needs.engine import needs_engine
+from tests.support.needs.router import native_backend
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")]
 

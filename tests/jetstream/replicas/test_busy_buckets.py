@@ -11,10 +11,10 @@ from pubsub.jetstream.backups import scan
 from pubsub.jetstream.backups.formats import BackupReader
 from pubsub.jetstream.replicas.transfer import Transfer
 from pubsub.store_interfaces import StoredMessage
-from tests.consensus.kit import needs_engine
 from tests.jetstream.replicas.recovering import converge, replica_of, use_short_logs
 from tests.jetstream.world import Received
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

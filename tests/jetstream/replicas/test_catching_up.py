@@ -9,7 +9,6 @@ import pytest
 from pubsub.jetstream.replicas.catchup import Recovery
 from pubsub.jetstream.replicas.pieces import PieceKind, PieceRequest
 from pubsub.jetstream.replicas.source import PieceSource
-from tests.consensus.kit import needs_engine
 from tests.jetstream.replicas.recovering import (
     converge,
     logged,
@@ -24,6 +23,7 @@ from tests.jetstream.replicas.recovering import (
 )
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
+from tests.support.needs.engine import needs_engine
 from tests.support.thorough import rounds
 
 pytestmark = needs_engine

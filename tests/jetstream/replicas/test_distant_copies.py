@@ -13,10 +13,10 @@ import pytest
 from pubsub.consensus import compaction, host, requests
 from pubsub.consensus.limits import HostLimits
 from pubsub.jetstream.replicas import pieces
-from tests.consensus.kit import needs_engine
 from tests.jetstream.replicas.recovering import converge, logged, replica_of
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 slow = partial(pytest.param, marks=pytest.mark.slow)

@@ -10,8 +10,8 @@ from twisted.internet.defer import succeed
 from pubsub.jetstream.store.files import disk as disks
 from pubsub.jetstream.store.files.store import FileStore
 from tests.jetstream.failed_operations import REQUESTS, archive, fill, seen
-from tests.jetstream.store.failing import AFFECTED, Failing
 from tests.simulation.cluster import Cluster
+from tests.support.failing_disk import AFFECTED, Failing
 from tests.support.thorough import THOROUGH
 
 #: The operation that each run fails. Thorough runs fail them all, at half a second for each.

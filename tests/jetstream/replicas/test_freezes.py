@@ -7,10 +7,10 @@ import json
 import pytest
 
 from pubsub.parts.freezes import FreezeWatch
-from tests.consensus.kit import needs_engine
 from tests.simulation.client import Client
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

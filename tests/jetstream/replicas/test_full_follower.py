@@ -10,7 +10,6 @@ from twisted.internet.defer import succeed
 
 from pubsub.jetstream.replicas.replica import Replica
 from pubsub.jetstream.store.files import startup, store
-from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import health
 from tests.jetstream.replicas.failover import failover
 from tests.jetstream.replicas.recovering import (
@@ -22,9 +21,10 @@ from tests.jetstream.replicas.recovering import (
     segments,
     use_short_logs,
 )
-from tests.jetstream.store.disk import TestDisk
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
+from tests.support.disk import TestDisk
+from tests.support.needs.engine import needs_engine
 
 
 def limit_segments(machine: Machine, most: int) -> None:

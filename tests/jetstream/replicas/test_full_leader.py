@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 
 from pubsub.jetstream.replicas.room import Room
-from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import health
 from tests.jetstream.replicas.recovering import converge, logged, replica_of
-from tests.jetstream.store.disk import SmallDisk
 from tests.simulation import surroundings
 from tests.simulation.cluster import Cluster
+from tests.support.disk import SmallDisk
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

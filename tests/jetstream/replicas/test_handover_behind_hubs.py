@@ -10,7 +10,6 @@ import pytest
 from pubsub.cluster.relay import MarkerRelay
 from pubsub.cluster.round_trips import SynchronizedConnection
 from pubsub.jetstream.replicas import handover_buffer
-from tests.consensus.kit import needs_engine
 from tests.jetstream.clustered.topologies import _edit
 from tests.jetstream.replicas.handovers import assert_clean, share, warnings
 from tests.jetstream.replicas.hubs import (
@@ -22,6 +21,7 @@ from tests.jetstream.replicas.hubs import (
 )
 from tests.simulation.model import Violation
 from tests.simulation.routine import Routine
+from tests.support.needs.engine import needs_engine
 from tests.support.thorough import rounds
 
 pytestmark = needs_engine

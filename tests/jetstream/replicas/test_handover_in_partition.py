@@ -18,7 +18,6 @@ from pubsub.jetstream.lifecycle.fence import Fence
 from pubsub.jetstream.replicas.handover import Handover
 from pubsub.jetstream.replicas.handover_buffer import HandoverBuffer
 from pubsub.jetstream.store.server_records import OwnRecord
-from tests.consensus.kit import needs_engine
 from tests.jetstream.replicas.handovers import assert_clean, warnings
 from tests.jetstream.replicas.hubs import (
     behind,
@@ -30,6 +29,7 @@ from tests.jetstream.store.model import messages_of
 from tests.monitor.clustered.pages import get
 from tests.simulation.cluster import Cluster
 from tests.simulation.hooks import Hooks
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -11,9 +11,9 @@ from twisted.logger import capturedLogs
 
 from pubsub.cluster.deliveries import InterruptedDeliveries
 from pubsub.health.conditions import HANDOVER_FAILED, RecentProblems
-from tests.consensus.kit import needs_engine
 from tests.jetstream.replicas.handovers import assert_clean, warnings
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 from tests.support.thorough import rounds
 
 

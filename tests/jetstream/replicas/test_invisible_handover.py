@@ -21,7 +21,6 @@ from pubsub.jetstream.replicas.handover_buffer import HandoverBuffer
 from pubsub.jetstream.store.proposals import Proposals
 from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.jetstream.streams.fast_batches import FastBatches
-from tests.consensus.kit import needs_engine
 from tests.jetstream.clustered.topologies import _edit, _link_by_gateways, _start, _turn_off
 from tests.jetstream.replicas.failover import SECOND, failover
 from tests.jetstream.replicas.handovers import assert_clean, leaf_of, share, warnings
@@ -29,6 +28,7 @@ from tests.monitor.clustered.pages import get
 from tests.simulation.cluster import Cluster
 from tests.simulation.model import Violation
 from tests.simulation.routine import OPERATIONS, Routine
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

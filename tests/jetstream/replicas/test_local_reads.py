@@ -8,9 +8,9 @@ import pytest
 
 from pubsub.jetstream.replicas.local_reads import LocalReads
 from pubsub.jetstream.streams import direct
-from tests.consensus.kit import needs_engine
 from tests.jetstream.replicas.recovering import replica_of
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

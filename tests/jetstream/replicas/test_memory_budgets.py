@@ -4,12 +4,12 @@ import pytest
 
 from pubsub.jetstream.replicas.room import ReplicaBudgets
 from pubsub.jetstream.streams.memory_budget import MemoryRoom
-from tests.consensus.kit import needs_engine
 from tests.jetstream.backups.copies import back_up
 from tests.jetstream.catalog.kit import health
 from tests.jetstream.replicas.recovering import converge, replica_of, use_short_logs
 from tests.jetstream.world import World
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

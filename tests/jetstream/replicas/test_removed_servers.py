@@ -6,7 +6,6 @@ import pytest
 
 from pubsub.jetstream.catalog import operations
 from pubsub.jetstream.replicas import survivors
-from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import health
 from tests.jetstream.replicas.recovering import (
     converge,
@@ -19,6 +18,7 @@ from tests.jetstream.replicas.recovering import (
 )
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

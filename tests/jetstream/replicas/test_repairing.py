@@ -12,7 +12,6 @@ from pubsub.jetstream.replicas.catchup import Recovery
 from pubsub.jetstream.replicas.pieces import record
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.replicated import ReplicatedStream
-from tests.consensus.kit import needs_engine
 from tests.jetstream.replicas.recovering import (
     converge,
     damage,
@@ -30,6 +29,7 @@ from tests.jetstream.replicas.recovering import (
     use_short_logs,
 )
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 from tests.support.thorough import rounds
 
 pytestmark = needs_engine

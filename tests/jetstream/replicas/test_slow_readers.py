@@ -10,10 +10,10 @@ import pytest
 from pubsub.connection.congestion import Congestion
 from pubsub.jetstream.consumers import delivery
 from pubsub.values.jetstream import HOLD_SECONDS
-from tests.consensus.kit import needs_engine
 from tests.jetstream.world import Received
 from tests.simulation.client import Client
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from pubsub.jetstream.replicas.transfer import Transfer
-from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import health, stored
 from tests.jetstream.replicas.recovering import (
     converge,
@@ -25,6 +24,7 @@ from tests.jetstream.replicas.recovering import (
 )
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

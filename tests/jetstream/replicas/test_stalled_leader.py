@@ -8,8 +8,8 @@ import pytest
 
 from pubsub.jetstream.replicas.leadership import Leadership
 from pubsub.jetstream.streams.commits import Commits
-from tests.consensus.kit import needs_engine
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -13,7 +13,6 @@ from pubsub.consensus.limits import HostLimits
 from pubsub.consensus.members import Members
 from pubsub.jetstream.replicas.pieces import Standing
 from pubsub.jetstream.replicas.survivors import Census, has_all_entries, has_ended, most_advanced
-from tests.consensus.kit import needs_engine
 from tests.jetstream.replicas.recovering import (
     converge,
     payloads,
@@ -23,6 +22,7 @@ from tests.jetstream.replicas.recovering import (
     text,
 )
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 A, B, C, NEW_A, NEW_B = 1 << 32, 2 << 32, 3 << 32, 1 << 32 | 1, 2 << 32 | 1
 OLD = Members((A, B, C)).encode()

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 import pytest
 
 from pubsub.jetstream.consumers.delivery import Sender
-from tests.consensus.kit import needs_engine
 from tests.simulation.client import Client
 from tests.simulation.cluster import Cluster
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

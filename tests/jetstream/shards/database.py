@@ -12,8 +12,8 @@ from pubsub.interfaces import IRouter, RouterSettings
 from pubsub.jetstream.shards.catalog import Shards
 from pubsub.router.python.backend import PythonBackend
 from pubsub.store_interfaces import CatalogPage, CatalogRecord, IShard, IStore, StoreFailed
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import SlowClock, World, file_store
+from tests.support.disk import TestDisk
 
 __all__ = ["Database", "Shard", "ShardedWorld"]
 

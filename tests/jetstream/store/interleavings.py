@@ -33,7 +33,6 @@ from pubsub.jetstream.store.files import checkpoint, commit, frames, hint_writer
 from pubsub.jetstream.store.files import stream as stream_module
 from pubsub.jetstream.store.files.references import is_reference
 from pubsub.store_interfaces import ConsumerProgress, StoreFailed
-from tests.jetstream.store.disk import SmallDisk
 from tests.jetstream.store.files.crashes import check
 from tests.jetstream.store.model import ModelConsumer, ModelStream, messages_of, progress_of
 from tests.jetstream.store.stores import (
@@ -44,6 +43,7 @@ from tests.jetstream.store.stores import (
     Files,
     use_small_blocks,
 )
+from tests.support.disk import SmallDisk
 
 __all__ = ["STORES", "Interleaving", "use_small_segments"]
 

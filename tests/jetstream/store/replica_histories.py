@@ -10,9 +10,9 @@ from typing import Any
 from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.interfaces import CommitAbandoned
 from pubsub.store_interfaces import ConsumerProgress, PendingAck
-from tests.jetstream.store.disk import Crash
 from tests.jetstream.store.replicas import GROUP, Group, Member, State, results_of, state_of
 from tests.jetstream.store.stores import CREATED, Memory
+from tests.support.disk import Crash
 
 
 class History(Group):

@@ -10,7 +10,7 @@ import pytest
 from pubsub.jetstream.store import s3_client
 from pubsub.jetstream.store.s3_archive import S3Archive
 from pubsub.jetstream.store.s3_client import S3Client
-from tests.jetstream.store.s3 import KEYS
+from tests.support.s3 import KEYS
 
 RIGHT = 206, {"Content-Range": "bytes 2-5/10"}, b"2345"
 DENIED = 403, {}, b"<Error><Code>AccessDenied</Code></Error>"

@@ -36,7 +36,7 @@ from pubsub.store_interfaces import (
     IStreamStore,
     StoreExtras,
 )
-from tests.jetstream.store.disk import Crash, TestDisk
+from tests.support.disk import Crash, TestDisk
 
 if TYPE_CHECKING:
     from pubsub.jetstream.store.postgresql.shared import PostgresqlStreams

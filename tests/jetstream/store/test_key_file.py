@@ -11,7 +11,7 @@ from pubsub.errors import ConfigError
 from pubsub.jetstream.store.files.keys import load_secret
 from pubsub.jetstream.store.key_file import KeyFilePlugin
 from pubsub.store_interfaces import EncryptionKeys, IEncryptionKeyPlugin, StoreFailed
-from tests.jetstream.store.disk import TestDisk
+from tests.support.disk import TestDisk
 
 
 def test_keys_are_read_without_the_end_of_the_line(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from pubsub.jetstream.store.archive_interfaces import IKeyedArchive, IListedArch
 from pubsub.jetstream.store.s3_archive import S3Archive, S3ArchivePlugin
 from pubsub.store_interfaces import IDistantArchive, ISegmentArchivePlugin
 from tests.jetstream.store.archives import check_archive
-from tests.jetstream.store.s3 import KEYS, check_versions, client_of, names, s3_server
+from tests.support.s3 import KEYS, check_versions, client_of, names, s3_server
 
 
 @pytest.fixture(scope="module")

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import SlowClock, World, file_store
+from tests.support.disk import TestDisk
 
 
 class Server(World):

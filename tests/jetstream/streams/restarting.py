@@ -9,9 +9,9 @@ from twisted.internet.task import Clock
 
 from pubsub.jetstream.store.sqlite.store import SqliteStore
 from pubsub.store_interfaces import IStore
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Threads
 from tests.jetstream.world import SlowClock, World, file_store
+from tests.support.disk import TestDisk
 
 
 class Server:

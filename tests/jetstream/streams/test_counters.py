@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.streams.limiting import failing
 from tests.jetstream.world import World, file_store
+from tests.support.disk import TestDisk
 
 
 def add(world: World, value: object, *headers: str, subject: str = "S.a") -> Any:

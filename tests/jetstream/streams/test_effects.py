@@ -20,8 +20,8 @@ import pytest
 from pubsub.jetstream.api import streams as api
 from pubsub.jetstream.fields import JsonFields
 from pubsub.jetstream.streams import config, direct
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import Received, World, file_store
+from tests.support.disk import TestDisk
 
 _Test = TypeVar("_Test", bound=Callable[..., None])
 _SECOND = 10**9

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from pubsub.jetstream.streams import expiry
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import World, file_store
+from tests.support.disk import TestDisk
 
 _SECOND = 10**9
 

@@ -9,10 +9,10 @@ from pubsub.jetstream.store.files import backlog
 from pubsub.jetstream.store.files.store import FileStore
 from pubsub.jetstream.streams import direct
 from pubsub.jetstream.streams.expiry import Expiry
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Files, Threads
 from tests.jetstream.streams.limiting import failing
 from tests.jetstream.world import SlowClock, World
+from tests.support.disk import TestDisk
 
 
 @pytest.mark.parametrize("interval", [0.0, 120.0])

@@ -11,8 +11,8 @@ from pubsub.jetstream.streams.intake import Intake
 from pubsub.jetstream.streams.memory_budget import RESERVE, budget_for
 from tests.jetstream.backups.copies import back_up, restore
 from tests.jetstream.consumers import dead_letters as jobs
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import SlowClock, World, file_store
+from tests.support.disk import TestDisk
 
 _MIB = 1 << 20
 #: The tables of an index grow in steps, at 256 and at 1,024 rows. Most tests end between those.

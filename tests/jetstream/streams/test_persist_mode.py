@@ -15,11 +15,11 @@ from pubsub.jetstream.store.postgresql.store import DatabaseStore
 from pubsub.jetstream.store.sharded import ShardedStore
 from pubsub.jetstream.store.sqlite.store import SqliteStore
 from pubsub.store_interfaces import IAsyncStore, StoreFailed
-from tests.consensus.kit import needs_engine
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Files, Threads
 from tests.jetstream.world import World, example_store, file_store
 from tests.simulation.cluster import Cluster
+from tests.support.disk import TestDisk
+from tests.support.needs.engine import needs_engine
 
 COUNT = 20
 ASYNC = {"name": "S", "subjects": ["S.>"], "persist_mode": "async"}

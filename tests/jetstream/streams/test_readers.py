@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from pubsub.jetstream.store import queries
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.world import Received, SlowClock, World, file_store
+from tests.support.disk import TestDisk
 
 _KEYS = 200
 _GET = "$JS.API.DIRECT.GET.S"

@@ -10,9 +10,9 @@ import pytest
 from pubsub.jetstream import lazy_heap
 from pubsub.jetstream.streams import scheduler
 from pubsub.store_interfaces import StoreFailed
-from tests.jetstream.store.disk import Crash, TestDisk
 from tests.jetstream.streams.schedules import moment, published, schedule
 from tests.jetstream.world import World, file_store, loader
+from tests.support.disk import Crash, TestDisk
 
 
 def test_a_message_is_published_at_its_time(world: World) -> None:

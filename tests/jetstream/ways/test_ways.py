@@ -13,12 +13,12 @@ import pytest
 
 from pubsub.consensus import library
 from pubsub.testing.child import OWN_COMMAND
-from tests.interop.conftest import followed_server
 from tests.jetstream.ways.features import FEATURES
 from tests.jetstream.ways.restricted import use_grants
 from tests.jetstream.ways.topology import WAYS, running
 from tests.jetstream.ways.visit import Visit
 from tests.oracle.servers import Server
+from tests.support.needs.programs import followed_server
 
 __all__ = ["followed_server"]
 

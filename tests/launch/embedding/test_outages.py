@@ -17,7 +17,7 @@ from pubsub.interfaces import Identity
 from pubsub.plugin_support.threads import MAX_THREADS
 from tests.launch.embedding.clients import PONG, REFUSED, TRY_AGAIN, connected, log_in
 from tests.mqtt.device import Device, text
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 from tests.support.patience import PATIENCE, wait_for
 
 PATIENT = {"timeout": PATIENCE}

@@ -12,7 +12,7 @@ from pubsub.transport import compiled_tls, tls_protocol
 from pubsub.transport.tls_records import TlsRecords
 from tests.support.certs import Authority
 from tests.support.patience import PATIENCE
-from tests.transport.tls_peer import client_context
+from tests.support.tls_peer import client_context
 
 _SIZES = 0, 1, 100, 16383, 16384, 16385, 100_000
 

@@ -17,10 +17,10 @@ import pytest
 
 from pubsub.router.native.backend import NativeBackend
 from pubsub.testing.child import ChildServer
-from tests.consensus.kit import needs_engine
 from tests.jetstream.processes.clients import Site
 from tests.launch.workers.server import WorkerServer
 from tests.support.certs import Authority
+from tests.support.needs.engine import needs_engine
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
 

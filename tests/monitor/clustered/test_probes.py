@@ -14,13 +14,13 @@ from pubsub.jetstream.catalog import absences, operations
 from pubsub.jetstream.replicas import lag_watch
 from pubsub.monitor.dashboard.servers import own_server
 from pubsub.store_interfaces import StoreProblem
-from tests.consensus.kit import needs_engine
 from tests.jetstream.catalog.kit import formed, logged
 from tests.jetstream.clustered.looking import clustered
 from tests.monitor.clustered.pages import error, get
 from tests.monitor.clustered.probes import reload, warnings
 from tests.simulation.cluster import Cluster
 from tests.support.finished import finished
+from tests.support.needs.engine import needs_engine
 
 if TYPE_CHECKING:
     from tests.simulation.machine import Machine

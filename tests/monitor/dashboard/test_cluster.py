@@ -11,10 +11,10 @@ import pytest
 
 from pubsub.health.conditions import HUB_DISCONNECTED
 from pubsub.testing.child import ChildServer
-from tests.consensus.kit import needs_engine
 from tests.monitor.dashboard.page import Application, Page
 from tests.monitor.dashboard.three_servers import CONFIG, start
 from tests.mqtt.device import Device
+from tests.support.needs.engine import needs_engine
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
 

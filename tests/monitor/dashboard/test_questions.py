@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.consensus.kit import needs_engine
 from tests.monitor.dashboard.page import Application, Page
 from tests.releases.earlier import RELEASES, previous  # noqa: F401
+from tests.support.needs.engine import needs_engine
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
 

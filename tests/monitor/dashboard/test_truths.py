@@ -7,10 +7,10 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from tests.consensus.kit import needs_engine
 from tests.monitor.dashboard.page import Application, Page
 from tests.monitor.dashboard.three_servers import start
 from tests.mqtt.device import Device
+from tests.support.needs.engine import needs_engine
 from tests.support.patience import PATIENCE
 
 pytestmark = [needs_engine, pytest.mark.time_limit(240)]

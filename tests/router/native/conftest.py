@@ -9,7 +9,7 @@ import pytest
 
 from pubsub.interfaces import RouterSettings
 from tests.router.native.sockets import Sockets
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 
 @pytest.fixture

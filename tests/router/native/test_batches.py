@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 
 from pubsub.interfaces import LinkOptions, PeerKind, RouterSettings
-from tests.router.recording import Recorder, native_backend
+from tests.router.recording import Recorder
+from tests.support.needs.router import native_backend
 
 
 class Sink(Recorder):

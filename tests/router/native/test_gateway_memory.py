@@ -11,8 +11,9 @@ from typing import Any
 import pytest
 
 from pubsub.interfaces import ILink, PeerKind, RouterSettings
-from tests.router.recording import World, native_backend
+from tests.router.recording import World
 from tests.router.serving import add_interest, gateway, use
+from tests.support.needs.router import native_backend
 
 pytestmark = pytest.mark.skipif(
     platform.python_implementation() != "CPython", reason="counts references, as only CPython does"

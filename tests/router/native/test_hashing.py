@@ -12,7 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.router.recording import World, native_backend
+from tests.router.recording import World
+from tests.support.needs.router import native_backend
 
 siphash13 = pytest.importorskip(
     "pubsub.router.native.hashing", exc_type=ImportError, reason="not compiled: pip install -e ."

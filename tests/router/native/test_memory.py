@@ -13,7 +13,8 @@ import pytest
 
 from pubsub.interfaces import ILink, IRouter, PeerKind, RouterSettings
 from tests.router.native.sockets import Sockets
-from tests.router.recording import QUIET, Recorder, native_backend
+from tests.router.recording import QUIET, Recorder
+from tests.support.needs.router import native_backend
 
 pytestmark = pytest.mark.skipif(
     platform.python_implementation() != "CPython", reason="counts references, as only CPython does"

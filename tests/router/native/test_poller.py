@@ -11,7 +11,8 @@ from typing import Any
 import pytest
 from twisted.internet.main import CONNECTION_LOST
 
-from tests.router.recording import World, native_backend
+from tests.router.recording import World
+from tests.support.needs.router import native_backend
 
 poller = pytest.importorskip("pubsub.router.native.poller", reason="not compiled: pip install -e .")
 

@@ -13,7 +13,8 @@ import pytest
 
 from pubsub.interfaces import LinkOptions, RouterSettings
 from tests.router.native.sockets import Sockets
-from tests.router.recording import QUIET, native_backend
+from tests.router.recording import QUIET
+from tests.support.needs.router import native_backend
 
 
 def test_ping_is_answered_on_the_same_socket(sockets: Sockets) -> None:

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.consensus.kit import needs_engine
 from tests.simulation.fleet.controls import FLEET_CONTROLS
 from tests.simulation.fleet.simulation import EVENTS, FleetSimulation
 from tests.simulation.search import is_exposed
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -18,9 +18,9 @@ from pubsub.credentials.jwt import decode
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.interfaces import Identity
 from tests.auth.jwt.world import World, signature
-from tests.credentials.tokens import encode
 from tests.simulation.client import Connection
 from tests.simulation.memory.app import App
+from tests.support.credentials.tokens import encode
 
 _DAY = 86400
 #: returns the fields of CONNECT for a number and a nonce

@@ -20,11 +20,11 @@ from pubsub.jetstream.lazy_heap import LazyHeap
 from pubsub.jetstream.store.blocks import BLOCK
 from pubsub.jetstream.store.files import rollover
 from pubsub.mqtt.channel import NEARBY
-from tests.consensus.kit import needs_engine
 from tests.simulation.cluster import Cluster
 from tests.simulation.memory import clients, consumers, devices, streams
 from tests.simulation.memory.app import App, Growth, Row, rows_of
 from tests.simulation.mqtt.connection import PORT
+from tests.support.needs.engine import needs_engine
 from tests.support.thorough import THOROUGH
 
 pytestmark = needs_engine

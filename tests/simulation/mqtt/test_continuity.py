@@ -22,7 +22,6 @@ from pubsub.mqtt.store.queues import Queues
 from pubsub.mqtt.store.records import Records
 from pubsub.mqtt.store.service import SessionService
 from pubsub.mqtt.store.sessions import SessionStore
-from tests.consensus.kit import needs_engine
 from tests.simulation.cluster import Cluster
 from tests.simulation.hooks import Hooks
 from tests.simulation.model import Violation
@@ -30,6 +29,7 @@ from tests.simulation.mqtt.connection import PORT
 from tests.simulation.mqtt.continuity import CRASHES, Continuity
 from tests.simulation.mqtt.resident import Resident
 from tests.support.hints import any_seed
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

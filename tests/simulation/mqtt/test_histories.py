@@ -13,11 +13,11 @@ from itertools import count, islice
 
 import pytest
 
-from tests.consensus.kit import needs_engine
 from tests.simulation.command import COMMAND
 from tests.simulation.mqtt.controls import MQTT_CONTROLS
 from tests.simulation.mqtt.simulation import MqttSimulation
 from tests.simulation.search import is_exposed
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -15,12 +15,12 @@ from pubsub.mqtt.clients.session import ClientSession
 from pubsub.mqtt.clients.takeovers import Takeovers
 from pubsub.mqtt.store import recovery
 from pubsub.mqtt.store.sessions import SessionStore
-from tests.consensus.kit import needs_engine
 from tests.simulation.machine import Machine
 from tests.simulation.model import require
 from tests.simulation.mqtt.model import STREAMED
 from tests.simulation.mqtt.situation import Situation
 from tests.simulation.search import is_exposed
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

@@ -10,7 +10,6 @@ import pytest
 from pubsub.mqtt.names import RETAINED_STREAM, STATE_STREAM
 from pubsub.mqtt.store import retained
 from pubsub.mqtt.store.intake import SessionIntake
-from tests.consensus.kit import needs_engine
 from tests.simulation.machine import Machine
 from tests.simulation.model import require
 from tests.simulation.mqtt.controls import MQTT_CONTROLS
@@ -18,6 +17,7 @@ from tests.simulation.mqtt.model import STREAMED
 from tests.simulation.mqtt.situation import Situation
 from tests.simulation.mqtt.visitor import Visitor
 from tests.simulation.search import is_exposed
+from tests.support.needs.engine import needs_engine
 
 pytestmark = needs_engine
 

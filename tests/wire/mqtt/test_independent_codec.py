@@ -15,7 +15,7 @@ from pubsub.wire.mqtt import packets
 from pubsub.wire.mqtt.properties import Property
 from pubsub.wire.mqtt.reasons import Reason
 from tests.router.devices import Fleet
-from tests.router.recording import native_backend
+from tests.support.needs.router import native_backend
 
 mqtt5 = pytest.importorskip("mqtt5", reason="mqtt5 needs CPython 3.11: pip install -e '.[test]'")
 

@@ -9,7 +9,7 @@ from pubsub.config.options import Options
 from pubsub.errors import ConfigError, ConfigErrors, InvalidOption
 from pubsub.values.accounts import AccountLimits, AccountOptions, TraceOptions, UserOptions
 from pubsub.values.identity import Permissions
-from tests.config.minted import ACCOUNT, SEED, USER
+from tests.support.credentials.minted import ACCOUNT, SEED, USER
 
 
 def options(text: str) -> Options:

@@ -23,8 +23,8 @@ from pubsub.values.accounts import (
     StreamImport,
     UserOptions,
 )
-from tests.config.minted import ACCOUNT, OPERATOR, USER, jwt
-from tests.credentials.post_quantum import key_pair
+from tests.support.credentials.minted import ACCOUNT, OPERATOR, USER, jwt
+from tests.support.credentials.post_quantum import key_pair
 
 MEMORY = ResolverOptions("memory")
 OPERATOR_JWT = jwt("operator")

@@ -9,7 +9,7 @@ from pubsub.config.build import configure
 from pubsub.config.options import AuthorizationOptions, CalloutOptions, Options, PluginOptions
 from pubsub.errors import ConfigErrors, InvalidOption
 from pubsub.values.identity import Permissions
-from tests.config.minted import ACCOUNT, CURVE, SEED, USER
+from tests.support.credentials.minted import ACCOUNT, CURVE, SEED, USER
 
 
 def options(text: str) -> Options:

@@ -10,7 +10,7 @@ from pubsub.errors import ConfigError, ConfigErrors
 from pubsub.values.accounts import UserOptions
 from pubsub.values.connection_type import ConnectionType
 from pubsub.values.identity import Permissions, ResponsePermission
-from tests.config.minted import SEED, USER
+from tests.support.credentials.minted import SEED, USER
 
 ANSWER = ResponsePermission()
 

@@ -19,9 +19,9 @@ from pubsub.values.accounts import (
     AccountOptions,
     UserOptions,
 )
-from tests.config.minted import ACCOUNT, OPERATOR, OTHER_ACCOUNT, SEED, USER, jwt
-from tests.credentials.post_quantum import made_id
-from tests.credentials.post_quantum import token as made_token
+from tests.support.credentials.minted import ACCOUNT, OPERATOR, OTHER_ACCOUNT, SEED, USER, jwt
+from tests.support.credentials.post_quantum import made_id
+from tests.support.credentials.post_quantum import token as made_token
 
 MEMORY = ResolverOptions("memory")
 OPERATOR_JWT = jwt("operator")

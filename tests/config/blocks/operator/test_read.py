@@ -7,7 +7,7 @@ import pytest
 from pubsub.config.build import configure
 from pubsub.config.options import Options, ResolverOptions
 from pubsub.errors import ConfigErrors, InvalidOption
-from tests.config.minted import ACCOUNT, OPERATOR, OTHER_ACCOUNT, SEED, USER, jwt
+from tests.support.credentials.minted import ACCOUNT, OPERATOR, OTHER_ACCOUNT, SEED, USER, jwt
 
 ACCOUNT_JWT = jwt("account")
 

@@ -9,7 +9,7 @@ import pytest
 from pubsub.config.blocks.operator.reload import check_operators, check_times
 from pubsub.config.options import Options
 from pubsub.errors import InvalidOption, ReloadRefused
-from tests.config.minted import ACCOUNT, OPERATOR, OTHER_ACCOUNT, jwt, key
+from tests.support.credentials.minted import ACCOUNT, OPERATOR, OTHER_ACCOUNT, jwt, key
 
 OLD = jwt("operator", system_account=ACCOUNT)
 EXPIRED = jwt("operator", system_account=ACCOUNT, claims={"exp": 5})

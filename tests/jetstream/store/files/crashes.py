@@ -6,9 +6,9 @@ from collections.abc import Callable
 from random import Random
 
 from pubsub.store_interfaces import IStreamStore, StoredMessage
-from tests.jetstream.store.disk import Crash
 from tests.jetstream.store.model import ModelStream, messages_of
 from tests.jetstream.store.stores import Files
+from tests.support.disk import Crash
 
 SUBJECTS = [b"a", b"b", b"c"]
 

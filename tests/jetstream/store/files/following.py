@@ -28,9 +28,9 @@ from pubsub.jetstream.store.files.replay import Contents
 from pubsub.jetstream.store.files.store import FileStore
 from pubsub.jetstream.store.files.stream import FileStream
 from pubsub.store_interfaces import ConsumerProgress, StoredMessage, StoreFailed
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Threads
 from tests.jetstream.world import Received, SlowClock, World
+from tests.support.disk import TestDisk
 
 __all__ = ["Disagreement", "Follower", "Scene", "scene"]
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.jetstream.store.disk import SmallDisk
 from tests.jetstream.store.stores import Files
+from tests.support.disk import SmallDisk
 
 MEGABYTE = 1 << 20
 

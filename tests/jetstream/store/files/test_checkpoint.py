@@ -13,10 +13,10 @@ from pubsub import steps
 from pubsub.jetstream.store.files import checkpoint, consumers, records
 from pubsub.jetstream.store.files.log import StreamLog
 from pubsub.store_interfaces import ConsumerProgress, PendingAck, StoreFailed
-from tests.jetstream.store.disk import Crash
 from tests.jetstream.store.files.looking import state_of
 from tests.jetstream.store.files.recovering import small_segments
 from tests.jetstream.store.stores import Files
+from tests.support.disk import Crash
 from tests.support.thorough import rounds
 
 #: The seconds between two steps on the tests' clock.

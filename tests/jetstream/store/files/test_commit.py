@@ -10,8 +10,8 @@ from twisted.python.failure import Failure
 
 from pubsub.histogram import BOUNDS
 from pubsub.store_interfaces import IStreamStore, StoreFailed
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Files
+from tests.support.disk import TestDisk
 
 
 def syncs_of(disk: TestDisk) -> list[str]:

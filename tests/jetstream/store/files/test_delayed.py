@@ -15,10 +15,10 @@ from twisted.python.failure import Failure
 from pubsub.jetstream.store.files import commit, rollover, startup
 from pubsub.jetstream.store.files.journal import Journal
 from pubsub.store_interfaces import StoreFailed
-from tests.jetstream.store.disk import Crash
 from tests.jetstream.store.files.small_disk import MEGABYTE, rest, small
 from tests.jetstream.store.model import messages_of
 from tests.jetstream.store.stores import EncryptedFiles, Files
+from tests.support.disk import Crash
 from tests.support.thorough import rounds
 
 pytestmark = pytest.mark.parametrize("make", [Files, EncryptedFiles])

@@ -9,11 +9,11 @@ import pytest
 
 from pubsub.jetstream.store.files import frames, reclaim, rollover
 from pubsub.jetstream.store.files import stream as stream_module
-from tests.jetstream.store.disk import Crash
 from tests.jetstream.store.files.crashes import contents
 from tests.jetstream.store.files.looking import SECRET, leaks, let_work
 from tests.jetstream.store.files.recovering import open_again
 from tests.jetstream.store.stores import EncryptedFiles, Files
+from tests.support.disk import Crash
 
 
 def fill(files: Files) -> None:

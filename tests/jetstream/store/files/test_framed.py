@@ -11,11 +11,11 @@ from pubsub.jetstream.store.files import frames
 from pubsub.jetstream.store.files.framed import FramedDisk, file_id
 from pubsub.jetstream.store.files.keys import encrypted_framing, plain_framing
 from pubsub.store_interfaces import StoreFailed
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.files import recovering
 from tests.jetstream.store.files.crashes import contents
 from tests.jetstream.store.files.looking import every_file, let_work
 from tests.jetstream.store.stores import EncryptedFiles, Files
+from tests.support.disk import TestDisk
 
 PATH = "/store/x.0123456789abcdef"
 LOG = f"{PATH}/00000001.log"

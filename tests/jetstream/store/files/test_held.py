@@ -12,10 +12,10 @@ from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.store.files.reserve import Reserve
 from pubsub.jetstream.store.interfaces import CommitAbandoned
 from pubsub.store_interfaces import StoreFailed
-from tests.jetstream.store.disk import SmallDisk
 from tests.jetstream.store.interleavings import use_small_segments
 from tests.jetstream.store.replicas import FIRST, GROUP, Group, Member, results_of, state_of
 from tests.jetstream.store.stores import CREATED, CompressedFiles, EncryptedFiles, Files
+from tests.support.disk import SmallDisk
 
 
 class Small(Files):

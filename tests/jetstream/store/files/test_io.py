@@ -15,8 +15,8 @@ from zope.interface import implementer
 from pubsub.jetstream.store.files import io
 from pubsub.jetstream.store.files.disk import Disk, SyncFailed
 from tests.consensus.log_histories import open_log
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Threads
+from tests.support.disk import TestDisk
 
 
 @implementer(IReactorFDSet)

@@ -14,10 +14,10 @@ from pubsub.jetstream.store.files.io import perform
 from pubsub.jetstream.store.files.journal import Journal, replay_journals
 from pubsub.jetstream.store.files.pending import Write
 from pubsub.store_interfaces import StoreFailed
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.files.journaled import NAMES, commit_all, make_streams
 from tests.jetstream.store.files.recovering import open_again
 from tests.jetstream.store.stores import Files
+from tests.support.disk import TestDisk
 
 
 def test_bytes_of_a_journal() -> None:

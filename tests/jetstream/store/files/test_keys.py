@@ -9,7 +9,7 @@ import pytest
 
 from pubsub.jetstream.store.files.keys import encrypted_framing, load_secret, plain_framing
 from pubsub.store_interfaces import EncryptionKeys, StoreFailed
-from tests.jetstream.store.disk import TestDisk
+from tests.support.disk import TestDisk
 
 ONE, TWO = EncryptionKeys("one"), EncryptionKeys("two")
 

@@ -11,11 +11,11 @@ from pubsub.jetstream.store.files import ledger
 from pubsub.jetstream.store.files.cold_reads import ColdReads
 from pubsub.jetstream.store.files.ledger import ArchiveLedger
 from pubsub.store_interfaces import StoreFailed
-from tests.jetstream.store.disk import Crash
 from tests.jetstream.store.files.crashes import contents
 from tests.jetstream.store.files.looking import every_file, let_work
 from tests.jetstream.store.files.packed import _small, archived, fill  # noqa: F401
 from tests.jetstream.store.stores import ArchivedFiles, ArchiveInMemory, DistantFiles
+from tests.support.disk import Crash
 
 both = pytest.mark.parametrize("make", [ArchivedFiles, DistantFiles])
 controlled = pytest.mark.parametrize("is_control", [False, True], ids=["", "control"])

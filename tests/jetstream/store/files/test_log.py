@@ -9,8 +9,8 @@ from pubsub.jetstream.store.files import records
 from pubsub.jetstream.store.files.disk import OpenFiles
 from pubsub.jetstream.store.files.log import Segment, StreamLog
 from pubsub.jetstream.store.files.placed import offset_of, segment_of
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.stores import Files
+from tests.support.disk import TestDisk
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import pytest
 
 from pubsub.jetstream.store.files.marker import Marker
 from pubsub.store_interfaces import StoreFailed
-from tests.jetstream.store.disk import TestDisk
+from tests.support.disk import TestDisk
 
 
 def test_state_is_read_by_the_next_server() -> None:

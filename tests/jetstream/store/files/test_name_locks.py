@@ -7,7 +7,7 @@ from threading import Event
 
 from pubsub.jetstream.store.files.framed import FramedDisk
 from pubsub.jetstream.store.files.keys import plain_framing
-from tests.jetstream.store.disk import TestDisk
+from tests.support.disk import TestDisk
 
 
 def test_other_files_open_while_a_rename_hangs() -> None:

@@ -12,7 +12,6 @@ from twisted.logger import capturedLogs
 from pubsub.jetstream.store.files import commit, log, pending, records, rollover, startup
 from pubsub.jetstream.store.files.journal import Replayed
 from pubsub.store_interfaces import StoreFailed
-from tests.jetstream.store.disk import Crash, TestDisk
 from tests.jetstream.store.files.crashes import Life, contents
 from tests.jetstream.store.files.recovering import (
     after_crash,
@@ -23,6 +22,7 @@ from tests.jetstream.store.files.recovering import (
 )
 from tests.jetstream.store.model import ModelStream, messages_of
 from tests.jetstream.store.stores import Files
+from tests.support.disk import Crash, TestDisk
 from tests.support.thorough import rounds
 
 

@@ -15,7 +15,7 @@ from pubsub.jetstream.store.files.references import (
     parse_reference,
     read_times,
 )
-from tests.jetstream.store.disk import TestDisk
+from tests.support.disk import TestDisk
 
 NAME = "0123456789abcdef-00000001-89abcdef"
 PLAIN = Framing(5)

@@ -12,8 +12,8 @@ import pytest
 
 from pubsub.jetstream.store.files import commit, io
 from pubsub.store_interfaces import IStreamStore, StoreFailed
-from tests.jetstream.store.disk import Crash
 from tests.jetstream.store.stores import EncryptedFiles, Files
+from tests.support.disk import Crash
 
 
 class DiskSyncs:

@@ -32,9 +32,9 @@ from pubsub.store_interfaces import (
     StoreExtras,
     StoreFailed,
 )
-from tests.jetstream.store.disk import TestDisk
 from tests.jetstream.store.postgresql.sharing import DELAY, PATIENCE, Server
 from tests.jetstream.store.stores import ArchiveInMemory
+from tests.support.disk import TestDisk
 
 
 @pytest.fixture

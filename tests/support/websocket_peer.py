@@ -6,8 +6,8 @@ import json
 from typing import Any
 
 from pubsub.server import PubSubServer
-from tests.server.peer import Peer, connect
-from tests.wire.peer_frames import ACCEPTED, REQUEST, masked
+from tests.support.peer_frames import ACCEPTED, REQUEST, masked
+from tests.support.reactor_peer import Peer, connect
 
 
 class Browser:

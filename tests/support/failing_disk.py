@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import os
 
-from tests.jetstream.store.disk import TestDisk
+from tests.support.disk import TestDisk
 
 #: the operations that can return each error
 AFFECTED = {
