@@ -13,7 +13,7 @@ from pubsub.config.options import JetStreamOptions, Options
 from pubsub.connection.keepalive import send_ping
 from pubsub.interfaces import Identity, Permissions
 from pubsub.jetstream import errors
-from pubsub.jetstream.api.dispatcher import find_row
+from pubsub.jetstream.api.dispatcher import PREFIX, ROWS, find_row
 from pubsub.parts import freezes
 from pubsub.router.stream_outlines import outline_of
 from pubsub.values.connection_type import ConnectionType
@@ -123,6 +123,25 @@ def test_only_deletions_purges_and_updates_are_refused(
         answer = json.loads(member.output.splitlines()[-1])
         assert answer["error"]["err_code"] == errors.STREAM_TOO_MANY_REQUESTS.number
         assert found is None or answer["type"] == found[0].full_type
+
+
+def test_each_change_is_refused_or_undoes_no_later_work() -> None:
+    """A process without JetStream's API needs the table, too. A failure asks for a decision."""
+    harmless = (
+        *("stream_create", "stream_restore", "stream_snapshot", "consumer_unpin"),
+        # These only choose the servers of a stream.
+        *("stream_leader_stepdown", "consumer_leader_stepdown", "stream_cancel_move"),
+        *("stream_remove_peer", "stream_evacuate_peer"),
+        *("consumer_remove_peer", "consumer_evacuate_peer"),
+    )
+    for row in ROWS:
+        subject = f"{PREFIX}{row.subject}".replace("*", "x").replace(">", "x")
+        answer = freezes._refusal(subject.encode(), b'{"action": "update"}')
+        if row.is_reading or row.names_account or row.type in harmless:
+            assert not answer, subject
+        else:
+            assert answer, f"add {subject} to freezes._DESTRUCTIVE, or to the harmless ones"
+            assert json.loads(answer)["type"] == row.full_type
 
 
 @pytest.mark.parametrize(("sent", "answered"), [(1, 0), (2, 0), (2, 1)])

@@ -21,7 +21,6 @@ from pubsub.consensus.host import RaftHost
 from pubsub.consensus.interfaces import server_of
 from pubsub.consensus.peers import RaftPeer
 from pubsub.jetstream.api.dispatcher import find_row
-from pubsub.jetstream.api.labelled import is_change
 from pubsub.jetstream.lifecycle.fence import Fence
 from pubsub.jetstream.replicas.leadership import Leadership
 from pubsub.jetstream.routing import arrivals, forwarding
@@ -193,12 +192,7 @@ def remove_takers(patch: pytest.MonkeyPatch) -> None:
         router: RequestRouter, routed: RoutedRequest, *more: Any, **named: Any
     ) -> None:
         found = find_row(routed.message.subject)
-        if (
-            (routed.hub or routed.is_imported)
-            and not routed.entry
-            and found
-            and is_change(found[0])
-        ):
+        if (routed.hub or routed.is_imported) and not routed.entry and found and found[0].is_change:
             routed.mandate = Mandate(lambda: True, needs_read=True)
         route(router, routed, *more, **named)
 

@@ -78,4 +78,4 @@ def _limits(limits: JetStreamLimits) -> dict[str, Any]:
     }
 
 
-ROWS = (Row("INFO", "account_info", _info, Body.OPTIONAL),)
+ROWS = (Row("INFO", "account_info", _info, Body.OPTIONAL, is_reading=True, needs_no_leader=True),)

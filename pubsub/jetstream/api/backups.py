@@ -168,6 +168,12 @@ def _restore(request: ApiRequest) -> Steps[dict[str, Any]]:
 ROWS = (
     Row("STREAM.SNAPSHOT.*", "stream_snapshot", _snapshot, Body.REQUIRED),
     Row(
-        "STREAM.RESTORE.*", "stream_restore", _restore, Body.REQUIRED, {"deliver_subject": ""}, True
+        "STREAM.RESTORE.*",
+        "stream_restore",
+        _restore,
+        Body.REQUIRED,
+        {"deliver_subject": ""},
+        restores_stream=True,
+        is_of_catalog=True,
     ),
 )

@@ -20,8 +20,8 @@ from pubsub.jetstream.advisories import describe_client
 from pubsub.jetstream.api import account as account_api
 from pubsub.jetstream.api import backups, cluster, consumers, streams
 from pubsub.jetstream.api.entry import ApiEntry, EnteredRequest, refusal, send_answer
-from pubsub.jetstream.api.labelled import RELAY, find_relay, report, restrict
-from pubsub.jetstream.api.requests import ApiRequest, Body, EncodedAnswer, Row
+from pubsub.jetstream.api.labelled import find_relay, report, restrict
+from pubsub.jetstream.api.requests import ApiRequest, Audit, Body, EncodedAnswer, Row
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.service_rules import announce_change
 from pubsub.jetstream.streams.work import StreamWork
@@ -61,10 +61,6 @@ _compiled = cache(re.compile)
 #: The maximum number of bytes of a request that its advisory contains. A megabyte that JSON has to
 #: escape takes tens of milliseconds.
 _AUDITED = 32 * 1024
-#: The types of requests without an advisory, which the statistics do not count either; and those
-#: for which that holds if they succeed. Reading a stream of advisories must not fill it.
-_NEVER_AUDITED = ("consumer_reset", RELAY)
-_NOT_AUDITED = (*_NEVER_AUDITED, "stream_msg_get")
 #: The number of subjects or sources from which on an answer is encoded in steps.
 _MANY = 250
 
@@ -81,9 +77,6 @@ def find_row(subject: bytes) -> tuple[Row, Sequence[str]] | None:
         if found := _compiled(pattern).fullmatch(text):
             return row, found.groups()[::-1] if row.names_account else found.groups()
     return None
-
-
-_CHANGE_SUBJECTS = frozenset({"stream_create", "stream_update", "stream_delete"})
 
 
 def audit(
@@ -294,7 +287,7 @@ class Dispatcher:
             if known.stream.context.replication is not None:
                 # even a refusal shows the state, which a deposed leader must not
                 request.hosted = known
-        is_long = request.is_long and row.type != RELAY
+        is_long = request.is_long and not row.is_relayed
         try:
             answer = self._answer_long(row, request) if is_long else row.answer(request)
         except ApiError as error:
@@ -393,9 +386,9 @@ class Dispatcher:
         if not is_error and not request.answer_headers:
             request.answer = answer
         headers = request.error_headers if is_error else request.answer_headers
-        audited = request.row.type not in (_NEVER_AUDITED if is_error else _NOT_AUDITED)
+        audited = request.row.audit != Audit.NONE if is_error else request.row.audit == Audit.ALL
         send = partial(self._send_answer, request, answer, headers, audited=audited)
-        if request.row.type in _CHANGE_SUBJECTS and not is_error:
+        if request.row.informs_services and not is_error:
             send = partial(self._inform_services, request.names[-1], send)
         request.when_stored(send, partial(self._not_stored, request))
 

@@ -16,7 +16,6 @@ from pubsub.health.recent_events import RecentEvents
 from pubsub.interfaces import PeerKind
 from pubsub.jetstream import errors
 from pubsub.jetstream.admission import RequestAdmission, RequestTicket
-from pubsub.jetstream.api.labelled import RELAY
 from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.status import status
 from pubsub.wire.gojson import go_json
@@ -53,7 +52,7 @@ def send_answer(
 ) -> None:
     """Publish an answer. For a relayed message it is an error, which the client would take for a
     stored message; it gets "no responders", as other users do without a stream or consumer."""
-    if row.type == RELAY:
+    if row.is_relayed:
         answer, headers = b"", status(503, "")
     outlet.publish(reply, answer, headers=headers)
 
@@ -123,7 +122,7 @@ class ApiEntry:
         # An account that was evicted would be logged at each refusal.
         self._overloads: RecentEvents[str, _Overload]
         self._overloads = RecentEvents(clock.seconds, WARNING_DURATION, most=inf)
-        #: The answers by the type of request and the error, since a refusal has to be cheap.
+        #: The answers by the row's subject and the error, since a refusal has to be cheap.
         self._answers: dict[tuple[str, int], bytes] = {}
 
     def withdraw(self, account: str, problem: errors.Problem) -> None:
@@ -157,11 +156,11 @@ class ApiEntry:
         if not request.reply:
             return
         # Any status but "no responders" would confirm an acknowledgement.
-        if row.type == RELAY and not row.is_urgent:
+        if row.is_relayed and not row.is_urgent:
             request.outlet.publish(request.reply, b"", headers=status(429, "Too Many Requests"))
             return
         problem = _RESUME_LATER if _resumes_watch(request) else errors.STREAM_TOO_MANY_REQUESTS
-        if (key := (row.type, problem.number)) not in self._answers:
+        if (key := (row.subject, problem.number)) not in self._answers:
             self._answers[key] = refusal(row, ApiError(problem))
         send_answer(request.outlet, row, request.reply, self._answers[key])
 
@@ -170,7 +169,7 @@ def _resumes_watch(request: EnteredRequest) -> bool:
     """Whether it seems to replace an ordered push consumer, and not that of a mirror or source.
     A wrong guess changes only the code of the refusal."""
     return (
-        request.row.type == "consumer_create"
+        request.row.creates_consumer
         and b'"by_start_sequence"' in request.payload
         and b'"deliver_subject"' in request.payload
         and b'"direct":true' not in request.payload
@@ -184,6 +183,6 @@ def _cause(request: EnteredRequest) -> str:
         for key in ("name", "user", "host", "id", "kind", "server", "acc")
         if described.get(key)
     )
-    kind = "pull, get or ack" if request.row.type == RELAY else request.row.type
+    kind = "pull, get or ack" if request.row.is_relayed else request.row.type
     stream = f" for stream {request.stream!r:.{_MAX_NAME_LENGTH}}" if request.stream else ""
     return f"the busiest client ({client}) sends {kind}{stream}"

@@ -7,6 +7,7 @@ So they reach only the leader of a stream, and wait during a handover. After the
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -18,7 +19,7 @@ from pubsub.grants.publishing import CODE, ERR_CODE, refusal
 from pubsub.grants.requests import RELAYED, Rule, admit, classify
 from pubsub.grants.rights import NotGranted
 from pubsub.jetstream import errors
-from pubsub.jetstream.api.requests import ApiRequest, Row
+from pubsub.jetstream.api.requests import ApiRequest, Audit, Row
 from pubsub.jetstream.api.restriction import RequestRestriction
 from pubsub.jetstream.consumers.config import ACK_FLOW_CONTROL, ACK_NONE
 from pubsub.jetstream.errors import ApiError
@@ -31,20 +32,13 @@ if TYPE_CHECKING:
 
     from pubsub.steps import Steps
 
-__all__ = ["RELAY", "find_relay", "is_change", "report", "restrict"]
+__all__ = ["find_relay", "report", "restrict"]
 
-#: The type of the row for relayed messages.
-RELAY = "relay"
 _DENIED = errors.Problem(ERR_CODE, CODE, "{}")
 #: Seconds that an imported request waits for its reply subscription, which takes another route.
 _INTEREST = 0.1
 
 _log = Logger()
-
-
-def is_change(row: Row) -> bool:
-    """Whether a request could destroy something if it were repeated."""
-    return not row.is_reading and row.type != RELAY
 
 
 def restrict(request: ApiRequest) -> None:
@@ -156,5 +150,5 @@ def _to_consumer(
     return consumer.acknowledged(subject, reply, request.payload, b"")
 
 
-_ROW = Row("", RELAY, _relay)
-_ACK_ROW = Row("", RELAY, _relay, is_urgent=True)
+_ROW = Row("", "relay", _relay, is_relayed=True, audit=Audit.NONE)
+_ACK_ROW = replace(_ROW, is_urgent=True)

@@ -9,7 +9,7 @@ the type of the answer, and the function that handles the request. The function 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass, field
 from functools import cached_property
 from math import inf
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
@@ -46,6 +46,7 @@ __all__ = [
     "NO_PAGE",
     "Answer",
     "ApiRequest",
+    "Audit",
     "Body",
     "EncodedAnswer",
     "Page",
@@ -90,9 +91,21 @@ class Body:
     REQUIRED = "required"
 
 
+class Audit:
+    """The answers that get an advisory, and that the statistics count."""
+
+    ALL = "all"
+    ERRORS = "errors"
+    NONE = "none"
+
+
 @dataclass(frozen=True)
 class Row:
-    """One kind of API request."""
+    """One kind of API request.
+
+    Admission, routing and the dispatcher decide by its flags, never by its subject or type. Without
+    flags, it changes an existing stream: it runs at that stream's leader, and at most once.
+    """
 
     #: the subject after ``$JS.API.``; each ``*`` matches a name
     subject: str
@@ -102,23 +115,59 @@ class Row:
     body: str = Body.OBJECT
     #: fields that the answer has even when the request is refused
     always: Mapping[str, Any] = field(default_factory=dict)
-    #: In a cluster, it needs only the catalog: any server answers it if its stream runs nowhere.
-    is_of_catalog: bool = False
+    _: KW_ONLY
+
+    # what it does
+
+    #: It changes nothing, so it may be repeated, and equal ones may share an answer.
+    is_reading: bool = False
+    #: It creates a stream. If that exists, it only compares the configurations.
+    creates_stream: bool = False
+    #: It begins to receive a backup, which becomes a stream after the answer.
+    restores_stream: bool = False
+    #: It deletes a stream, so its client's later requests for that name wait for its end.
+    deletes_stream: bool = False
+    #: It creates a consumer, or updates one: its payload and the stream's state decide.
+    creates_consumer: bool = False
+    #: It is a pull, get or acknowledgement of a restricted user, and has no JSON answer.
+    is_relayed: bool = False
+
+    # what it is about
+
+    #: It is an API request about consumers. If it has a second name, that is the consumer.
+    is_of_consumer: bool = False
     #: The subject names the account before the stream, and the system account may send it, too.
     #: The stream is the first of the request's names all the same.
     names_account: bool = False
+
+    # who answers it in a cluster that lacks a leader
+
+    #: It needs only the catalog: any server answers it if its stream runs nowhere.
+    is_of_catalog: bool = False
+    #: It asks for the info of one stream or consumer, which a follower can give.
+    is_description: bool = False
+    #: It may ask which stream has a subject, which that stream's leader can confirm.
+    is_lookup: bool = False
+    #: Any server answers it from what it knows, if the meta group has had no leader for a while.
+    needs_no_leader: bool = False
+
+    # how it is admitted and answered
+
     #: It frees resources, so it goes first under overload.
     is_urgent: bool = False
+    #: Its success is sent only when the account's services know the changed stream.
+    informs_services: bool = False
+    audit: str = Audit.ALL
 
     @cached_property
-    def is_reading(self) -> bool:
-        """Whether the request changes nothing, so that it may be repeated."""
-        return self.type.endswith(("_info", "_names", "_list", "_get"))
+    def is_change(self) -> bool:
+        """Whether it could destroy something if it were repeated."""
+        return not (self.is_reading or self.is_relayed)
 
-    @property
+    @cached_property
     def is_of_meta(self) -> bool:
         """Whether the meta leader takes it from a hub, or from a server without JetStream."""
-        is_new = self.type in ("stream_create", "stream_restore")
+        is_new = self.creates_stream or self.restores_stream
         return is_new or self.is_of_catalog or self.names_account
 
     @cached_property
@@ -219,12 +268,12 @@ class ApiRequest:
         """Whether it would change a stream or consumer that is newer than its horizon. Its client
         may have timed out, and created that one over another connection."""
         row, account = self.row, self.account
-        if row.is_reading or row.type == "stream_create" or account.clock.seconds() <= self.horizon:
+        if row.is_reading or row.creates_stream or account.clock.seconds() <= self.horizon:
             return False
         if (hosted := account.streams.get(self.names[0])) is None:
             # The age of a stream that runs nowhere is unknown.
             return account.config_of(self.names[0]) is not None
-        if not row.type.startswith("consumer"):
+        if not row.is_of_consumer:
             return hosted.started > self.horizon
         consumer = hosted.consumers.get(self.names[1]) if self.names[1:] else None
         return consumer is not None and consumer.started > self.horizon

@@ -48,7 +48,7 @@ class Attempt(ApiRequest):
     def is_superseded(self) -> bool:
         """A stream starts again at each change of its leader, which does not make it newer."""
         return super().is_superseded() and (
-            self.row.type.startswith("consumer") or not self.router.targets.predates(self.routed)
+            self.row.is_of_consumer or not self.router.targets.predates(self.routed)
         )
 
     def when_stored(self, send: Callable[[], object], lost: Callable[[Any], object]) -> None:
@@ -56,7 +56,7 @@ class Attempt(ApiRequest):
         if self.has_subscribed:
             client = self.routed.describe()
             cluster = str(client.get("cluster") or "")
-            has_hub = self.row.type.startswith("stream") and client.get("kind") != "Client"
+            has_hub = not self.row.is_of_consumer and client.get("kind") != "Client"
             send = partial(self.router.announce, self.account.name, cluster, has_hub, send)
         if self.hosted is None:
             send()

@@ -9,6 +9,7 @@ from pubsub.jetstream.catalog.meta import MetaGroup
 from pubsub.jetstream.routing.forwarding import Forwarding
 from pubsub.jetstream.routing.ordering import StreamQueues
 from pubsub.jetstream.routing.router import RequestRouter
+from pubsub.jetstream.routing.targets import OtherServer
 from tests.jetstream.clustered.looking import ask, clustered, code, config, messages
 from tests.jetstream.clustered.steering import prepare
 from tests.simulation.cluster import Cluster
@@ -121,7 +122,7 @@ def test_return_for_an_earlier_process_matches_no_request(cluster, is_fenced):
     leader, client, other = prepare(cluster)
     entry, targets = client.machine, clustered(leader).router.targets
     deliver = delay_batches(cluster, leader)
-    targets.choose = lambda *_: other.machine.meta.server
+    targets.choose = lambda *_: OtherServer(other.machine.meta.server)
     for _ in range(2):
         entry.restart()
         cluster.settle()
