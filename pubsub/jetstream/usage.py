@@ -6,6 +6,7 @@ import os
 from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
+from typing import TYPE_CHECKING, Any
 
 from twisted.logger import Logger
 
@@ -18,10 +19,16 @@ from pubsub.runtime.container import memory_limit, parse_gomemlimit
 from pubsub.runtime.portable_files import free_bytes
 from pubsub.values.jetstream import JetStreamLimits
 
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from twisted.internet.defer import Deferred
+
 __all__ = [
     "FIELDS",
     "UNLIMITED",
     "AccountUsage",
+    "FreedSpace",
     "Usage",
     "check_reservation",
     "check_tier",
@@ -42,6 +49,11 @@ UNLIMITED = 2**62
 FIELDS = {MEMORY: "memory", FILE: "storage"}
 #: the numbers of replicas that a replicated stream may have
 _REPLICAS = range(2, 6)
+#: The ticks between two looks at the free space, each of which wakes a thread.
+_LOOK = 10
+#: A store is measured again when this part of its space has become free: that reads all its files'
+#: sizes.
+_FREED_SHARE = 16
 
 
 class Usage:
@@ -160,8 +172,8 @@ def _most(limits: JetStreamLimits) -> dict[str, int]:
 
 def disk_space(directory: str) -> int:
     """The bytes of its disk that a store can have: the free ones, and those of all its files. That
-    stays the same however much the server writes. It reads each directory, so it is for a start."""
-    size, directories = 0, [directory]
+    stays the same however much the server writes. It reads each directory."""
+    size, directories, free = 0, [directory], _free_near(directory)
     while directories:
         # a store that cannot be read says so when it opens
         with suppress(OSError), os.scandir(directories.pop()) as entries:
@@ -170,7 +182,8 @@ def disk_space(directory: str) -> int:
                 size += found.st_blocks * 512 if hasattr(found, "st_blocks") else found.st_size
                 if entry.is_dir(follow_symlinks=False):
                     directories.append(entry.path)
-    return size + _free_near(directory)
+    # a file that was deleted or written meanwhile must not count twice
+    return size + min(free, _free_near(directory))
 
 
 def _free_near(directory: str) -> int:
@@ -185,7 +198,61 @@ def most_on_disk(directory: str, usage: Usage) -> int:
     """The default limit for files: three quarters of ``usage.disk_space``. This raises that if the
     disk has grown, or if streams count more bytes than they take on it."""
     usage.disk_space = max(usage.disk_space, _free_near(directory) + usage.stored[FILE])
-    return usage.disk_space // 4 * 3
+    return _default_limit(usage.disk_space)
+
+
+def _default_limit(space: int) -> int:
+    return space // 4 * 3
+
+
+class FreedSpace:
+    """Raises the default limit for files when other programs free space, or the disk grows.
+
+    :param in_thread: runs a function that waits for the disk.
+    :param is_default: whether the limit is the default one at present.
+    """
+
+    def __init__(
+        self,
+        directory: str,
+        usage: Usage,
+        in_thread: Callable[..., Deferred[Any]],
+        is_default: Callable[[], bool],
+    ) -> None:
+        self._directory, self._usage = directory, usage
+        self._in_thread, self._is_default = in_thread, is_default
+        #: the fewest free bytes since the store was last measured
+        self._lowest = _free_near(directory) if usage.disk_space else 0
+        self._ticks, self._is_busy = 0, False
+
+    def tick(self) -> None:
+        """Called every second."""
+        self._ticks += 1
+        if self._ticks >= _LOOK and not self._is_busy and self._is_default():
+            self._ticks, self._is_busy = 0, True
+            self._in_thread(self._measure).addCallback(self._measured)
+
+    def _measure(self) -> int:
+        """The :func:`disk_space` if that may have grown much; otherwise 0."""
+        # a disk that fails shows in the store
+        with suppress(OSError):
+            free = _free_near(self._directory)
+            self._lowest = min(self._lowest, free)
+            if free - self._lowest > self._usage.disk_space // _FREED_SHARE:
+                self._lowest = free
+                return disk_space(self._directory)
+        return 0
+
+    def _measured(self, space: int) -> None:
+        usage, self._is_busy = self._usage, False
+        # after the store's own deletions, it is about the same
+        if space - usage.disk_space > usage.disk_space // (2 * _FREED_SHARE) and self._is_default():
+            usage.disk_space = space
+            usage.most[FILE] = _default_limit(space)
+            _log.info(
+                "JetStream: the disk has more space, so streams may have up to {disk:.1f} GiB",
+                disk=usage.most[FILE] / 2**30,
+            )
 
 
 def most_in_memory() -> int:

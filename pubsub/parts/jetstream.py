@@ -248,6 +248,7 @@ class Streams(_JetStreamPart):
                 self._memory_limits = limits
                 self._limit_space()
             self.service.memory.tick(usage.rss, usage.lowest_limit(self._options.memory_limit))
+            self._freed_space.tick()
             self.service.disk.tick(self.replication.meta if self.replication else None)
         if self.replication is not None:
             self.replication.tick()
@@ -283,6 +284,8 @@ class Streams(_JetStreamPart):
     def _create(
         self, options: Options, shared: IStore | None = None, shards: Shards | None = None
     ) -> JetStream:
+        from pubsub.jetstream.store.threads import disk_pool
+        from pubsub.jetstream.usage import FreedSpace
         from pubsub.parts.memory import limit_memory
         from pubsub.parts.mqtt_rules import register_stream_rules
         from pubsub.parts.stores import create_jetstream
@@ -294,6 +297,12 @@ class Streams(_JetStreamPart):
         )
         self._memory_limits = self._meter.memory_limit, hard_limit(0)
         limit_memory(service, options)
+        self._freed_space = FreedSpace(
+            service.directory,
+            service.usage,
+            disk_pool(self._access.clock),
+            lambda: self._options.jetstream.max_file_store < 0,
+        )
         service.has_peers = options.is_clustered
         service.is_addressed = self._is_addressed
         service.reserved, service.late_refusal = self.reserved, self.late_refusal

@@ -108,6 +108,20 @@ def test_the_raft_log_is_small_on_a_small_disk(monkeypatch, jetstream, mib):
 
 
 @needs_engine
+@pytest.mark.parametrize(("limit", "mib"), [("-1", 300), ("6MB", 6)])
+def test_the_default_disk_limit_follows_freed_space(monkeypatch, limit, mib):
+    free = [8 * _MIB]
+    monkeypatch.setattr("pubsub.jetstream.usage.free_bytes", lambda path: free[0])
+    with Cluster(1, jetstream=f"max_file_store: {limit}") as cluster:
+        usage = cluster["n1"].server.jetstream.usage
+        for now, most in (8, 6), (400, mib), (100, mib), (200, mib):
+            free[0] = now * _MIB
+            cluster.advance(12)
+            assert usage.most[FILE] // _MIB == most
+        assert len(logged(cluster, "the disk has more space")) == (limit == "-1")
+
+
+@needs_engine
 def test_a_declared_ring_opens_even_above_the_budget():
     ring = "streams { S { account: A, storage: memory, max_bytes: 5MB } }"
     with Cluster(3, more=f"memory_limit: 64MB\n{ring}") as cluster:
