@@ -158,14 +158,18 @@ class CommitJob:
     def _cancel_copies(self, copied: list[LogWork]) -> None:
         """End the job. A replay must not restore refused writes, least of all over later ones."""
         refused = [work for work in copied if not work.is_written]
+        ways = self.journal.cancel_write() if refused and self.journal is not None else []
 
         def cancelled(_: int, error: OSError | None) -> None:
+            if error is not None and ways:
+                self._group.threads.run(ways.pop(0), cancelled)
+                return
             for work in refused:
                 work.remains = work.remains or error
             self._ended(self)
 
-        if refused and self.journal is not None and (steps := self.journal.cancel_write()):
-            self._group.threads.run(steps, cancelled)
+        if ways:
+            self._group.threads.run(ways.pop(0), cancelled)
         else:
             self._ended(self)
 

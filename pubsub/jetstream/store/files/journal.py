@@ -114,7 +114,7 @@ class Journal:
         #: its descriptor, once a thread has created the file
         self._opened: list[int] = []
         self.path = ""
-        self.size = self._zeroed = self._last_write = 0
+        self.size = self._zeroed = self._last_write = self._zeroed_before = 0
         self.covered: dict[str, None] = {}
         self.failed = False
 
@@ -131,6 +131,7 @@ class Journal:
             head = _head.pack(stream_id, segment & records.NUMBER_BITS, offset)
             parts += (_lengths.pack(len(data), crc32(data, crc32(head))), head, data)
         size = self.size + sum(map(len, parts))
+        self._zeroed_before = self._zeroed
         if size > self._zeroed:
             parts.append(bytes(_AHEAD))
             self._zeroed = size + _AHEAD
@@ -150,12 +151,21 @@ class Journal:
             (io.CREATE, _witness(path), 0, None),
         ]
 
-    def cancel_write(self) -> list[io.Step]:
-        """The steps that keep a replay from finding the last write, which has failed. They need no
-        space. The zeros at the end show that the file was not cut by accident."""
-        sizes = self._last_write, self._last_write + _HEAD
-        steps = [*((io.TRUNCATE, size) for size in sizes), (io.SYNC, 0)]
-        return [(kind, file, size, None) for file in self._opened for kind, size in steps]
+    def cancel_write(self) -> list[list[io.Step]]:
+        """The ways to keep a replay from finding the last write, which has failed; the best first.
+
+        One restores the zeros, so that a crash leaves at most a torn write. The other needs no
+        write and no space, but the file seems cut by accident until it ends with zeros again.
+        """
+        if not self._opened:
+            return []
+        (file,), start, length = self._opened, self._last_write, self._zeroed_before
+        zeros = bytes(min(self.size, length) - start)
+        sync: io.Step = io.SYNC, file, 0, None
+        return [
+            [(io.WRITE, file, start, zeros), (io.TRUNCATE, file, length, None), sync],
+            [(io.TRUNCATE, file, start, None), (io.TRUNCATE, file, start + _HEAD, None), sync],
+        ]
 
     def end(self) -> tuple[str, list[str]]:
         """Close the journal; return its path, if it has a file, and the files that it covers."""

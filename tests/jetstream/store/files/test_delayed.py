@@ -8,6 +8,7 @@ import itertools
 from collections.abc import Callable
 from random import Random
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from twisted.python.failure import Failure
@@ -303,6 +304,39 @@ def test_a_replay_restores_no_refused_write(
     _refuse_all(busy, "write")
     with pytest.raises(AssertionError) if is_control else contextlib.nullcontext():
         busy.check()
+
+
+@pytest.mark.parametrize("size", [20, 2000])
+@pytest.mark.parametrize("seed", [None, 1, 2])
+def test_a_crash_while_a_write_is_cancelled_is_no_damage(
+    make: type[Files], size: int, seed: int | None, logged_failures: Any
+) -> None:
+    cancel_write = Journal.cancel_write
+    for call in itertools.count(1):
+        busy = Busy(make)
+
+        def fail(name: str, path: str, busy: Busy = busy) -> None:
+            if (name, path) == ("sync", JOURNAL):
+                busy.fail("write", ".log")
+                raise OSError(errno.EIO, "It has failed")
+
+        def cancel(journal: Journal, busy: Busy = busy, call: int = call) -> Any:
+            busy.disk.last_call = busy.disk.calls + call
+            return cancel_write(journal)
+
+        busy.disk.on_call = fail
+        with patch.object(Journal, "cancel_write", cancel), contextlib.suppress(Crash):
+            busy.publish(size=size)
+        if not busy.disk.stopped:
+            break
+        busy.restart(seed)
+        for name, found in busy.stored().items():
+            assert found[: len(busy.confirmed[name])] == busy.confirmed[name]
+        assert not busy.problems()
+    assert call > 3
+    busy.disk.last_call = 2**63
+    busy.check(seed)
+    logged_failures.flush(Crash)
 
 
 def test_streams_stop_if_a_refused_write_stays_in_the_journal(make: type[Files]) -> None:
