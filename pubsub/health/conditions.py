@@ -290,9 +290,9 @@ ARCHIVE_LEFTOVERS = _row(
 LIMIT_REACHED = _row(
     "limit_reached",
     (),
-    "An account has no room for connections, MQTT sessions or retained messages. Or, in the last"
-    " minute, a client was rejected at a storage or consumer limit, or by a full bucket or a full"
-    " stream with quotas.",
+    "An account has no room for connections, MQTT sessions or retained messages, or a consumer none"
+    " for the lines of its turns and priorities. Or, in the last minute, a client was rejected at a"
+    " storage or consumer limit, or by a full bucket or a full stream with quotas.",
     "Remove what is not needed, or raise the limit that the warning names. Set limits for each"
     " user.",
 )

@@ -117,7 +117,7 @@ class Sender:
         removed: RemovedMessages,
         wake: Callable[[], object],
     ) -> None:
-        self._config, self.cursor = config, cursor
+        self._name, self._config, self.cursor = name, config, cursor
         self._stream, self._retention, self._outlet = stream, retention, outlet
         self._answers, self._events, self._wake = answers, events, wake
         self._progress, self._removed = progress, removed
@@ -753,7 +753,7 @@ class Sender:
         if earlier is not None:
             earlier.close()
         self._ahead.discard()
-        self.keys = kind(rule, tokens, self._stream, self.cursor, progress, self._wake)
+        self.keys = kind(rule, tokens, self._stream, self.cursor, progress, self._wake, self._name)
         if earlier is not None and earlier.tokens == tokens:
             self.keys.succeed(earlier)
 

@@ -124,6 +124,7 @@ class KeyOrder:
     :param rule: ``None`` if the consumer has none any more, but still has marks.
     :param tokens: those of the marks.
     :param wake: called when more messages may be ready.
+    :param name: that of the consumer.
     :ivar left: the number of messages in all lines.
     """
 
@@ -135,8 +136,9 @@ class KeyOrder:
         cursor: Cursor,
         progress: Progress,
         wake: Callable[[], object],
+        name: str,
     ) -> None:
-        self._stream, self._progress, self._wake = stream, progress, wake
+        self._stream, self._progress, self._wake, self._name = stream, progress, wake, name
         self.rule, self.tokens = rule, tokens
         self._limit = UNLIMITED if rule is None else rule.limit
         key_tokens = tokens if rule is None else rule.key_tokens
@@ -639,6 +641,10 @@ class KeyOrder:
             return line.first
         end = self._cursor.seq
         return self._firsts.get(mark_of(key, self.tokens), end) if self._firsts else end
+
+    def problem(self) -> str:
+        """Why the order does not apply to all messages; ``""`` if it does."""
+        return ""
 
     def info(self) -> dict[str, Any]:
         """Its fields in ``ConsumerInfo``."""

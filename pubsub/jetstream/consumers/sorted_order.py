@@ -21,6 +21,8 @@ from itertools import islice
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, cast
 
+from twisted.logger import Logger
+
 from pubsub.jetstream.consumers.key_rule import (
     MOST_PRIORITIES,
     UNLIMITED,
@@ -76,6 +78,8 @@ def order_for(
 class SortedOrder(KeyOrder):
     """The sorted backlog of one consumer. The arguments are those of :class:`~.keys.KeyOrder`."""
 
+    _log = Logger()
+
     def __init__(
         self,
         rule: KeyRule | None,
@@ -84,6 +88,7 @@ class SortedOrder(KeyOrder):
         cursor: Cursor,
         progress: Progress,
         wake: Callable[[], object],
+        name: str,
     ) -> None:
         self._rule = own = rule or KeyRule(UNLIMITED, tokens)
         self._sorts = own.sorts
@@ -98,8 +103,10 @@ class SortedOrder(KeyOrder):
         self._chosen: list[LaneLine] = []
         #: whether the last step of sorting has ended at the most lines
         self._is_at_limit = False
+        #: the :meth:`problem`, from then until the whole backlog is sorted
+        self._problem = ""
         self._key_bytes = 0
-        super().__init__(rule, tokens, stream, cursor, progress, wake)
+        super().__init__(rule, tokens, stream, cursor, progress, wake, name)
         if own.limit == UNLIMITED:
             self._keys.released = None
         self._share: MemoryShare | None = MemoryShare(stream.memory.budget, stream.account.name)
@@ -130,6 +137,7 @@ class SortedOrder(KeyOrder):
         rule, ranks = self._rule, len(self._ranks) + 1
         self._queues = LaneQueues(ranks, rule.has_turns, rule.limit, self._keys.held)
         self._chosen, self._key_bytes, self._is_at_limit = [], 0, False
+        self._problem = ""
 
     # memory
 
@@ -171,14 +179,15 @@ class SortedOrder(KeyOrder):
         for _ in range(_PARTS):
             if not (seq := cursor.peek(self._stream.visible)):
                 return cursor.is_searching
-            most = MOST_LINES if self._count_memory() else _FEWEST_LINES
+            has_memory = self._count_memory()
+            most = MOST_LINES if has_memory else _FEWEST_LINES
             if self._limit != UNLIMITED:
                 # keys without room must not keep the others out
                 most += (MOST_PRIORITIES + 1) * len(self._keys.held)
             # while the next message may have no place, reading many would be wasted
             is_full = len(self._lines) >= most
             if is_full and self._keys_at([seq])[0] not in self._lines:
-                self._is_at_limit = True
+                self._reach_limit(has_memory)
                 return False
             together = min(_TOGETHER, most - len(self._lines) + _TOGETHER // 16)
             changed += self._add(*self._upcoming(max(together, _TOGETHER // 16, 1), seq), most)
@@ -186,7 +195,24 @@ class SortedOrder(KeyOrder):
                 break
         self._keys.limit_unstored(cursor.seq)
         self._count_memory()
+        if not cursor.left:
+            self._problem = ""
         return cursor.left > 0
+
+    def _reach_limit(self, has_memory: bool) -> None:
+        self._is_at_limit, stream = True, self._stream
+        if self._problem:
+            return
+        self._problem = (
+            f"it has {len(self._lines)} lines, so turns and priorities do not apply to its later"
+            f" messages yet; {'use fewer keys' if has_memory else 'free the memory budget'}, or add"
+            " workers"
+        )
+        # health checks look only at these streams
+        stream.account.failed.add(stream.config.name)
+        if stream.may_log():
+            text = "Consumer {stream} > {name}: {text}"
+            self._log.warn(text, stream=stream.config.name, name=self._name, text=self._problem)
 
     def _add(self, seqs: list[int], keys: list[bytes], most: int) -> int:
         """Move the cursor past messages while there are at most so many lines, and add them to
@@ -321,6 +347,10 @@ class SortedOrder(KeyOrder):
     def held_back(self) -> int:
         """All sorted messages if none of their keys has room; otherwise 0."""
         return self.left if self._queues.first() is None else 0
+
+    def problem(self) -> str:
+        """Why the order does not apply to all messages; ``""`` if it does."""
+        return self._problem if self._cursor.left else ""
 
     def info(self) -> dict[str, Any]:
         """Its fields in ``ConsumerInfo``."""

@@ -13,7 +13,13 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from pubsub.connection.limit_rejections import LimitRejections
-from pubsub.health.conditions import DEAD_LETTERS_BLOCKED, PART_FAILED, STORE_FAULT, RecentProblems
+from pubsub.health.conditions import (
+    DEAD_LETTERS_BLOCKED,
+    LIMIT_REACHED,
+    PART_FAILED,
+    STORE_FAULT,
+    RecentProblems,
+)
 from pubsub.health.overloads import Overloads
 from pubsub.jetstream import errors
 from pubsub.jetstream.claims import SubjectClaims
@@ -211,6 +217,9 @@ class JetStreamAccount:
                 if text := consumer.dead_letters.problem():
                     text = f"consumer {consumer.name}: {text}"
                     yield DEAD_LETTERS_BLOCKED.problem(text, self.name, stream.name)
+                if (keys := consumer.sender.keys) is not None and (text := keys.problem()):
+                    text = f"consumer {consumer.name}: {text}"
+                    yield LIMIT_REACHED.problem(text, self.name, stream.name)
 
     # methods for streams (IStreamAccount)
 

@@ -8,7 +8,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from twisted.logger import capturedLogs, formatEvent
 
+from pubsub.health.conditions import classified
 from pubsub.jetstream.consumers import key_progress, sorted_order
 from pubsub.jetstream.consumers.consumer import Consumer
 from pubsub.jetstream.consumers.dead_letters import SUBJECT
@@ -366,6 +368,24 @@ def test_beyond_the_bound_jobs_get_their_places_in_the_order_of_arrival(
     assert (state["waiting_keys"]["num_keys"], state["num_pending"]) == (2, 7)
     assert sequences(fetch(queue)) == [1, 3, 2, 4, 5, 6, 7]
     assert info(queue)["sorting"] == {"num_unsorted": 0, "at_limit": False}
+
+
+def test_the_bound_shows_once_in_the_log_and_in_the_health_while_it_lasts(
+    queue: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sorted_order, "MOST_LINES", 2)
+    fill(queue, "ab", TURNS)
+    assert not queue.jetstream.problems()
+    for _ in range(2):
+        with capturedLogs() as events:
+            for key in "abcdef":
+                queue.publish(f"S.{key}")
+            (problem,) = map(classified, queue.jetstream.problems())
+            assert (problem.condition.name, problem.stream) == ("limit_reached", "S")
+            assert problem.text.startswith("consumer c: it has 2 lines")
+            assert names(fetch(queue))[-1] == "f"
+        assert ["S > c: it has 2 lines" in formatEvent(each) for each in events] == [True]
+        assert not queue.jetstream.problems()
 
 
 def test_keys_without_room_keep_no_other_key_out(
