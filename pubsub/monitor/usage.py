@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import sys
 import time
 from collections.abc import Callable
 from contextlib import suppress
+
+from twisted.logger import Logger
 
 from pubsub.runtime.container import allowed_cores, memory_limit, parse_gomemlimit
 from pubsub.state.interfaces import ProcessUsage
@@ -56,11 +59,13 @@ class UsageMeter:
     :ivar memory_limit: the lowest limit of the process, as of the last call.
     """
 
+    _log = Logger()
+
     def __init__(
         self, cpu: CpuMeter | None = None, monotonic: Callable[[], float] = time.monotonic
     ) -> None:
         self._cpu, self._monotonic = cpu or CpuMeter(), monotonic
-        self._rss = 0
+        self._rss, self._has_warned = 0, False
         self._read_limit()
 
     def _read_limit(self) -> None:
@@ -74,11 +79,24 @@ class UsageMeter:
         """The current usage. A container's limit can change while it runs."""
         if self._monotonic() - self._read_at >= _SHORTEST_SPAN:
             self._read_limit()
-        # The last figure stays while there is no free descriptor, or no /proc.
-        with suppress(Exception):
+        self._read_rss()
+        return ProcessUsage(self._cpu.percent(), self._rss, allowed_cores(), self.memory_limit)
+
+    def _read_rss(self) -> None:
+        """The last figure stays after a failure."""
+        try:
             import psutil
 
             # A sandbox may have the /proc of its parent, in which this process has another id.
             pid = int(os.readlink("/proc/self")) if sys.platform == "linux" else None
             self._rss = psutil.Process(pid).memory_info().rss
-        return ProcessUsage(self._cpu.percent(), self._rss, allowed_cores(), self.memory_limit)
+        except Exception as error:  # noqa: BLE001  the other figures are still of use
+            # A lack of descriptors passes, and has its own warning.
+            is_passing = isinstance(error, OSError) and error.errno in (errno.EMFILE, errno.ENFILE)
+            if not (is_passing or self._has_warned):
+                self._has_warned = True
+                self._log.warn(
+                    "Cannot measure the memory of this process, so its figure is wrong and cannot"
+                    " cause a warning: {error!r}. Check that psutil works, and can read /proc",
+                    error=error,
+                )

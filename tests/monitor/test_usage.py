@@ -6,6 +6,7 @@ import errno
 import sys
 
 import pytest
+from twisted.logger import capturedLogs, formatEvent
 
 from pubsub.monitor.usage import CpuMeter, UsageMeter
 
@@ -57,4 +58,14 @@ def test_without_a_free_descriptor_the_last_figure_stays(monkeypatch):
     meter = UsageMeter()
     before = meter().rss
     monkeypatch.setattr("psutil.Process", fail)
-    assert meter().rss == before > 0
+    with capturedLogs() as events:
+        assert meter().rss == before > 0
+    assert events == []
+
+
+def test_a_failure_of_psutil_is_logged_once(monkeypatch):
+    monkeypatch.setitem(sys.modules, "psutil", None)
+    meter = UsageMeter()
+    with capturedLogs() as events:
+        assert (meter().rss, meter().rss) == (0, 0)
+    assert ["import of psutil halted" in formatEvent(each) for each in events] == [True]
