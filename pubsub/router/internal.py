@@ -383,6 +383,12 @@ class BatchClient(InternalClient, ABC):
         """Whether messages wait for later turns."""
         return bool(self._rest)
 
+    def catch_up(self) -> bool:
+        """Process the messages of this turn; return whether none waits any more, here or in the
+        router. No call from the router may lead here."""
+        self.flush()
+        return self._resumed is None
+
     @abstractmethod
     def _process(self, batch: Batch, end: float) -> Steps[None] | None:
         """Process the first messages of a batch, and remove them from it.

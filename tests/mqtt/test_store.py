@@ -22,6 +22,7 @@ from pubsub.mqtt.clients.retained import RetainedReader
 from pubsub.mqtt.encoding import encode
 from pubsub.mqtt.pieces import Pieces, cut
 from pubsub.mqtt.store import queues, sweeper
+from pubsub.mqtt.store.reading import load_first
 from pubsub.router.mqtt_interfaces import IMqttHandler
 from pubsub.state.interfaces import IMqttState
 from tests.mqtt.device import PUBREC, PUBREL, LastWill, Nats, sized, text
@@ -268,6 +269,31 @@ def test_messages_of_nats_clients_that_wait_for_the_disk_are_bounded(
         assert device.payloads(3) == [b"1", b"2", b"3"]
         assert nats.request("$MQTT.pub.t", 5)["seq"]
         assert device.payloads(1) == [b"5"]
+
+
+@pytest.mark.parametrize("is_behind", [False, True])
+def test_a_retained_message_does_not_follow_a_newer_one_that_waits_for_its_stream(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_behind: bool
+) -> None:
+    def load_and_replace(store: Any, seqs: Any) -> Any:
+        messages = yield from load_first(store, seqs)
+        if is_behind:
+            stream.backlog = backlog = WriteBacklog()
+            backlog.is_congested = True
+            stream.clock.callLater(0, backlog.review)
+        for subject in b"t.a", b"$MQTT.rmsgs.t.a":
+            publisher.publish(subject, b"new")
+        return messages
+
+    with _running(tmp_path) as inside, inside.device() as device:
+        for topic in "t/a", "t/b":
+            device.publish(topic, b"old", retain=True)
+        stream = inside.stream("rmsgs").stream.context
+        publisher = inside.call(lambda server: server.mqtt.broker.account("$G").publisher)
+        monkeypatch.setattr("pubsub.mqtt.store.retained._PATIENCE", PATIENCE)
+        monkeypatch.setattr("pubsub.mqtt.store.retained.load_first", load_and_replace)
+        device.subscribe("t/+", options=0)
+        assert [device.receive()[:2] for _ in range(2)] == [("t/a", b"new"), ("t/b", b"old")]
 
 
 @pytest.mark.parametrize(("clean", "qos"), [(True, 1), (False, 0)])

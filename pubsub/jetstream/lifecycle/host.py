@@ -237,6 +237,10 @@ class HostedStream:
         """Whether published messages wait for later turns."""
         return self._sink.has_backlog
 
+    def catch_up(self) -> bool:
+        """See :meth:`pubsub.router.internal.BatchClient.catch_up`."""
+        return self._sink.catch_up()
+
     def listen(self) -> Steps[None]:
         """Subscribe to the subjects of the configuration and start its origins, in steps."""
         yield from self.subscribe()

@@ -14,6 +14,7 @@ from bisect import bisect
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from twisted.internet.task import deferLater
 from zope.interface import implementer
 
 from pubsub.health.work_queue import WorkQueue
@@ -45,8 +46,9 @@ __all__ = ["RetainedService"]
 
 #: The messages of a page, which take about a millisecond on each side, and the searches for it.
 _PAGE, _SEARCHES = 256, 256
-#: The steps for which a request waits for messages that have arrived before it.
-_PATIENCE = 1024
+#: The seconds for which a request waits for messages that the stream has yet to store, and between
+#: two looks. A flood must not hold it until its timeout.
+_PATIENCE, _GLANCE = 1.0, 0.001
 #: The sequences after its first request in which a subscriber gets messages from sources. Without
 #: a limit, one that is slower than a source would never get to its next filter.
 _SOURCED = 1_000_000
@@ -135,11 +137,9 @@ class RetainedService(StreamService):
         yield
         stream = self.stream
         must_confirm = stream.commits.is_in_doubt
+        deadline = stream.clock.seconds() + _PATIENCE
         if not last:
-            for _ in range(_PATIENCE):
-                if not self._hosted.has_backlog:
-                    break
-                yield
+            yield from self._catch_up(deadline)
             last = stream.store.last_seq
             # a later leader may have acknowledged a message a moment ago
             must_confirm = stream.replication is not None or not stream.commits.idle
@@ -173,6 +173,10 @@ class RetainedService(StreamService):
                         # the subscriber tries again
                         return
                 owed = [m for m in messages if m.seq <= last or get_header(m.headers, SOURCE)]
+                # the subscriber already has the messages that wait, and these may replace some
+                yield from self._catch_up(deadline)
+                if stream.store.last_seq != searched:
+                    owed = [m for m in owed if stream.store.subject_of(m.seq)]
                 self._add(page, wanted, owed)
                 taken = len(messages) or 1
             if taken < len(found):
@@ -186,6 +190,11 @@ class RetainedService(StreamService):
                 yield
                 pause = stream.clock.seconds() + TURN / 4
         self._client.publish_long(reply, encode((position, pack_texts(page), done, seq, last)))
+
+    def _catch_up(self, deadline: float) -> Steps[None]:
+        clock = self.stream.clock
+        while not self._hosted.catch_up() and clock.seconds() < deadline:
+            yield deferLater(clock, _GLANCE)
 
     def _add(self, page: list[bytes], wanted: Filter, messages: list[StoredMessage]) -> None:
         """Add the messages that the filter receives to a page."""
