@@ -19,7 +19,7 @@ config:
 container:
   image:
     # A placeholder: build examples/deploy/Dockerfile, and push the image to your registry.
-    fullImageName: registry.example.com/pubsub:0.6.0
+    fullImageName: registry.example.com/pubsub:0.7.0
   resources:
     requests:
       cpu: 250m

@@ -21,7 +21,7 @@ spec:
           containers:
             - name: backup
               # a placeholder for your build of examples/deploy/Dockerfile
-              image: registry.example.com/pubsub:0.6.0
+              image: registry.example.com/pubsub:0.7.0
               command: ["pubsub-admin", "backup"]
               args: ["--server", "nats://pubsub:4222", "--to", "s3://backups/pubsub", "--keep", "7d"]
               envFrom:

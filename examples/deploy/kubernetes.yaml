@@ -51,7 +51,7 @@ spec:
       containers:
         - name: pubsub
           # a placeholder for your build of examples/deploy/Dockerfile
-          image: registry.example.com/pubsub:0.6.0
+          image: registry.example.com/pubsub:0.7.0
           args: ["-c", "/etc/pubsub/server.conf"]
           securityContext:
             readOnlyRootFilesystem: true
