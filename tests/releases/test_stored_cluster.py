@@ -35,8 +35,14 @@ _EXHAUSTED = re.compile(
     "^consumer c: messages that were given up earlier, such as 1, wait for their dead letters"
     "(: message size exceeds maximum allowed|: stream FULL does not answer)?"
 )
+#: And such a source.
+_BEHIND = re.compile(
+    "^Stream PICKED cannot copy its origin PARTS: "
+    "message 2 is not stored: maximum messages exceeded\n?"
+)
 from_level_4 = pytest.mark.parametrize("cluster", RECORDED[3:], indirect=True)
 from_level_5 = pytest.mark.parametrize("cluster", RECORDED[4:], indirect=True)
+from_level_7 = pytest.mark.parametrize("cluster", RECORDED[6:], indirect=True)
 of_level_5 = pytest.mark.parametrize("cluster", ["cluster-5.tar.gz"], indirect=True)
 
 
@@ -63,7 +69,8 @@ def _start(cluster: Cluster) -> None:
         machine.restart()
     cluster.settle()
     cluster.advance(4)
-    found = [(_EXHAUSTED.sub("", health(each)), each.meta.level) for each in cluster]
+    texts = [_EXHAUSTED.sub("", _BEHIND.sub("", health(each))) for each in cluster]
+    found = [(rest, each.meta.level) for rest, each in zip(texts, cluster, strict=True)]
     assert found == [("", LEVEL)] * 3, str(found)
 
 
@@ -110,11 +117,11 @@ def test_mqtt_sessions_go_on(cluster: Cluster) -> None:
 def _check_level_4(cluster: Cluster) -> str:
     """Return the first epoch of ``SAFE``."""
     # Clients cannot tell a stored position from one that a source has estimated by times.
-    positions: list[int] = []
+    positions: list[tuple[str, int]] = []
     hooks = Hooks(cluster.patch, Counter())
-    hooks.after(StoredPosition, "__init__", lambda it, *_: positions.append(it.seq))
+    hooks.after(StoredPosition, "__init__", lambda it, *_: positions.append((it.index, it.seq)))
     _start(cluster)
-    assert {*positions} == {2}
+    assert {seq for index, seq in positions if "SAFE" in index} == {2}
     contents.check(partial(cluster.client, "n1"), partial(poll, cluster))
     hosted = cluster.leader_of("SAFE").server.jetstream.accounts["A"].streams["SAFE"]
     first, *_, last = hosted.stream.context.epochs.all()
@@ -183,6 +190,37 @@ def test_a_release_that_ignored_a_part_of_level_5_would_fail(cluster, name, valu
     with pytest.raises(AssertionError) as failure:
         _check_level_5(cluster)
     assert check in f"{failure.traceback[-1].statement} {failure.value}"
+
+
+def _check_level_7(cluster: Cluster) -> None:
+    _start(cluster)
+    client, until = cluster.client(), partial(poll, cluster)
+    contents.check_predecessor(client, until)
+    contents.check_turns(client)
+    contents.check_letters(client, until)
+
+
+@from_level_7
+def test_predecessors_turns_and_streams_of_letters_last(cluster: Cluster) -> None:
+    stored = [bytes(file.data) for file in cluster["n1"].disk.tree.values() if file]
+    assert any(each.startswith(b"pubsub catalog ") and int(each.split()[2]) >= 8 for each in stored)
+    _check_level_7(cluster)
+
+
+@pytest.mark.parametrize("cluster", ["cluster-7.tar.gz"], indirect=True)
+@pytest.mark.parametrize(
+    ("name", "value", "check"),
+    [
+        ("origins.positions._read_predecessors", lambda *_: {}, "copies"),
+        ("consumers.key_rule._read_priorities", lambda *_: ((), 0), "order"),
+        ("store.server_records.OwnRecord.DEAD_LETTER_STREAM.get", lambda *_: None, "counts"),
+    ],
+)
+def test_a_release_that_ignored_a_part_of_level_7_would_fail(cluster, name, value, check) -> None:
+    cluster.patch.setattr(f"pubsub.jetstream.{name}", value)
+    with pytest.raises(AssertionError) as failure:
+        _check_level_7(cluster)
+    assert check in str(failure.traceback[-1].statement)
 
 
 @from_level_4

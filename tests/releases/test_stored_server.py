@@ -51,6 +51,10 @@ def test_streams_and_mqtt_sessions_go_on(stores: Path, backend: str) -> None:
         device.answer(PUBREL, 1)
         device.expect(PUBCOMP)
         assert login("A").publish("MQTT.a")["seq"] == 2
+        if "FAIR" in _backups(stores):
+            contents.check_predecessor(login("A"), wait_for)
+            contents.check_turns(login("A"))
+            contents.check_letters(login("A"), wait_for)
         if "QUOTA" in _backups(stores):
             contents.check_quota(login)
             contents.accept_dead_letter(login("A"))
@@ -69,3 +73,5 @@ def test_backups_are_restored(stores: Path) -> None:
         contents.check(partial(SocketClient, server.port), wait_for)
         if "QUOTA" in _backups(stores):
             contents.check_quota(partial(SocketClient, server.port))
+        if "FAIR" in _backups(stores):
+            contents.check_turns(client)

@@ -12,6 +12,7 @@ cluster-3  0.3.0rc1  7
 cluster-4  0.4.0rc1  7
 cluster-5  0.5.0     7
 cluster-6  0.6.0     1
+cluster-7  0.7.0     1
 =========  ========  ====
 
 The servers restart once, so one part of the state is in their stores, and one only in their Raft

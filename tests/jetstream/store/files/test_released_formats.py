@@ -7,14 +7,18 @@ from pathlib import Path
 
 import pytest
 
+from pubsub.jetstream.store.files import ownership, records
+from pubsub.jetstream.store.server_records import OwnRecord
 from pubsub.testing.child import ChildServer
 from tests.jetstream.store.files.damaged import cut
 from tests.jetstream.store.files.released import (
+    CREATED,
     FORMATS,
     check,
     message,
     unpack,
 )
+from tests.jetstream.store.model import messages_of
 from tests.jetstream.store.replicas import FIRST, GROUP
 
 
@@ -62,6 +66,66 @@ def test_journal_of_the_released_format_is_needed(tmp_path: Path) -> None:
     store.start()
     assert store.streams["A"].last_seq == 1
     store.stop()
+
+
+def test_thin_hints_and_numbers_beyond_32_bits_are_read(tmp_path: Path) -> None:
+    """``write_wide_index.py`` has made this store."""
+    store = unpack("index-2", tmp_path)
+    assert (store.path / "manifest").read_bytes().startswith(b"pubsub manifest 2\n")
+    assert {each.read_bytes()[:13] for each in store.path.rglob("*.hint")} == {b"pubsub hint 2"}
+    assert {records.parse_header(each.read_bytes()).version for each in store.segments("WIDE")} == {
+        1,
+        3,
+    }
+    for last, end in ((60, store.kill), (61, store.stop), (62, store.stop)):
+        store.start()
+        thin, wide = store.streams["THIN"], store.streams["WIDE"]
+        assert (store.problems(), store.logged) == ([], [])
+        assert all(each.hinted for each in (*thin.log.closed(), *wide.log.closed()))
+        found = [(each.seq, int(each.payload)) for each in messages_of(thin).values()]
+        assert found == [(4096 * number - 1, number) for number in range(1, 13)]
+        seqs = [*range(1, last + 1)]
+        assert [int(each.payload) for each in messages_of(wide).values()] == seqs
+        assert wide.subjects_of(seqs) == [b"s.%d" % seq for seq in seqs]
+        assert wide.message_index.subject_numbers > 2**32
+        assert OwnRecord.FORMER_REPLICAS.get(wide).data == b'{"num_replicas":3}'
+        wide.append(CREATED, b"s.%d" % (last + 1), b"", b"%d" % (last + 1))
+        store.commit("WIDE")
+        store.work()
+        end()
+    assert store.admin("verify") == 0
+
+
+@pytest.mark.parametrize(
+    ("lacking", "kept"),
+    [("", {"OLD"}), ("copy", set()), ("0123*", {"OLD", "interrupted"})],
+    ids=["", "control without copy", "control without note"],
+)
+def test_copy_of_a_store_removes_only_its_own_uploads(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, lacking: str, kept: set[str]
+) -> None:
+    """``write_archiving.py`` has made this store. If ``owner`` were misread, it would keep all."""
+    monkeypatch.setattr(ownership, "_identity", lambda root: ["3 4", "0" * 16, root])
+    store = unpack("archiving-1", tmp_path)
+    store.archive = True
+    for path in (store.path / "archiving").glob(lacking) if lacking else ():
+        path.unlink()
+    names = {store.directory(name).name[-16:]: name for name in ("OLD", "NEW")}
+
+    def archived() -> set[str]:
+        copies = (tmp_path / "archive").glob("[0-9a-f]*")
+        return {names.get(each.name[:16], "interrupted") for each in copies}
+
+    assert archived() == {"OLD", "NEW", "interrupted"}
+    assert ownership.ArchiveOwnership(store.disk, str(store.path)).is_location("/mnt/archive")
+    store.start()
+    for name in names.values():
+        stream = store.streams.pop(name)
+        assert messages_of(stream) == {seq: message(name, seq) for seq in range(1, 61)}
+        store.clock.finish(stream.destroy())
+    store.work()
+    store.stop()
+    assert archived() == kept
 
 
 def test_cut_is_noticed_from_the_first_start_on(tmp_path: Path) -> None:
