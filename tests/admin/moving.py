@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import json
-from contextlib import ExitStack
-
 import pytest
 
 from pubsub.admin.main import main
 from tests.jetstream.processes.clients import Site, code
 from tests.support.patience import wait_for
-from tests.support.ports import free_port
 
 USERS = "authorization { user: a, password: p }\n"
 _NAMES = ["A_MIRROR", "ALL", "EMPTY", "INTEREST", "JOBS", "KV_b", "ORDERS", "SEALED"]
@@ -18,8 +14,8 @@ _NAMES = ["A_MIRROR", "ALL", "EMPTY", "INTEREST", "JOBS", "KV_b", "ORDERS", "SEA
 
 @pytest.fixture
 def site(tmp_path):
-    with ExitStack() as stack:
-        yield Site(tmp_path, stack)
+    with Site(tmp_path) as made:
+        yield made
 
 
 def start(site, **kinds):
@@ -109,11 +105,7 @@ def lines_with(output, start):
 def start_clusters(site, users):
     """Start ``old0`` to ``old2`` of nats-server, and ``new0`` to ``new2``."""
     for cluster, kind in (("old", "newer"), ("new", "native")):
-        ports = [free_port() for _ in range(3)]
-        routes = json.dumps([f"nats://127.0.0.1:{port}" for port in ports])
-        for number, port in enumerate(ports):
-            block = f"cluster {{ name: {cluster}, listen: 127.0.0.1:{port}, routes: {routes} }}\n"
-            site.start(
-                f"{cluster}{number}", kind, site.jetstream(f"{cluster}{number}") + block + users
-            )
-    wait_for(lambda: not any(map(site.health, site.servers)), "both clusters")
+        names = [f"{cluster}{number}" for number in range(3)]
+        for name in names:
+            site.start(name, kind, site.jetstream(name), site.cluster(name, names, cluster), users)
+    site.await_health()

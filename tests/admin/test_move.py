@@ -10,7 +10,6 @@ import pytest
 
 from pubsub.admin.move import command, messages, own_messages, side, update
 from pubsub.admin.move.marks import CopyMark
-from pubsub.testing.child import ChildServer
 from tests.admin.moving import (
     _NAMES,
     USERS,
@@ -23,7 +22,6 @@ from tests.admin.moving import (
     start_clusters,
     take,
 )
-from tests.cluster.processes import command_of
 from tests.jetstream.processes.clients import NO_RESPONDERS, account_jwt, code
 from tests.mqtt.device import Device
 from tests.support.credentials.nsc import Key, Operator, creds_file, user_token
@@ -32,6 +30,7 @@ from tests.support.needs.programs import version_of
 from tests.support.overload import Overload
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
+from tests.support.servers import command_of
 
 __all__ = ["move", "site"]
 
@@ -387,14 +386,12 @@ def test_the_files_of_an_old_nats_server_are_compared_too(site, move):
 @pytest.mark.slow
 def test_an_old_nats_cluster_gets_an_incremental_move_and_a_rollback(site, move):
     """In a cluster, the files of a stream have another creation time than its info."""
-    ports = {"old": free_port(), "other": free_port()}
-    routes = json.dumps([f"nats://127.0.0.1:{port}" for port in ports.values()])
-    for name, port in ports.items():
-        block = f"cluster {{ name: c, listen: 127.0.0.1:{port}, routes: {routes} }}\n"
-        site.start(name, "debian", site.jetstream(name) + block + USERS)
+    members = "old", "other"
+    for name in members:
+        site.start(name, "debian", site.jetstream(name), site.cluster(name, members, "c"), USERS)
     config = site.jetstream("new").replace("{", '{ backup_format: "2.9", ', 1)
     site.start("new", "native", config + USERS)
-    wait_for(lambda: not any(map(site.health, ports)), "the cluster")
+    site.await_health(*members)
     source = site.client("a", "old")
     source.insist("STREAM.CREATE.S", {"name": "S"})
     wait_for(lambda: source.request("S", "1") != NO_RESPONDERS, "the stream")
@@ -598,9 +595,7 @@ def test_a_move_survives_overloaded_servers(site, move, monkeypatch):
     monkeypatch.setattr(side, "_BACKOFF", [0] * 20)
     overload = Overload(site.directory, every=2)
     for name in ("old", "new"):
-        (directory := site.directory / name).mkdir()
-        server = ChildServer(directory, USERS, command=overload.command, jetstream=True)
-        site.servers[name] = site._stack.enter_context(server)
+        site.start(name, overload.command, USERS, jetstream=True)
     source, target = (site.client("a", name) for name in ("old", "new"))
     assert not source.create("S")
     assert not source.consumer(stream="S")

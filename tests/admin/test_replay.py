@@ -9,7 +9,7 @@ import socket
 import subprocess
 import sys
 from base64 import b64decode
-from contextlib import ExitStack, closing
+from contextlib import closing
 
 import pytest
 
@@ -228,11 +228,10 @@ def test_a_delayed_job_in_a_backup_keeps_its_schedule(app, replay, server, tmp_p
     [("auto", ""), ("auto", "backup_format: 2.9"), ("newer", ""), ("debian", "")],
 )
 def test_a_backup_undoes_a_purge_and_newer_messages_stay(replay, tmp_path, kind, setting):
-    with ExitStack() as stack:
-        site = Site(tmp_path, stack)
+    with Site(tmp_path) as site:
         site.start("a", kind, f'jetstream {{ store_dir: "{tmp_path}/store", {setting} }}\n')
         url, backup = f"nats://127.0.0.1:{site.servers['a'].port}", tmp_path / "backup"
-        app = stack.enter_context(closing(Application(url)))
+        app = site.enter_context(closing(Application(url)))
         create_queue(app)
         for number in "123456":
             app(app.js.publish("S.a", number.encode(), headers={"Nats-Msg-Id": number}))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -11,8 +10,8 @@ from twisted.logger import LogEvent, LogLevel, formatEvent, globalLogPublisher
 
 from pubsub.router.python.backend import PythonBackend
 from tests.cluster.leafnodes.world import World
-from tests.cluster.processes import Cluster, Processes
 from tests.support.needs.router import native_backend
+from tests.support.servers import Cluster, Processes
 
 
 @pytest.fixture(params=["python", "native"])
@@ -32,15 +31,15 @@ def pieces(request: pytest.FixtureRequest) -> int:
 @pytest.fixture
 def processes(tmp_path: Path) -> Iterator[Processes]:
     """Starts servers as processes, and stops them after the test."""
-    with ExitStack() as stack:
-        yield Processes(tmp_path, stack)
+    with Processes(tmp_path) as made:
+        yield made
 
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
     """Starts the members of a cluster, and stops them after the test."""
-    with ExitStack() as stack:
-        yield Cluster(tmp_path, stack)
+    with Cluster(tmp_path) as made:
+        yield made
 
 
 @pytest.fixture

@@ -9,7 +9,8 @@ from typing import Any
 import nats
 from nats.aio.client import Client
 
-from tests.cluster.processes import PATIENCE, until
+from tests.support.aio import until
+from tests.support.patience import PATIENCE
 
 __all__ = ["exchange_messages", "until_delivered"]
 

@@ -10,7 +10,9 @@ from nats.aio.client import Client
 from nats.aio.msg import Msg
 
 from pubsub.testing.child import ChildServer
-from tests.cluster.processes import Processes, free_port, until
+from tests.support.aio import until
+from tests.support.ports import free_port
+from tests.support.servers import Processes
 
 
 def linked(processes: Processes, name: str, number: int = 1) -> bool:

@@ -20,10 +20,11 @@ from pubsub.config.build import configure
 from pubsub.server import PubSubServer
 from pubsub.system import remote_servers
 from pubsub.testing.child import ChildServer
-from tests.cluster.processes import Cluster, command_of, free_port
-from tests.cluster.processes import until as true
+from tests.support.aio import until as true
 from tests.support.patience import until
+from tests.support.ports import free_port
 from tests.support.reactor_peer import Peer, connect
+from tests.support.servers import Cluster, command_of
 
 pytestmark = pytest.mark.compared
 

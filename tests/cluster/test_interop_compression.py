@@ -12,8 +12,10 @@ import pytest
 
 from tests.cluster.leaf_pairs import Inbox, Pair, linked, settled
 from tests.cluster.levels import used
-from tests.cluster.processes import Cluster, Processes, command_of, free_port, until
+from tests.support.aio import until
 from tests.support.certs import Authority
+from tests.support.ports import free_port
+from tests.support.servers import Cluster, Processes, command_of
 
 pytestmark = pytest.mark.compared
 

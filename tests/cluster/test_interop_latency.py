@@ -20,7 +20,9 @@ from nats.aio.client import Client
 from nats.aio.msg import Msg
 
 from tests.cluster.gateways.supercluster import Supercluster
-from tests.cluster.processes import ALL_PAIRS, PATIENCE, Cluster, Processes, until
+from tests.support.aio import until
+from tests.support.patience import PATIENCE
+from tests.support.servers import ALL_PAIRS, Cluster, Processes
 
 pytestmark = pytest.mark.compared
 
@@ -136,7 +138,7 @@ def check(metric: dict[str, Any], duration: int, requester_server: str, serving:
 def test_requester_and_service_at_two_servers_of_a_cluster(
     tmp_path: Path, stack: ExitStack, requester_server: str, serving: str
 ) -> None:
-    cluster = Cluster(tmp_path, stack)
+    cluster = stack.enter_context(Cluster(tmp_path))
     cluster.join("a", requester_server, top=ACCOUNTS)
     cluster.join("b", serving, "a", top=ACCOUNTS)
 
@@ -154,7 +156,7 @@ def test_requester_and_service_in_two_clusters(
     tmp_path: Path, stack: ExitStack, requester_server: str, serving: str
 ) -> None:
     """The reply has a gateway prefix."""
-    clusters = Supercluster(tmp_path, stack)
+    clusters = stack.enter_context(Supercluster(tmp_path))
     clusters.join("e", requester_server, "east", top=ACCOUNTS)
     clusters.join("w", serving, "west", gateways={"east": "e"}, top=ACCOUNTS)
 

@@ -13,8 +13,10 @@ import pytest
 from nats.aio.msg import Msg
 
 from tests.cluster.leaf_pairs import Inbox, Pair, linked, settled
-from tests.cluster.processes import ALL_PAIRS, Processes, free_port, until
 from tests.cluster.proxies import Proxies
+from tests.support.aio import until
+from tests.support.ports import free_port
+from tests.support.servers import ALL_PAIRS, Processes
 
 pytestmark = pytest.mark.compared
 

@@ -19,10 +19,11 @@ from nats.aio.client import Client
 
 from pubsub.credentials.nkeys import KeyPair
 from tests.auth.jwt.world import World
-from tests.cluster.processes import Cluster, until
+from tests.support.aio import until
 from tests.support.credentials.tokens import encode, format_credentials
 from tests.support.patience import PATIENCE
 from tests.support.ports import free_port
+from tests.support.servers import Cluster
 
 pytestmark = pytest.mark.compared
 
@@ -45,7 +46,7 @@ class Site:
 
     def __init__(self, directory: Path, stack: ExitStack) -> None:
         self.world = World(now=time.time())
-        self.cluster = Cluster(directory, stack)
+        self.cluster = stack.enter_context(Cluster(directory))
         self._directory = directory
 
     def jwts(self, name: str) -> Path:

@@ -17,10 +17,11 @@ from nats.aio.client import Client
 from nats.aio.msg import Msg
 
 from tests.cluster.exchange import exchange_messages, until_delivered
-from tests.cluster.processes import Cluster, until
+from tests.support.aio import until
 from tests.support.certs import Authority
 from tests.support.needs.programs import program, version_of
 from tests.support.patience import PATIENCE, wait_for
+from tests.support.servers import Cluster
 
 pytestmark = pytest.mark.compared
 

@@ -6,7 +6,6 @@ import json
 import shutil
 import sys
 from collections.abc import Iterator
-from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -29,12 +28,9 @@ HABIT = 50
 @pytest.fixture
 def started(tmp_path: Path) -> Iterator[tuple[Site, Control]]:
     storage = Storage(tmp_path / "disk", build_recorder())
-    with ExitStack() as stack:
-        site = Site(tmp_path, stack)
-        with pytest.MonkeyPatch.context() as patch:
-            for name, value in storage.environment.items():
-                patch.setenv(name, value)
-            site.start("a", "native", f'jetstream {{ store_dir: "{storage.root}" }}')
+    with Site(tmp_path) as site:
+        config = f'jetstream {{ store_dir: "{storage.root}" }}'
+        site.start("a", "native", config, variables=storage.environment)
         yield site, storage.control
         storage.control.stalled = 0
 

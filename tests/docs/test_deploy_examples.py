@@ -6,7 +6,6 @@ import json
 import re
 import subprocess
 import sys
-from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -122,13 +121,11 @@ def test_update_of_three_servers_that_waits_for_their_probes_keeps_all_replicas_
         assert [status(server, path) for path in others] == [200, 200]
         return status(server, startup) == 200
 
-    with ExitStack() as stack:
-        site = Site(tmp_path, stack)
+    with Site(tmp_path) as site:
         for name, port in ports.items():
-            (tmp_path / name).mkdir()
             config = shared.replace("$POD_NAME", name).replace("/data", str(tmp_path / name))
             config = config.replace("port: 6222", f"listen: 127.0.0.1:{port}")
-            site.servers[name] = stack.enter_context(ChildServer(tmp_path / name, config))
+            site.enter_context(site.add(name, config))
         wait_for(lambda: all(map(is_started, site.servers.values())), "the cluster")
         site.client(name="pubsub-0").insist("STREAM.CREATE.S", {"name": "S", "num_replicas": 3})
         for seq, (name, server) in enumerate(site.servers.items(), 1):

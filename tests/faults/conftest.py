@@ -9,14 +9,13 @@ from __future__ import annotations
 import importlib.util
 import os
 from collections.abc import Iterator
-from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
-from tests.cluster.processes import Cluster
 from tests.cluster.proxies import Proxies
 from tests.faults.ears import Ears
+from tests.support.servers import Cluster
 
 
 @pytest.fixture
@@ -33,8 +32,8 @@ def kind() -> str:
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
     """Starts members of a cluster, and stops them after the test; they must not log an
     exception."""
-    with ExitStack() as stack:
-        yield Cluster(tmp_path, stack)
+    with Cluster(tmp_path) as made:
+        yield made
 
 
 @pytest.fixture

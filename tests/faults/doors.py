@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from pubsub.testing.child import ChildServer
-from tests.cluster.processes import Cluster, free_port
 from tests.hostile.peers import hello
+from tests.support.ports import free_port
+from tests.support.servers import Cluster, Server
 
 __all__ = ["CONNECTS", "WELCOME", "open_house"]
 
@@ -41,7 +41,7 @@ WELCOME: dict[str, bytes] = {
 }  # fmt: skip
 
 
-def open_house(cluster: Cluster, router: str) -> tuple[ChildServer, dict[str, int]]:
+def open_house(cluster: Cluster, router: str) -> tuple[Server, dict[str, int]]:
     """Start the server ``a`` of the cluster; return it with its ports by kind of peer."""
     leaf, gateway = free_port(), free_port()
     # nats-server requires a system account for both
@@ -51,4 +51,4 @@ def open_house(cluster: Cluster, router: str) -> tuple[ChildServer, dict[str, in
         f'gateway {{ name: C, listen: "127.0.0.1:{gateway}" }}\n'
     )
     a = cluster.join("a", router, top=top)
-    return a, {"client": a.port, "route": cluster.ports["a"], "leaf": leaf, "gateway": gateway}
+    return a, {"client": a.port, "route": cluster.port("a"), "leaf": leaf, "gateway": gateway}

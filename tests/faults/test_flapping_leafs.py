@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import os
 
-from tests.cluster.processes import Processes, free_port, resident
 from tests.cluster.proxies import Proxies, Proxy
 from tests.faults.ears import Ears, publish
 from tests.hostile.peers import Peer
 from tests.hostile.servers import needs_proc
 from tests.support.patience import wait_for
+from tests.support.ports import free_port
+from tests.support.servers import Processes
 
 pytestmark = needs_proc
 
@@ -83,9 +84,9 @@ def test_two_hundred_disconnects_leave_nothing(
         if turn % 40 == 39:
             get_across(turn)
         if turn == WARM:
-            memory = {name: resident(cluster.servers[name]) for name in before}
+            memory = {name: cluster.servers[name].resident() for name in before}
     get_across(BREAKS)
     for name, expected in before.items():
         wait_for(lambda name=name, expected=expected: figures(cluster, name) == expected)
-    grown = {name: resident(cluster.servers[name]) - was for name, was in memory.items()}
+    grown = {name: cluster.servers[name].resident() - was for name, was in memory.items()}
     assert max(grown.values()) < MOST_GROWTH, grown

@@ -11,12 +11,12 @@ from contextlib import suppress
 
 import pytest
 
-from tests.cluster.processes import Cluster, resident
 from tests.faults.doors import WELCOME, open_house
 from tests.faults.ears import Ears, publish
 from tests.hostile.peers import Peer, hello
 from tests.hostile.servers import needs_proc
 from tests.support.patience import wait_for
+from tests.support.servers import Cluster
 
 pytestmark = needs_proc
 
@@ -105,7 +105,7 @@ def test_invalid_lines_affect_no_other_connection(cluster: Cluster, ears: Ears, 
         published += 1
 
     witnesses()
-    before = resident(a)
+    before = a.resident()
     for door, port in doors.items():
         attempts = [(b"", data) for data in ANY_USER.values()]
         members = [*ANY_USER.values(), *MEMBERS[door].values()]
@@ -116,7 +116,7 @@ def test_invalid_lines_affect_no_other_connection(cluster: Cluster, ears: Ears, 
     numbers = [b"%d" % number for number in range(published)]
     wait_for(lambda: near.payloads("to.a") == numbers)
     wait_for(lambda: far.payloads("to.b") == numbers)
-    grown = resident(a) - before
+    grown = a.resident() - before
     assert grown < MOST_GROWTH
     assert cluster.peers("b") == {"a"}
     wait_for(lambda: cluster.peers("a") == {"b"}, "nobody else is a member")

@@ -8,10 +8,10 @@ from __future__ import annotations
 import random
 from collections import Counter
 
-from tests.cluster.processes import Cluster
 from tests.cluster.proxies import Proxies
 from tests.faults.ears import Ear, Ears
 from tests.support.patience import wait_for
+from tests.support.servers import Cluster
 
 NAMES = "abc"
 SUBJECTS = ["foo", "foo.bar", "foo.*", "foo.>", "bar q", "bar p", "bar.* q"]
@@ -36,7 +36,7 @@ class Run:
     def _start(self, name: str, router: str, proxies: Proxies) -> None:
         """Start a server; ``b`` and ``c`` connect to the earlier ones by links that can be
         interrupted."""
-        others = [proxies.to(self.cluster.ports[other]).port for other in NAMES if other < name]
+        others = [proxies.to(self.cluster.port(other)).port for other in NAMES if other < name]
         self.cluster.join(name, router, *others)
 
     def step(self) -> None:

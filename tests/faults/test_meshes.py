@@ -5,10 +5,10 @@ from __future__ import annotations
 import threading
 from contextlib import suppress
 
-from tests.cluster.processes import Cluster
 from tests.faults.ears import Ear, Ears
 from tests.hostile.peers import Peer
 from tests.support.patience import wait_for
+from tests.support.servers import Cluster
 
 #: connections between two servers: the pool, and one for the system account
 CONNECTIONS = 4

@@ -6,11 +6,11 @@ import json
 
 import pytest
 
-from tests.cluster.processes import Cluster
 from tests.faults.doors import CONNECTS, open_house
 from tests.faults.ears import Ears, publish
 from tests.hostile.peers import Peer
 from tests.support.patience import wait_for
+from tests.support.servers import Cluster
 
 
 def test_second_server_with_the_same_name_is_refused(

@@ -6,6 +6,7 @@ requires Linux, its program ``ip`` and the permission to use it; otherwise, the 
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import subprocess
@@ -13,15 +14,15 @@ import sys
 import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
-from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.cluster.processes import Cluster
+from pubsub.testing.child import OWN_COMMAND
 from tests.faults.ears import Ears, publish
 from tests.support.patience import wait_for
+from tests.support.servers import Cluster, Processes, Server
 
 pytestmark = pytest.mark.slow
 
@@ -95,36 +96,12 @@ def _ip(*arguments: str) -> None:
     subprocess.run(["ip", *arguments], check=True, capture_output=True, timeout=30)
 
 
-class FarCluster(Cluster):
-    """A cluster whose members are in namespaces."""
-
-    def __init__(self, directory: Path, stack: ExitStack, namespaces: Namespaces) -> None:
-        super().__init__(directory, stack)
-        self._spaces = namespaces
-
-    def far(self, name: str, kind: str, *routes: str) -> None:
-        """Start another member that connects to these."""
-        address = self._spaces.address(name)
-        urls = ", ".join(f'"nats-route://{self._spaces.address(route)}:6222"' for route in routes)
-        text = (
-            f"server_name: {name}\nhttp: '{address}:8222'\n"
-            f'cluster {{ name: C, listen: "{address}:6222", routes: [{urls}]\n'
-            f'  ping_interval: "300ms", {SOON} }}\n'
-        )
-        directory = self._directory / name
-        directory.mkdir()
-        command = ["ip", "netns", "exec", self._spaces.of(name), *OWN_COMMAND]
-        flags = ["-a", address, "--router", kind]
-        server = FarServer(directory, text, flags, command)
-        self.servers[name] = self._stack.enter_context(server)
-
-
-class FarServer(ChildServer):
-    """A server that listens on a given address."""
-
-    @property
-    def host(self) -> str:
-        return self._args[self._args.index("-a") + 1]
+def start_in(namespaces: Namespaces, place: str, site: Processes, name: str, config: str) -> Server:
+    """Start a server in the namespace ``place``."""
+    address = namespaces.address(place)
+    command = ["ip", "netns", "exec", namespaces.of(place), *OWN_COMMAND]
+    server = site.add(name, config, args=["-a", address], command=command, host=address)
+    return site.enter_context(server)
 
 
 @pytest.fixture
@@ -165,10 +142,10 @@ def _made(made: Namespaces) -> Iterator[Namespaces]:
 
 
 @pytest.fixture
-def far_cluster(namespaces: Namespaces, tmp_path: Path) -> Iterator[FarCluster]:
+def far_cluster(namespaces: Namespaces, tmp_path: Path) -> Iterator[Cluster]:
     """A cluster whose members the test starts."""
-    with ExitStack() as stack:
-        yield FarCluster(tmp_path, stack, namespaces)
+    with Cluster(tmp_path) as made:
+        yield made
 
 
 #: dropped directions: one server is isolated, or only one direction between two is interrupted
@@ -180,12 +157,19 @@ CUTS: dict[str, list[tuple[str, str]]] = {
 
 @pytest.mark.parametrize("cut", CUTS)
 def test_partitioned_cluster_heals(
-    namespaces: Namespaces, far_cluster: FarCluster, ears: Ears, kind: str, cut: str
+    namespaces: Namespaces, far_cluster: Cluster, ears: Ears, kind: str, cut: str
 ) -> None:
     """Servers that still reach each other stay a cluster; afterwards all are one again."""
     cluster = far_cluster
     for name in "abc":
-        cluster.far(name, kind, *[other for other in "ab" if other < name])
+        address = namespaces.address(name)
+        urls = [f"nats-route://{namespaces.address(other)}:6222" for other in "ab" if other < name]
+        config = f"""
+            server_name: {name}, router: {kind}, http: "{address}:8222"
+            cluster {{ name: C, listen: "{address}:6222", routes: {json.dumps(urls)}
+              ping_interval: "300ms", {SOON} }}
+        """
+        start_in(namespaces, name, cluster, name, config)
     wait_for(cluster.meshed)
     for source, target in CUTS[cut]:
         namespaces.drop(source, target)
@@ -233,10 +217,7 @@ def test_links_survive_an_outage_without_loss(namespaces, ears, tmp_path):
     def start(link, name, text):
         for each in "ab":
             text = text.replace(f"{each.upper()}:", f"{namespaces.address(each)}:")
-        (directory := tmp_path / f"{link}-{name}").mkdir()
-        command = ["ip", "netns", "exec", namespaces.of(name), *OWN_COMMAND]
-        flags = ["-a", namespaces.address(name)]
-        return stack.enter_context(FarServer(directory, text, flags, command))
+        return start_in(namespaces, name, site, f"{link}-{name}", text)
 
     def await_marker(marker):
         for (_, subject), (peer, ear) in paths.items():
@@ -245,7 +226,7 @@ def test_links_survive_an_outage_without_loss(namespaces, ears, tmp_path):
             )
 
     paths, bulk = {}, [os.urandom(100_000)] * 80
-    with ExitStack() as stack:
+    with Processes(tmp_path) as site:
         for link, texts in LINKS.items():
             a, b = (start(link, *each) for each in zip("ab", texts, strict=True))
             paths[link, "up"] = ears.publisher(b), ears.listen(a, "up")

@@ -10,10 +10,10 @@ from collections import Counter
 
 import pytest
 
-from tests.cluster.processes import Cluster
 from tests.cluster.proxies import Proxies
 from tests.faults.ears import Ears, publish
 from tests.support.patience import wait_for
+from tests.support.servers import Cluster
 
 #: detect a silent peer soon, or never, so that a busy machine does not cause it by chance
 SOON, NEVER = "ping_max: 2", "ping_max: 1000"
@@ -25,7 +25,7 @@ def test_silent_link_is_replaced(
     cluster: Cluster, proxies: Proxies, ears: Ears, kind: str, ways: str
 ) -> None:
     b = cluster.join("b", kind, extra=PINGS)
-    proxy = proxies.to(cluster.ports["b"])
+    proxy = proxies.to(cluster.port("b"))
     a = cluster.join("a", kind, proxy.port, extra=PINGS)
     far, near = ears.listen(b, "x.far", "x.old", "work q"), ears.listen(a, "x.near", "work q")
     gone = ears.listen(b, "x.gone")

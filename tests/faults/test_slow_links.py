@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from pubsub.testing.child import ChildServer
-from tests.cluster.processes import Cluster, resident
 from tests.cluster.proxies import Proxies
 from tests.faults.ears import Ear, Ears
 from tests.hostile.peers import Peer
 from tests.hostile.servers import needs_proc
 from tests.support.patience import wait_for
+from tests.support.servers import Cluster
 
 pytestmark = needs_proc
 
@@ -47,7 +47,7 @@ def slow_beside_fast(
 ) -> tuple[ChildServer, ChildServer, ChildServer]:
     """Start three members: ``a`` has a slow link to ``c`` and a fast one to ``b``."""
     c = cluster.join("c", router)
-    proxy = proxies.to(cluster.ports["c"], window)
+    proxy = proxies.to(cluster.port("c"), window)
     extra = 'pool_size: 1, ping_interval: "29s", write_deadline: "60s"'
     a = cluster.join("a", router, proxy.port, extra=extra, top="max_pending: 2MB")
     wait_for(lambda: cluster.meshed("a", "c"))
@@ -68,10 +68,10 @@ def test_slow_route_has_a_bounded_queue_and_delays_no_other(
     wait_for(lambda: knows(cluster, "a", "b", "load") and knows(cluster, "a", "c", "after"))
     publisher = ears.publisher(a)
     load(publisher, 4, *fast)
-    before = resident(a)
+    before = a.resident()
     proxy.forth.rate, proxy.forth.delay = 65536, 0.02
     load(publisher, 320, *fast)
-    grown = resident(a) - before
+    grown = a.resident() - before
     assert grown < 4 * 2 * MEBIBYTE + WORK
     assert "Slow Consumer Detected: " in a.log
     assert cluster.page("a", "varz")["slow_consumer_stats"]["routes"] > 0
@@ -109,7 +109,7 @@ def test_blocked_route_is_closed_after_write_deadline(
 ) -> None:
     """Not only with the next PING, half a minute later; then it reconnects."""
     b = cluster.join("b", router)
-    proxy = proxies.to(cluster.ports["b"], 4096)
+    proxy = proxies.to(cluster.port("b"), 4096)
     extra = 'ping_interval: "29s", write_deadline: "400ms"'
     a = cluster.join("a", router, proxy.port, extra=extra)
     here, there = ears.listen(a, "load"), ears.listen(b, "load", "after")

@@ -24,7 +24,6 @@ from tests.jetstream.processes.clients import Site
 from tests.support.needs.engine import needs_engine
 from tests.support.needs.programs import program
 from tests.support.patience import PATIENCE, WaitTimedOut, wait_for
-from tests.support.ports import free_port
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow, needs_engine]
 
@@ -171,14 +170,12 @@ class _Operator:
     def __init__(self, directory: Path, stack: ExitStack, kind: str) -> None:
         directory.mkdir()
         (directory / "readme").write_text("Read me!\n")
-        self._site = site = Site(directory, stack)
+        self._site = site = stack.enter_context(Site(directory))
         self._down = ""
-        site.ports.update({name: free_port() for name in _NAMES})
         for name in _NAMES:
             top = f"{site.jetstream(name)}server_tags: [{name}]\n{_CONFIG}"
             site.join(name, kind, *_NAMES, top=top)
-        wait_for(lambda: max(map(self._followers, _NAMES)) == 3, "a meta group")
-        wait_for(lambda: not any(map(site.health, _NAMES)), "healthy servers")
+        site.await_jetstream()
 
     def _followers(self, name: str) -> int:
         meta = self._site.page(name, "jsz").get("meta_cluster", {})

@@ -17,7 +17,6 @@ from nats.aio.msg import Msg
 from nats.js.api import StreamSource
 
 from pubsub.monitor.index import PAGES
-from tests.cluster.processes import until
 from tests.operations.application import connect
 from tests.operations.changes import ADD_USERS, CHANGES, LAST_CHANGES, change
 from tests.operations.deployment import (
@@ -31,6 +30,7 @@ from tests.operations.deployment import (
 )
 from tests.operations.runner import Row, Runner
 from tests.operations.slow_readers import fall_behind
+from tests.support.aio import until
 from tests.support.patience import PATIENCE
 
 #: each page of the index with each of its examples, and the pages that the index does not show

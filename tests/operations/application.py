@@ -26,8 +26,8 @@ from paho.mqtt import client as paho
 from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
 
-from tests.cluster.processes import until
 from tests.operations.deployment import HUB, PASSWORD, SERVERS, Deployment
+from tests.support.aio import until
 from tests.support.patience import PATIENCE
 
 #: seconds after which an activity begins a round of its own accord

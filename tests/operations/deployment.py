@@ -31,7 +31,7 @@ import bcrypt
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.monitor.ports import REQUEST_SECONDS
 from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.cluster.processes import until
+from tests.support.aio import until
 from tests.support.certs import Authority, Issued
 from tests.support.credentials.tokens import encode, format_credentials
 from tests.support.patience import PATIENCE

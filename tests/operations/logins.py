@@ -15,7 +15,6 @@ from aiohttp import web
 from nats.aio.client import Client
 from nats.aio.msg import Msg
 
-from tests.cluster.processes import until
 from tests.operations.deployment import (
     ACCOUNTS,
     CALLOUT_ISSUER,
@@ -26,6 +25,7 @@ from tests.operations.deployment import (
     user_jwt,
     user_key,
 )
+from tests.support.aio import until
 from tests.support.patience import PATIENCE
 
 #: By kind of login, the server. A kind is not spread, since a server's limits apply to all of it.

@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from tests.cluster.processes import until
 from tests.operations.application import Application, connect
 from tests.operations.deployment import Config, Deployment
 from tests.operations.logins import KINDS, Crowd, Deciders
+from tests.support.aio import until
 
 #: the links that carry the application's messages
 _VITAL = {"routes", "gateways", "leaf link"}

@@ -292,8 +292,9 @@ def test_nothing_is_lost_or_repeated(upgrade: Upgrade, previous: Sequence[str], 
 @pytest.mark.parametrize(("release", "level"), [_PREVIOUS])
 def test_no_change_from_elsewhere_runs_twice(tmp_path, previous, level):
     """Its clients never retry. The upgrade loses none of their changes."""
-    with ExitStack() as stack:
-        edge, numbers = Edge(tmp_path, stack).begin(OWN_COMMAND, previous), count()
+    with Edge(tmp_path) as edge:
+        edge.begin(OWN_COMMAND, previous)
+        numbers = count()
         assert edge.client("a", "n1").create(num_replicas=3) == 0
         assert level_of(edge.members[0]) == level
         # The links of the other ways end with a member.

@@ -12,10 +12,10 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from pubsub.testing.child import ChildServer
-from tests.cluster.processes import command_of
 from tests.support.certs import Authority
 from tests.support.patience import PATIENCE
 from tests.support.ports import free_port
+from tests.support.servers import command_of
 from tests.support.tls_peer import client_context
 
 _NEEDS_TLS = b"Client sent an HTTP request to an HTTPS server.\n"

@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-import json
 from base64 import b64decode
-from contextlib import ExitStack
 
 import pytest
 
 from pubsub.admin.main import main
 from tests.jetstream.processes.clients import Site, code
-from tests.support.patience import wait_for
-from tests.support.ports import free_port
 
 KINDS = ["native", pytest.param("newer", marks=pytest.mark.interop)]
 
@@ -52,8 +48,8 @@ class Commands:
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
-    with ExitStack() as stack:
-        yield Site(tmp_path_factory.mktemp("servers"), stack)
+    with Site(tmp_path_factory.mktemp("servers")) as made:
+        yield made
 
 
 def empty_server(site, name, kind="native", options=""):
@@ -73,12 +69,10 @@ def emptied(client):
 
 def start_cluster(site, name, kind="native", top=""):
     """Start three servers; return their names."""
-    ports, names = [free_port() for _ in range(3)], [f"{name}{number}" for number in range(3)]
-    routes = json.dumps([f"nats://127.0.0.1:{port}" for port in ports])
-    for each, port in zip(names, ports, strict=True):
-        block = f"cluster {{ name: {name}, listen: 127.0.0.1:{port}, routes: {routes} }}\n"
-        site.start(each, kind, site.jetstream(each) + block + top)
-    wait_for(lambda: not any(map(site.health, names)), "the cluster")
+    names = [f"{name}{number}" for number in range(3)]
+    for each in names:
+        site.start(each, kind, site.jetstream(each), site.cluster(each, names, name), top)
+    site.await_health(*names)
     return names
 
 

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
-from contextlib import ExitStack
 from pathlib import Path
 
 import nats
 from nats.aio.client import Client
 from nats.aio.msg import Msg
 
-from pubsub.testing.child import ChildServer
-from tests.cluster.processes import PATIENCE, Processes, free_port, until
+from tests.support.aio import until
+from tests.support.patience import PATIENCE
+from tests.support.servers import Processes, Server
 
 __all__ = ["Supercluster", "answered", "responders", "no_one_answers", "serves"]
 
@@ -42,14 +42,9 @@ class Supercluster(Processes):
     :ivar clusters: the cluster of each server, by name.
     """
 
-    def __init__(self, directory: Path, stack: ExitStack) -> None:
-        super().__init__(directory, stack)
+    def __init__(self, directory: Path) -> None:
+        super().__init__(directory)
         self.clusters: dict[str, str] = {}
-        self._ports: dict[tuple[str, str], int] = {}
-
-    def port(self, name: str, kind: str = "gateway") -> int:
-        """Return the port of a server, which may not be running yet."""
-        return self._ports.setdefault((name, kind), free_port())
 
     def join(
         self,
@@ -61,7 +56,7 @@ class Supercluster(Processes):
         routes: Iterable[str] = (),
         extra: str = "",
         top: str = ACCOUNTS,
-    ) -> ChildServer:
+    ) -> Server:
         """Start another server.
 
         :param gateways: other clusters, each with the name of a server in it.
@@ -69,18 +64,18 @@ class Supercluster(Processes):
         :param extra: further options of its ``gateway`` block; ``top``: of its configuration.
         """
         self.clusters[name] = cluster
-        urls = ", ".join(f'"nats://127.0.0.1:{self.port(each, "route")}"' for each in routes)
+        members = self.cluster(name, routes)
+        # the name of the gateway is that of the cluster, too
+        del members["cluster"]["name"]
         others = "".join(
-            f' {{ name: {other}, url: "nats://u:p@localhost:{self.port(server)}" }}\n'
+            f' {{ name: {other}, url: "nats://u:p@localhost:{self.port(server, "gateway")}" }}\n'
             for other, server in (gateways or {}).items()
         )
-        text = (
-            f'{top}\ncluster {{\n listen: "127.0.0.1:{self.port(name, "route")}"\n'
-            f" routes: [{urls}]\n}}\n"
-            f'gateway {{\n name: {cluster}\n listen: "127.0.0.1:{self.port(name)}"\n'
-            f" gateways: [\n{others} ]\n {extra}\n}}\n"
+        gateway = (
+            f'gateway {{\n name: {cluster}\n listen: "{self.address(name, "gateway")}"\n'
+            f" gateways: [\n{others} ]\n {extra}\n}}"
         )
-        return self.start(name, kind, text)
+        return self.start(name, kind, top, members, gateway)
 
     def reached(self, name: str) -> set[str]:
         """Return the clusters that a server has outbound gateways to."""

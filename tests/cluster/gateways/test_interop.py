@@ -11,7 +11,6 @@ import json
 import os
 import signal
 from collections.abc import Callable, Coroutine, Iterator
-from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -28,7 +27,7 @@ from tests.cluster.gateways.supercluster import (
     responders,
     serves,
 )
-from tests.cluster.processes import until
+from tests.support.aio import until
 from tests.support.certs import Authority
 
 pytestmark = pytest.mark.compared
@@ -45,8 +44,8 @@ PAIRS = [
 @pytest.fixture
 def clusters(tmp_path: Path) -> Iterator[Supercluster]:
     """Starts clusters of processes, and stops them after the test."""
-    with ExitStack() as stack:
-        yield Supercluster(tmp_path, stack)
+    with Supercluster(tmp_path) as made:
+        yield made
 
 
 def played(play: Callable[[], Coroutine[Any, Any, None]]) -> None:

@@ -14,8 +14,10 @@ import pytest
 from nats.aio.msg import Msg
 
 from tests.cluster.leaf_pairs import Inbox, Pair, linked, settled
-from tests.cluster.processes import Processes, free_port, until
+from tests.support.aio import until
 from tests.support.certs import Authority
+from tests.support.ports import free_port
+from tests.support.servers import Processes
 
 pytestmark = pytest.mark.compared
 

@@ -8,7 +8,9 @@ import nats
 import pytest
 
 from tests.cluster.leaf_pairs import Inbox, settled
-from tests.cluster.processes import Cluster, free_port, until
+from tests.support.aio import until
+from tests.support.ports import free_port
+from tests.support.servers import Cluster
 
 pytestmark = pytest.mark.compared
 

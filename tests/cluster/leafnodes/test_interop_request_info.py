@@ -13,7 +13,9 @@ import pytest
 from nats.aio.client import Client
 
 from tests.cluster.leaf_pairs import Inbox, linked, settled
-from tests.cluster.processes import Processes, free_port, until
+from tests.support.aio import until
+from tests.support.ports import free_port
+from tests.support.servers import Processes
 
 pytestmark = pytest.mark.compared
 

@@ -15,9 +15,9 @@ from pubsub.interfaces import IInternalClient
 from pubsub.jetstream.origins import liveness, retries
 from pubsub.server import PubSubServer
 from pubsub.testing.child import ChildServer
-from tests.cluster.processes import command_of
 from tests.support.patience import PATIENCE, until
 from tests.support.ports import free_port
+from tests.support.servers import command_of
 
 
 @pytest.fixture(params=["native", "debian", "newer"])

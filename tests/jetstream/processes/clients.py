@@ -6,15 +6,11 @@ import itertools
 import json
 import socket
 from collections.abc import Sequence
-from contextlib import ExitStack
-from pathlib import Path
 from typing import Any
-from urllib.error import HTTPError
-from urllib.request import urlopen
 
-from tests.cluster.processes import Cluster
 from tests.support.credentials.nsc import ACCOUNT_LIMITS, Key, Operator, token, user_token
 from tests.support.patience import PATIENCE, wait_for
+from tests.support.servers import Cluster
 
 __all__ = ["NO_RESPONDERS", "Client", "Site", "account_jwt", "code"]
 
@@ -147,24 +143,14 @@ class Client:
 class Site(Cluster):
     """Servers, which may be members of a cluster, and their clients."""
 
-    def __init__(self, directory: Path, stack: ExitStack) -> None:
-        super().__init__(directory, stack)
-        self.directory = directory
-
     def jetstream(self, name: str = "a", more: str = "") -> str:
         """The block that enables JetStream in a server."""
         return f'jetstream {{ store_dir: "{self.directory}/{name}-store"\n{more}\n}}\n'
 
     def client(self, user: str | Key = "", name: str = "a") -> Client:
         client = Client(self.servers[name].port, user)
-        self._stack.callback(client.close)
+        self.callback(client.close)
         return client
 
     def health(self, name: str = "a") -> str:
-        """The error of ``/healthz``; ``""`` if the server is healthy."""
-        try:
-            with urlopen(f"{self.servers[name].http_url}/healthz", timeout=PATIENCE):
-                return ""
-        except HTTPError as error:
-            with error:
-                return str(json.load(error)["error"])
+        return super().health(name)

@@ -4,7 +4,6 @@ expectations are not only our own."""
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -15,8 +14,8 @@ from tests.jetstream.processes.clients import Site
 @pytest.fixture
 def site(tmp_path: Path) -> Iterator[Site]:
     """Starts servers and clients, and stops them after the test."""
-    with ExitStack() as stack:
-        yield Site(tmp_path, stack)
+    with Site(tmp_path) as made:
+        yield made
 
 
 @pytest.fixture(params=["native", pytest.param("newer", marks=pytest.mark.interop)])

@@ -3,10 +3,10 @@
 import json
 from collections import Counter
 
-from pubsub.testing.child import OWN_COMMAND, ChildServer
-from tests.cluster.processes import free_port
+from pubsub.testing.child import OWN_COMMAND
 from tests.jetstream.processes.clients import Site
 from tests.support.patience import wait_for
+from tests.support.servers import as_text
 
 _ACCOUNTS = """
 accounts {
@@ -36,50 +36,34 @@ class Edge(Site):
     def begin(self, others, command=OWN_COMMAND):
         """:param others: the command of the servers without JetStream."""
         names = "n1", "n2", "n3", "plain", "hub1", "hub2"
-        routes = {name: free_port() for name in names}
-        gateways = {name: free_port() for name in (*names[:4], "far")}
-        leafs = {name: free_port() for name in ("hub1", "hub2", "n1")}
-
-        def cluster(name, own, members):
-            urls = json.dumps([f"nats://127.0.0.1:{routes[each]}" for each in members])
-            return (
-                f'cluster {{ name: {own}, listen: "127.0.0.1:{routes[name]}", routes: {urls} }}\n'
-            )
-
-        def gateway(name, own, other, member):
-            remote = f'{{name: {other}, url: "nats://127.0.0.1:{gateways[member]}"}}'
-            listen = f'listen: "127.0.0.1:{gateways[name]}"'
-            return f"gateway {{ name: {own}, {listen}, gateways: [{remote}] }}\n"
 
         def leafnodes(name, hub=""):
-            listen = (
-                f'listen: "127.0.0.1:{leafs[name]}", no_advertise: true' if name in leafs else ""
-            )
-            remote = hub and f'{{url: "nats://a:p@127.0.0.1:{leafs[hub]}", account: A}}'
-            return f"leafnodes {{ {listen}\n remotes: [{remote}] }}\n"
+            block = {"remotes": []}
+            if name in ("hub1", "hub2", "n1"):
+                block |= {"listen": self.address(name, "leafnodes"), "no_advertise": True}
+            if hub:
+                url = f"nats://a:p@{self.address(hub, 'leafnodes')}"
+                block["remotes"] = [{"url": url, "account": "A"}]
+            return {"leafnodes": block}
 
-        def add(name, program, config, api="$JS.API.>"):
-            (directory := self.directory / name).mkdir()
-            config += f"server_name: {name}\nhttp: '127.0.0.1:-1'{_ACCOUNTS.replace('API', api)}"
-            self.servers[name] = server = ChildServer(directory, config, (), program)
-            self._stack.callback(server.kill)
-            server._begin_start()
+        def add(name, program, *config, api="$JS.API.>"):
+            common = f"server_name: {name}\nhttp: '127.0.0.1:-1'{_ACCOUNTS.replace('API', api)}"
+            self.add(name, as_text(*config, common), command=program)
 
         for name in "hub1", "hub2":
-            add(name, others, cluster(name, "H", names[4:]) + leafnodes(name), f"{_DOMAIN}.>")
-        add("far", others, gateway("far", "F", "E", "n1"))
+            hubs = self.cluster(name, names[4:], "H")
+            add(name, others, hubs, leafnodes(name), api=f"{_DOMAIN}.>")
+        add("far", others, self.gateway("far", "F", {"E": "n1"}))
         add("leaf", others, leafnodes("leaf", "n1"))
         for name, hub in zip(names, ("hub1", "hub2", "hub1", ""), strict=False):
-            config = cluster(name, "E", names[:4]) + gateway(name, "E", "F", "far")
-            config += self.jetstream(name, "domain: edge") + leafnodes(name, hub) if hub else ""
-            add(name, command if hub else others, config)
-        for server in self.servers.values():
-            server._await_start()
+            config = [self.cluster(name, names[:4], "E"), self.gateway(name, "E", {"F": "far"})]
+            config += [self.jetstream(name, "domain: edge"), leafnodes(name, hub)] if hub else []
+            add(name, command if hub else others, *config)
+        self.start_together()
         self.members = [self.servers[name] for name in names[:3]]
         self.settle()
         self._watcher = self.client("a", "plain")
         self._watcher.send("SUB $JS.EVENT.ADVISORY.API 1")
-        return self
 
     def settle(self):
         """Wait until the members are healthy, and have all their links."""

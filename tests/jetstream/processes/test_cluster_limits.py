@@ -10,7 +10,6 @@ from tests.jetstream.processes.clients import Client, Site, account_jwt, code
 from tests.support.credentials.nsc import Key, Operator
 from tests.support.needs.engine import needs_engine
 from tests.support.patience import wait_for
-from tests.support.ports import free_port
 
 pytestmark = [needs_engine, pytest.mark.slow]
 
@@ -18,16 +17,9 @@ ANY = {"mem_storage": -1, "disk_storage": -1}
 
 
 def start(site: Site, kind: str, operator: Operator, *tokens: str) -> None:
-    site.ports.update({name: free_port() for name in "abc"})
     for name in "abc":
         site.join(name, kind, *"abc", top=site.jetstream(name) + operator.config(*tokens))
-    wait_for(lambda: not any(map(site.health, "abc")), "a meta leader")
-
-    def followers() -> int:
-        pages = (site.page(name, "jsz").get("meta_cluster", {}) for name in "abc")
-        return max(sum(each["current"] for each in page.get("replicas", ())) for page in pages)
-
-    wait_for(lambda: followers() == 2, "three servers")
+    site.await_jetstream(*"abc")
 
 
 def update(client: Client, name: str, **config: Any) -> int:

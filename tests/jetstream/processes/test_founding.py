@@ -5,13 +5,9 @@ from __future__ import annotations
 import os
 import subprocess
 from collections.abc import Sequence
-from contextlib import ExitStack
-from pathlib import Path
 
 import pytest
 
-from pubsub.testing.child import ChildServer
-from tests.cluster.processes import free_port
 from tests.jetstream.processes.clients import Client, Site, account_jwt
 from tests.support.credentials.nsc import Key, Operator
 from tests.support.needs.engine import needs_engine
@@ -59,25 +55,12 @@ HELM = """
 
 def formed(site: Site, names: Sequence[str]) -> str:
     """Wait until these servers are current members; return the name of their leader."""
-
-    def leader() -> str:
-        for name in names:
-            group = site.page(name, "jsz").get("meta_cluster", {})
-            voters = [
-                it for it in group.get("replicas", ()) if it["current"] and "pending" not in it
-            ]
-            if group.get("leader") == name and len(voters) == len(names) - 1:
-                return name
-        return ""
-
-    wait_for(leader, "the meta group")
-    wait_for(lambda: not any(map(site.health, names)), "health")
-    return leader()
+    site.await_jetstream(*names)
+    return site.meta_leader(*names)
 
 
 def start(site: Site, top: str, **stores: str) -> None:
     """Start a, b and c, with these lines in their ``jetstream`` blocks."""
-    site.ports |= {name: free_port() for name in "abc"}
     for name in "abc":
         own = site.jetstream(name, stores.get(name, "")) + top.replace("NAME", name)
         site.join(name, "native", *"abc", top=own)
@@ -91,27 +74,18 @@ def replicates(client: Client, name: str = "S", **config: object) -> None:
 
 
 @pytest.mark.slow
-def test_the_configuration_of_the_helm_chart_works_through_a_rolling_restart(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    ports = {str(number): free_port() for number in range(3)}
-    with ExitStack() as stack:
-        site = Site(tmp_path, stack)
-        for number, port in ports.items():
-            name = f"nats-{number}"
-            directory = tmp_path / name
-            directory.mkdir()
-            monkeypatch.setenv("SERVER_NAME", name)
-            config = HELM % {**ports, "port": port, "directory": directory}
-            site.servers[name] = stack.enter_context(ChildServer(directory, config))
-        names = [*site.servers]
-        replicates(site.client(name=names[2]))
-        for count, name in enumerate(names, 2):
-            formed(site, names)
-            monkeypatch.setenv("SERVER_NAME", name)
-            site.servers[name].restart()
-            client = site.client(name=name)
-            wait_for(lambda: client.request("S").get("seq") == count, "the stream")  # noqa: B023
+def test_the_configuration_of_the_helm_chart_works_through_a_rolling_restart(site: Site) -> None:
+    names = [f"nats-{number}" for number in range(3)]
+    ports = {name[-1]: site.port(name) for name in names}
+    for name in names:
+        config = HELM % {**ports, "port": site.port(name), "directory": site.directory / name}
+        site.enter_context(site.add(name, config, variables={"SERVER_NAME": name}))
+    replicates(site.client(name=names[2]))
+    for count, name in enumerate(names, 2):
+        formed(site, names)
+        site.servers[name].restart()
+        client = site.client(name=name)
+        wait_for(lambda: client.request("S").get("seq") == count, "the stream")  # noqa: B023
 
 
 @pytest.mark.slow

@@ -7,11 +7,11 @@ import socket
 
 import pytest
 
-from tests.cluster.processes import free_port
 from tests.jetstream.processes.clients import Client, Site
 from tests.support.databases import database, missing
 from tests.support.needs.engine import needs_engine
 from tests.support.patience import wait_for
+from tests.support.ports import free_port
 
 ACCOUNTS = """
 accounts {
@@ -30,24 +30,20 @@ def link(site: Site, how: str, name: str, kind: str, config: str, *others: str) 
         site.join(name, kind, *others, top=config)
         wait_for(lambda: site.page(name, "routez")["num_routes"] >= 4 * len(others), "the routes")
         return
-    port = site.ports.setdefault(f"gateway {name}", free_port())
-    remotes = ", ".join(
-        f'{{name: {other}, url: "nats://127.0.0.1:{site.ports[f"gateway {other}"]}"}}'
-        for other in others
-    )
-    gateway = f'gateway {{ name: {name}, listen: "127.0.0.1:{port}", gateways: [{remotes}] }}'
-    site.start(name, kind, f"{config}\n{gateway}")
+    # the gateway of the cluster C is its server n
+    entries = {other: "n" if other == "C" else other for other in others}
+    site.start(name, kind, config, site.gateway(name, name, entries))
     for direction in ("inbound_gateways", "outbound_gateways") if others else ():
         wait_for(lambda: site.page(name, "gatewayz").get(direction), "the gateways")  # noqa: B023
 
 
 def nats_cluster(site: Site, how: str, config: str = ACCOUNTS) -> None:
     """Start two nats-servers, n and m, with the stream S of one message."""
-    site.ports |= {name: free_port() for name in ("n", "m", "gateway C", "gateway m")}
-    for name, port in (("n", site.ports["gateway C"]), ("m", site.ports["gateway m"])):
-        gateway = f'gateway {{ name: C, listen: "127.0.0.1:{port}" }}' if how == "gateway" else ""
+    for name in "nm":
+        listen = site.address(name, "gateway")
+        gateway = f'gateway {{ name: C, listen: "{listen}" }}' if how == "gateway" else ""
         site.join(name, "newer", "n", "m", top=site.jetstream(name) + config + gateway)
-    wait_for(lambda: not site.health("n") and not site.health("m"), "the election")
+    site.await_health("n", "m")
     client = site.client("a" if config else "", "n")
     wait_for(lambda: client.create() == 0, "the stream")
     assert client.store("S")["seq"] == 1
@@ -90,11 +86,10 @@ def test_requests_are_passed_to_nats_server_with_and_without_own_jetstream(
 
 @pytest.mark.interop
 def test_requests_of_the_global_account_are_passed_on_with_their_domain(site: Site) -> None:
-    site.ports |= {name: free_port() for name in "nm"}
     for name in "nm":
         site.join(name, "newer", "n", "m", top=site.jetstream(name, "domain: hub"))
     site.join("a", "python", "n", top="jetstream { enabled: false, domain: hub }")
-    wait_for(lambda: not site.health("n") and not site.health("m"), "the election")
+    site.await_health("n", "m")
     client = site.client()
     # only the leader answers, and its route may be the later one
     assert client.insist("INFO", prefix="$JS.hub.API")["domain"] == "hub"
@@ -197,11 +192,11 @@ def test_servers_form_one_jetstream_only_with_the_same_database(site: Site) -> N
 def test_the_first_info_of_routes_and_gateways_has_the_fields_of_nats_server(site: Site) -> None:
     found = []
     for name, kind in (("a", "native"), ("n", "newer")):
-        site.ports[name], port = free_port(), free_port()
+        port = site.port(name, "gateway")
         gateway = f'gateway {{ name: C, listen: "127.0.0.1:{port}" }}'
         top = site.jetstream(name, "domain: hub") + ACCOUNTS + gateway
         site.join(name, kind, name, top=top, extra="compression: off")
-        for listener in (site.ports[name], port):
+        for listener in (site.port(name), port):
             with (
                 socket.create_connection(("127.0.0.1", listener)) as link_,
                 link_.makefile() as file,

@@ -2,21 +2,21 @@
 
 import json
 from collections import Counter
-from contextlib import ExitStack
 
-from tests.cluster.processes import command_of
 from tests.jetstream.clustered.remote_changes import life, once
 from tests.jetstream.processes.clients import code
 from tests.jetstream.processes.edge import WAYS, Edge
 from tests.support.needs.engine import needs_engine
 from tests.support.patience import wait_for
+from tests.support.servers import command_of
 
 pytestmark = needs_engine
 
 
 def test_each_way_also_beside_a_frozen_member(tmp_path, kind):
-    with ExitStack() as stack:
-        edge, runs = Edge(tmp_path, stack).begin(command_of(kind)[0]), Counter()
+    with Edge(tmp_path) as edge:
+        edge.begin(command_of(kind)[0])
+        runs = Counter()
         clients = {way: edge.client(user, name) for way, (name, user, _) in WAYS.items()}
 
         def ask(way, api, body=None):

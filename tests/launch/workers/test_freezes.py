@@ -165,13 +165,12 @@ def test_each_kind_of_process_and_transport_is_covered(tmp_path: Path) -> None:
 @pytest.mark.slow
 @needs_engine
 def test_a_first_worker_that_is_frozen_alone_refuses_for_the_others(tmp_path: Path) -> None:
-    with ExitStack() as stack:
-        cluster = Site(tmp_path, stack)
+    with Site(tmp_path) as cluster:
         cluster.join("a", "native", top=cluster.jetstream("a") + "workers: 2\n")
         cluster.join("b", "native", "a", top=cluster.jetstream("b"))
         wait_for(lambda: cluster.page("a", "jsz").get("meta_cluster", {}).get("leader"), "a leader")
         workers = WorkerServer(cluster.servers["a"], 2)
-        stack.callback(workers.close)
+        cluster.callback(workers.close)
         client, first = workers.client(1), workers.pid_of(0)
         client.run("SUB inbox 1")
         os.kill(first, signal.SIGSTOP)

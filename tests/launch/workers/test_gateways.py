@@ -15,11 +15,11 @@ from pubsub.interfaces import InternalMessage, RouterSettings
 from pubsub.launch.workers.gateways import GatewayRelay, RelayedGateways
 from pubsub.testing.child import ChildServer
 from tests.cluster.gateways.raw import INFO, OLD_INFO, a_server, command, outbound
-from tests.cluster.processes import command_of
 from tests.launch.workers.asking import arrives
 from tests.launch.workers.server import Client, WorkerServer, running
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
+from tests.support.servers import command_of
 
 
 class _Wire:

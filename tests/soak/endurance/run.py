@@ -20,7 +20,6 @@ from bench import go_programs
 from bench.servers import ServerFailed
 from pubsub.testing.child import OWN_COMMAND
 from pubsub.testing.logged import logged_exception
-from tests.cluster.processes import until
 from tests.operations.application import Application, connect
 from tests.operations.deployment import HUB, Deployment
 from tests.operations.logins import Deciders
@@ -35,6 +34,7 @@ from tests.soak.endurance.ledger import (
 )
 from tests.soak.endurance.schedule import WATCHED, Restart, Surge, schedule
 from tests.soak.endurance.usage import Sample, measure
+from tests.support.aio import until
 from tests.support.patience import PATIENCE
 
 _ROOT = Path(__file__).parents[3]
