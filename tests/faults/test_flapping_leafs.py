@@ -7,10 +7,9 @@ import os
 from tests.cluster.proxies import Proxies, Proxy
 from tests.faults.ears import Ears, publish
 from tests.hostile.peers import Peer
-from tests.hostile.servers import needs_proc
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
-from tests.support.servers import Processes
+from tests.support.servers import Processes, needs_proc
 
 pytestmark = needs_proc
 

@@ -14,9 +14,8 @@ import pytest
 from tests.faults.doors import WELCOME, open_house
 from tests.faults.ears import Ears, publish
 from tests.hostile.peers import Peer, hello
-from tests.hostile.servers import needs_proc
 from tests.support.patience import wait_for
-from tests.support.servers import Cluster
+from tests.support.servers import Cluster, needs_proc
 
 pytestmark = needs_proc
 

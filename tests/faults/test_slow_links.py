@@ -8,9 +8,8 @@ from pubsub.testing.child import ChildServer
 from tests.cluster.proxies import Proxies
 from tests.faults.ears import Ear, Ears
 from tests.hostile.peers import Peer
-from tests.hostile.servers import needs_proc
 from tests.support.patience import wait_for
-from tests.support.servers import Cluster
+from tests.support.servers import Cluster, needs_proc
 
 pytestmark = needs_proc
 

@@ -22,16 +22,16 @@ def quiet(server: Server) -> None:
     PING."""
 
     def idle() -> bool:
-        before = processor_time(server.child.pid)
+        before = processor_time(server.pid)
         threading.Event().wait(0.25)
-        return processor_time(server.child.pid) - before < 0.1
+        return processor_time(server.pid) - before < 0.1
 
     eventually(lambda: idle() and idle(), "the server has nothing left to do")
 
 
 def bystander(server: Server, action: Action) -> Bystander:
     """Return a bystander that measures its waits in processor time of the server."""
-    return Bystander(server.child.port, dict(action.identity), server.child.pid)
+    return Bystander(server.port, dict(action.identity), server.pid)
 
 
 def additional_wait(server: Server, action: Action, act: Callable[[], object]) -> float:
@@ -55,7 +55,7 @@ def check_delay(start: Starter, action: Action) -> None:
             try:
                 waits.append(additional_wait(server, action, action.prepare(server, 1)))
             finally:
-                server.child.stop()
+                server.stop()
         if waits[-1] <= MOST:
             break
     assert min(waits) <= MOST

@@ -21,7 +21,7 @@ class Deaf(Peer):
         self.sock = socket.socket()
         self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
         self.sock.settimeout(PATIENCE)
-        self.sock.connect(("127.0.0.1", server.child.port))
+        self.sock.connect(("127.0.0.1", server.port))
         self._buffer = b""
         self.read_info()
         self.send(hello() + b"SUB %b 1\r\n" % subject)

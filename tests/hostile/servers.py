@@ -2,28 +2,21 @@
 
 from __future__ import annotations
 
-import json
 import os
 import re
 import time
-import urllib.request
 from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import cached_property
-from pathlib import Path
 from typing import Any, TypeVar
 
 import pytest
 
-from pubsub.testing.child import ChildServer
 from tests.hostile.peers import PATIENCE, Peer
+from tests.support import servers
 
 Found = TypeVar("Found")
-
-needs_proc = pytest.mark.skipif(
-    not Path("/proc/self/status").exists(), reason="memory is read from Linux's /proc"
-)
 
 
 def eventually(find: Callable[[], Found | None], what: str = "") -> Found:
@@ -49,12 +42,10 @@ class Flavour:
         return bool(self.router)
 
 
-class Server:
-    """A running server and its monitoring pages."""
+class Server(servers.Server):
+    """A server, and what it shows of its clients."""
 
-    def __init__(self, child: ChildServer, flavour: Flavour) -> None:
-        self.child = child
-        self.flavour = flavour
+    flavour: Flavour
 
     @cached_property
     def version(self) -> tuple[int, ...]:
@@ -63,31 +54,13 @@ class Server:
 
     def peer(self, source: str = "") -> Peer:
         """Open a connection, and read INFO."""
-        return Peer(self.child.port, source)
+        return Peer(self.port, source)
 
     def client(self, **options: Any) -> Peer:
         """Open a connection, and complete CONNECT and PING."""
         peer = self.peer()
         peer.hello(**options)
         return peer
-
-    def reload(self, old: str, new: str) -> None:
-        """Replace a part of the configuration, and wait until the reload is complete."""
-        text = (self.child.directory / "server.conf").read_text()
-        assert old in text
-        self.child.reload(text.replace(old, new))
-
-    def download(self, path: str) -> None:
-        """Read a monitoring page to its end."""
-        url = f"{self.child.http_url}/{path}"
-        with urllib.request.urlopen(url, timeout=PATIENCE) as answer:
-            while answer.read(1 << 20):
-                pass
-
-    def page(self, path: str) -> Any:
-        """A monitoring page."""
-        with urllib.request.urlopen(f"{self.child.http_url}/{path}", timeout=PATIENCE) as answer:
-            return json.load(answer)
 
     def varz(self, name: str) -> Any:
         """Return one number of /varz."""
@@ -111,7 +84,7 @@ class Server:
     def lines(self, cid: int) -> list[str]:
         """Return the log lines about a connection, except those about its start and end."""
         ours = re.compile(rf"cid:{cid} - ")
-        found = [line for line in self.child.log.splitlines() if ours.search(line)]
+        found = [line for line in self.log.splitlines() if ours.search(line)]
         return [
             line
             for line in found
@@ -120,14 +93,7 @@ class Server:
 
     def descriptors(self) -> int:
         """Return the number of open descriptors."""
-        return len(os.listdir(f"/proc/{self.child.pid}/fd"))
-
-    def resident(self) -> int:
-        """Return the resident memory in bytes."""
-        status = Path(f"/proc/{self.child.pid}/status").read_text()
-        match = re.search(r"VmRSS:\s+(\d+) kB", status)
-        assert match is not None
-        return int(match[1]) * 1024
+        return len(os.listdir(f"/proc/{self.pid}/fd"))
 
 
 class Starter:
@@ -148,7 +114,6 @@ class Starter:
         text = f"http: -1\n{config}\n"
         if self._flavour.ours:
             text += f"router: {self._flavour.router}\n"
-        child = ChildServer(self._factory.mktemp("hostile", numbered=True), text, (), command)
-        child.start()
-        self._stack.callback(child.stop)
-        return Server(child, self._flavour)
+        server = Server(self._factory.mktemp("hostile", numbered=True), text, (), command)
+        server.flavour = self._flavour
+        return self._stack.enter_context(server)

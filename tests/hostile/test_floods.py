@@ -9,7 +9,8 @@ import socket
 import pytest
 
 from tests.hostile.peers import PATIENCE, Peer, Witness, hello
-from tests.hostile.servers import Server, Starter, eventually, needs_proc
+from tests.hostile.servers import Server, Starter, eventually
+from tests.support.servers import needs_proc
 
 FULL = b"-ERR 'maximum connections exceeded'\r\n"
 
@@ -31,7 +32,7 @@ def test_connections_above_the_maximum_get_an_error_and_are_closed(start: Starte
     eventually(lambda: server.varz("connections") == 9, "one has left")
     server.client().ping()
     assert server.varz("total_connections") == 10 + 300 + 1
-    log = server.child.log
+    log = server.log
     assert "maximum connections exceeded" in log
     assert not server.flavour.ours or len(log.splitlines()) < 150, "the flood is not in the log"
 
@@ -64,7 +65,7 @@ class Flood:
         self._sockets: list[socket.socket] = []
         addresses = sources()
         for number in range(count):
-            self._open(server.child.port, addresses[number % len(addresses)])
+            self._open(server.port, addresses[number % len(addresses)])
 
     def _open(self, port: int, source: str) -> None:
         sock = socket.socket()

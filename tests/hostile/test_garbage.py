@@ -49,4 +49,4 @@ def test_server_survives_and_other_clients_receive_everything(start: Starter, ki
             witness.check()
     witness.check()
     eventually(lambda: server.varz("connections") == 2, "all of them are gone")
-    assert not logged_exception(server.child.log)
+    assert not logged_exception(server.log)

@@ -16,11 +16,11 @@ from tests.hostile.servers import Server, Starter, eventually
 
 def reload_again(server: Server, times: int) -> None:
     for number in range(times):
-        before = server.child.log.count("Reloaded server configuration")
-        os.kill(server.child.pid, signal.SIGHUP)
+        before = server.log.count("Reloaded server configuration")
+        os.kill(server.pid, signal.SIGHUP)
         eventually(
             lambda before=before: (  # type: ignore[misc]
-                server.child.log.count("Reloaded server configuration") > before
+                server.log.count("Reloaded server configuration") > before
             ),
             f"reload {number}",
         )
@@ -59,10 +59,10 @@ def test_sigterm_with_many_clients_under_load_exits_with_0(
         publisher = server.client()
         publisher.send(b"PUB load 8192\r\n" + b"x" * 8192 + b"\r\n")
         publisher.ping()
-        server.child.stop()
+        server.stop()
         for peer in peers:
             peer.rest()
-    assert not logged_exception(server.child.log)
+    assert not logged_exception(server.log)
 
 
 def test_lame_duck_mode_notifies_all_clients_even_if_some_do_not_read(start: Starter) -> None:
@@ -73,7 +73,7 @@ def test_lame_duck_mode_notifies_all_clients_even_if_some_do_not_read(start: Sta
         active.send(hello(protocol=1) + b"PING\r\n")
         active.expect(b"PONG\r\n")
         active.read_info()
-        os.kill(server.child.pid, signal.SIGUSR2)
+        os.kill(server.pid, signal.SIGUSR2)
         active.read_info()
         assert active.info["ldm"] is True
         # it had not sent CONNECT, so it is not affected yet
@@ -82,7 +82,7 @@ def test_lame_duck_mode_notifies_all_clients_even_if_some_do_not_read(start: Sta
         with pytest.raises(ConnectionRefusedError):
             server.peer()
         # in lame duck mode, nats-server ignores SIGTERM, too
-        os.kill(server.child.pid, signal.SIGINT)
-        eventually(lambda: not server.child.running, "the end")
-    assert not logged_exception(server.child.log)
-    server.child.kill()
+        os.kill(server.pid, signal.SIGINT)
+        eventually(lambda: not server.running, "the end")
+    assert not logged_exception(server.log)
+    server.kill()

@@ -99,9 +99,8 @@ def provoke(ground: Ground, row: Row, trickle: bool) -> None:
     if server.flavour.ours:
         eventually(
             lambda: (
-                f"cid:{peer.cid} - " in server.child.log
-                and "Client connection closed"
-                in server.child.log.rpartition(f"cid:{peer.cid} - ")[2]
+                f"cid:{peer.cid} - " in server.log
+                and "Client connection closed" in server.log.rpartition(f"cid:{peer.cid} - ")[2]
             ),
             "the last line about a connection",
         )
@@ -145,7 +144,7 @@ def test_input_before_a_half_close_is_processed(
 
 
 def test_client_that_sends_nothing_stays_connected(grounds: Grounds) -> None:
-    with Peer(grounds.open[0].server.child.port) as peer:
+    with Peer(grounds.open[0].server.port) as peer:
         grounds.open[0].witness.check()
         assert peer.silent()
         peer.ping()

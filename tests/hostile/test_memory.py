@@ -7,7 +7,8 @@ from collections.abc import Callable
 import pytest
 
 from tests.hostile.peers import Peer, Witness
-from tests.hostile.servers import Server, Starter, needs_proc
+from tests.hostile.servers import Server, Starter
+from tests.support.servers import needs_proc
 
 pytestmark = needs_proc
 

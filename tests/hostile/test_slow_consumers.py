@@ -6,7 +6,8 @@ import pytest
 
 from tests.hostile.flooding import PAYLOAD, Deaf, load
 from tests.hostile.peers import Witness
-from tests.hostile.servers import Starter, eventually, needs_proc
+from tests.hostile.servers import Starter, eventually
+from tests.support.servers import needs_proc
 
 MEBIBYTE = 1 << 20
 #: Beyond max_pending: the pool of output blocks (16 MiB), the read buffer, one more message.

@@ -157,7 +157,7 @@ def impatient(start_shared: Starter) -> Server:
 @pytest.mark.parametrize("data", [b"", b"PROXY TCP4 1"], ids=["nothing", "half of it"])
 def test_missing_proxy_header_times_out(impatient: Server, data: bytes) -> None:
     server = impatient
-    with Peer(server.child.port) as peer:
+    with Peer(server.port) as peer:
         peer.send(data)
         assert peer.rest() == b""
     assert server.reason(peer.cid) == "Protocol Violation"

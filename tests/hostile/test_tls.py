@@ -34,7 +34,7 @@ def client_hello() -> bytes:
 def _beginning(server: Server, scale: int) -> Callable[[], None]:
     clients = []
     for _ in range(MANY):
-        client = socket.create_connection(("127.0.0.1", server.child.port), PATIENCE)
+        client = socket.create_connection(("127.0.0.1", server.port), PATIENCE)
         assert client.recv(4096).startswith(b"INFO ")
         clients.append(client)
     hello = client_hello()

@@ -13,8 +13,9 @@ import pytest
 from bench.bystanders.action import Action
 from tests.hostile.bystanders import check_delay
 from tests.hostile.peers import PATIENCE, Witness, hello
-from tests.hostile.servers import Server, Starter, needs_proc
+from tests.hostile.servers import Server, Starter
 from tests.support.peer_frames import CLOSE, COMPRESSED, PING, REQUEST, masked
+from tests.support.servers import needs_proc
 
 CONFIG = 'websocket { listen: "127.0.0.1:-1", no_tls: true, compression: true }\n'
 MEBIBYTE = 1 << 20
@@ -24,7 +25,7 @@ MARGIN = 24 * MEBIBYTE
 
 def connect(server: Server, connect: bytes = hello()) -> socket.socket:
     """Connect a client with compression."""
-    port = int(server.child._listener("websocket").rpartition(":")[2])
+    port = int(server._listener("websocket").rpartition(":")[2])
     sock = socket.create_connection(("127.0.0.1", port), PATIENCE)
     sock.sendall(REQUEST[:-2] + b"Sec-WebSocket-Extensions: permessage-deflate\r\n\r\n")
     received = b""
@@ -146,7 +147,7 @@ def test_request_with_many_headers_does_not_delay_a_bystander(start: Starter) ->
 
     def act(server: Server) -> None:
         for _ in range(10):
-            port = int(server.child._listener("websocket").rpartition(":")[2])
+            port = int(server._listener("websocket").rpartition(":")[2])
             with socket.create_connection(("127.0.0.1", port), PATIENCE) as client:
                 client.sendall(request)
                 assert client.recv(4096).startswith(b"HTTP/1.1 101 ")

@@ -8,8 +8,6 @@ import signal
 from collections.abc import Callable
 from pathlib import Path
 from random import Random
-from urllib.error import HTTPError
-from urllib.request import urlopen
 
 from pubsub.testing.logged import logged_exception
 from pubsub.testing.relays import RouteRelays
@@ -54,9 +52,6 @@ class Machine:
             self.check()
             os.kill(self.server.pid, signal.SIGCONT)
             return
-        for path in self.server.directory.glob("*.ports"):
-            # a later server may get the same process id
-            path.unlink()
         self.storage.restore()
         self.server.start()
         self.is_up = True
@@ -107,15 +102,6 @@ class Machine:
         for path in sorted(self.storage.tree, reverse=True)[:-1]:
             self.storage.remove(path)
         self.storage.sync_all()
-
-    def page(self, path: str) -> dict:
-        """A page of the monitoring port, whatever its status."""
-        try:
-            with urlopen(f"{self.server.http_url}/{path}", timeout=60) as answer:
-                return json.load(answer)
-        except HTTPError as error:
-            with error:
-                return json.load(error)
 
     def check(self) -> None:
         """Check that the server has neither ended by itself, nor logged an exception."""
