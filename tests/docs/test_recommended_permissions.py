@@ -267,7 +267,6 @@ def test_fleet_copies_both_ways_with_its_permissions(tmp_path: Path, flags: str)
     with ExitStack() as stack:
         users = []
         for name, config in ("hub", hub), ("site", site):
-            (tmp_path / name).mkdir()
             started = Server(tmp_path / name, config, jetstream=True)
             stack.enter_context(started)
             users.append(stack.enter_context(closing(User(started, "admin"))))

@@ -21,7 +21,6 @@ def test_grants_apply_through_a_leaf_node_but_not_to_its_link(tmp_path, domain):
     configs = {}
 
     def server(name, **config):
-        (tmp_path / name).mkdir()
         configs[name] = config
         config |= {"authorization": {"users": _USERS}, "http": "127.0.0.1:-1"}
         return Server(tmp_path / name, json.dumps(config, indent=1))

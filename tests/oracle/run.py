@@ -208,5 +208,5 @@ def running(programs: Programs, setup: Setup, patience: float) -> Iterator[Run]:
         for side in sides:
             stack.callback(side.servers.kill)
             stack.callback(side.disconnect)
-            side.servers.start()
+            side.servers.start_all()
         yield Run(site, timeline, sides, patience)

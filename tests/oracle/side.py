@@ -123,7 +123,7 @@ class Side:
     def restart(self, step: Step) -> None:
         self.disconnect()
         self.servers.stop()
-        self.servers.start()
+        self.servers.start_all()
 
     def crash(self, step: Step) -> None:
         """Kill our servers. nats-server stops in order, since it promises less after a crash."""

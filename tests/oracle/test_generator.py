@@ -96,7 +96,7 @@ def generated(tmp_path_factory: pytest.TempPathFactory) -> Sequence[Situation]:
     timeline.begin(0)
     with ExitStack() as stack:
         stack.callback(side.servers.stop)
-        side.servers.start()
+        side.servers.start_all()
         for account in "AB":
             for number, step in enumerate(_state()):
                 getattr(side, step.action)(

@@ -14,10 +14,12 @@ from typing import Any
 
 import pytest
 
+from pubsub.testing.child import OWN_COMMAND
 from tests.oracle.connection import Connection, await_interest
 from tests.oracle.servers import Server
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
+from tests.support.servers import UNCOMPILED, Processes
 
 USERS = """
   { user: TEAM, password: p }
@@ -229,15 +231,12 @@ def servers(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[dict[str, Server]]:
     values = {"port": free_port(), "users": USERS, "help": HELP}
-    found = {}
-    with ExitStack() as stack:
+    variables = {} if request.param == "native" else UNCOMPILED
+    with Processes(tmp_path_factory.mktemp("servers"), Server) as site:
         for name, text in ("hub", HUB), ("edge", EDGE):
-            config = f'http: "127.0.0.1:-1"\n{text % values}'
-            server = found[name] = Server(tmp_path_factory.mktemp(name), config, jetstream=True)
-            server.compiled = request.param == "native"
-            stack.enter_context(server)
-        wait_for(lambda: found["hub"].page("leafz")["leafnodes"] == 2, "the links")
-        yield found
+            site.start(name, OWN_COMMAND, text % values, variables=variables, jetstream=True)
+        wait_for(lambda: site.page("hub", "leafz")["leafnodes"] == 2, "the links")
+        yield site.servers
 
 
 @pytest.mark.parametrize(("place", "prefix", "account"), PREFIXES)

@@ -19,6 +19,7 @@ from tests.jetstream.ways.topology import WAYS, running
 from tests.jetstream.ways.visit import Visit
 from tests.oracle.servers import Server
 from tests.support.needs.programs import followed_server
+from tests.support.pages import response
 
 __all__ = ["followed_server"]
 
@@ -83,7 +84,7 @@ def test_all_features_work_together_while_somebody_looks(
         uses = [pool.submit(use, feature) for feature in features]
         while wait(uses, _POLL).not_done:
             for name in WAYS[way].homes:
-                servers[name].page("jsz?consumers=1")
+                response(servers[name], "jsz?consumers=1")
             for name in onlooker.api("STREAM.NAMES")["streams"] or ():
                 # not awaited: nats-server is silent about what it creates or deletes just now
                 onlooker.send(f"{WAYS[way].prefix}.CONSUMER.INFO.{name}.c")

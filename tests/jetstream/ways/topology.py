@@ -8,16 +8,15 @@ JetStream, and ``solo`` two workers. The account A has the streams, and B import
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from pubsub.testing.child import OWN_COMMAND
 from tests.oracle.servers import Server
 from tests.support.patience import wait_for
-from tests.support.ports import free_port
+from tests.support.servers import UNCOMPILED, Processes
 
 EAST = ("e1", "e2", "e3")
 API = "$JS.API"
@@ -81,38 +80,26 @@ def _accounts(has_grants: bool) -> dict[str, Any]:
     }
 
 
-def _links() -> dict[str, dict[str, Any]]:
+def _links(site: Processes) -> dict[str, dict[str, Any]]:
     """By server, the blocks that connect it."""
-    clusters = {"east": [*EAST, "plain"], "west": ["w1"]}
-    routes, gates, hubs = (
-        {name: f"127.0.0.1:{free_port()}" for name in [*EAST, "plain", "w1"]} for _ in range(3)
-    )
-    gateways = [{"name": name, "url": f"nats://{gates[of[0]]}"} for name, of in clusters.items()]
     found: dict[str, dict[str, Any]] = {"solo": {}}
-    for cluster, members in clusters.items():
-        urls = [f"nats://{routes[name]}" for name in members[:3]]
+    for cluster, members in ("east", [*EAST, "plain"]), ("west", ["w1"]):
         for name in members:
             found[name] = {
-                "cluster": {"name": cluster, "listen": routes[name], "routes": urls},
-                "gateway": {"name": cluster, "listen": gates[name], "gateways": gateways},
-                "leafnodes": {"listen": hubs[name], "no_advertise": True},
+                **site.cluster(name, members[:3], cluster),
+                **site.gateway(name, cluster, {"east": "e1", "west": "w1"}),
+                "leafnodes": {"listen": site.address(name, "leafnodes"), "no_advertise": True},
             }
     for name, hub in ("edge", "e1"), ("far", "w1"):
-        remote = {"url": f"nats://A:p@{hubs[hub]}", "account": "A"}
+        remote = {"url": f"nats://A:p@{site.address(hub, 'leafnodes')}", "account": "A"}
         found[name] = {"leafnodes": {"remotes": [remote]}}
     return found
 
 
-def _is_ready(name: str, server: Server) -> bool:
+def _is_linked(name: str, server: Server) -> bool:
     if name in ("edge", "far"):
         return bool(server.page("leafz")["leafnodes"])
-    if name in (*EAST, "w1"):
-        meta = server.page("jsz").get("meta_cluster", {})
-        others = [each for each in meta.get("replicas") or () if each["current"]]
-        if not meta.get("leader") or (meta["leader"] == name and len(others) < len(EAST)):
-            return False
-    is_linked = name == "solo" or server.page("gatewayz")["outbound_gateways"]
-    return bool(is_linked) and server.page("healthz")["status"] == "ok"
+    return name == "solo" or bool(server.page("gatewayz")["outbound_gateways"])
 
 
 @contextmanager
@@ -120,12 +107,9 @@ def running(
     directory: Path, command: Sequence[str] = OWN_COMMAND, *, compiled: bool = True
 ) -> Iterator[dict[str, Server]]:
     """Start all servers. At the end, none may have logged an exception."""
-    servers: dict[str, Server] = {}
-    with ExitStack() as stack:
-        for name, links in _links().items():
-            (directory / name).mkdir()
-            config = {"server_name": name, "http": "127.0.0.1:-1", **links}
-            config |= {"accounts": _accounts(command == OWN_COMMAND), "system_account": "SYS"}
+    with Processes(directory, Server) as site:
+        for name, links in _links(site).items():
+            config = {"accounts": _accounts(command == OWN_COMMAND), "system_account": "SYS"}
             # all features connect at once, also to servers that the sanitizers slow down
             config["authorization"] = {"timeout": 60}
             config["jetstream"] = {
@@ -138,9 +122,9 @@ def running(
                 config["jetstream"]["balance_leaders"] = False
             has_workers = name == "solo" and command == OWN_COMMAND
             config |= {"workers": 2} if has_workers else {}
-            text = json.dumps(config, indent=1)
-            server = servers[name] = Server(directory / name, text, command=command)
-            server.compiled, server.has_workers = compiled, has_workers
-            stack.enter_context(server)
-        wait_for(lambda: all(_is_ready(*each) for each in servers.items()), "one JetStream")
-        yield servers
+            variables = {} if compiled else UNCOMPILED
+            site.start(name, command, links, config, variables=variables).has_workers = has_workers
+        site.await_jetstream(*EAST, "w1")
+        wait_for(lambda: all(_is_linked(*each) for each in site.servers.items()), "the links")
+        site.await_health("solo", "plain", *EAST, "w1")
+        yield site.servers
