@@ -368,7 +368,7 @@ class Application:
             # a new session that is stored
             options["properties"] = Properties(PacketTypes.CONNECT)
             options["properties"].SessionExpiryInterval = 3600
-        port = self._deployment.ports[server]["mqtt"]
+        port = self._deployment.port(server, "mqtt")
         await asyncio.to_thread(device.connect, "127.0.0.1", port, **options)
         device.loop_start()
         self._stack.push_async_callback(asyncio.to_thread, close)

@@ -482,7 +482,7 @@ CHANGES = [
             "cluster": {
                 **_LINK_TIMES,
                 "authorization": {"timeout": 50},
-                "advertise": lambda own, server: f"localhost:{own.ports[server]['cluster']}",
+                "advertise": lambda own, server: f"localhost:{own.port(server, 'cluster')}",
                 "no_advertise": True,
                 "connect_retries": 5,
                 "connect_backoff": True,

@@ -30,12 +30,12 @@ import bcrypt
 
 from pubsub.credentials.nkeys import KeyPair
 from pubsub.monitor.ports import REQUEST_SECONDS
-from pubsub.testing.child import OWN_COMMAND, ChildServer
+from pubsub.testing.child import OWN_COMMAND
 from tests.support.aio import until
 from tests.support.certs import Authority, Issued
 from tests.support.credentials.tokens import encode, format_credentials
 from tests.support.patience import PATIENCE
-from tests.support.ports import free_port
+from tests.support.servers import Processes
 
 HUB = ("n1", "n2", "n3")
 SERVERS = (*HUB, "leaf", "far")
@@ -154,11 +154,11 @@ class Deployment:
         self.directory = directory
         self._command = command
         self._provider_url = provider_url
-        self.servers: dict[str, ChildServer] = {}
+        self._processes = Processes(directory)
+        self.servers = self._processes.servers
+        self.port, self.address = self._processes.port, self._processes.address
         self.patches: list[tuple[str, Config]] = []
         self.pins: list[str] = []
-        kinds = "http", "cluster", "gateway", "leafnodes", "websocket", "mqtt", "http_gateway"
-        self.ports = {name: {kind: free_port() for kind in kinds} for name in SERVERS}
         self.authority = Authority(directory, "old")
         self.next_authority = Authority(directory, "new")
         self._of_application = Authority(directory, "application")
@@ -220,9 +220,6 @@ class Deployment:
 
     # configurations
 
-    def address(self, server: str, kind: str) -> str:
-        return f"127.0.0.1:{self.ports[server][kind]}"
-
     def _tls(self, name: str) -> Config:
         return {**self.files(name), "ca_file": self.ca_file, "timeout": PATIENCE}
 
@@ -241,7 +238,7 @@ class Deployment:
         }
 
     def _gateway(self, server: str, own: str, other: str, *members: str) -> Config:
-        urls = [f"nats://localhost:{self.ports[each]['gateway']}" for each in members]
+        urls = [f"nats://localhost:{self.port(each, 'gateway')}" for each in members]
         remote = {"name": other, "urls": urls, "tls": self._tls(f"{server}-links")}
         listener = self._listener(server, "gateway", "links")
         return {"name": own, "gateways": Named(other=remote), **listener}
@@ -289,7 +286,7 @@ class Deployment:
         return {**login, "timeout": PATIENCE / 2, "account": "APP", "scope_prefix": ""}
 
     def routes(self, login: str = f"route:{PASSWORD}") -> list[str]:
-        return [f"nats://{login}@localhost:{self.ports[each]['cluster']}" for each in HUB]
+        return [f"nats://{login}@localhost:{self.port(each, 'cluster')}" for each in HUB]
 
     def leaf_url(self, user: str) -> str:
         return f"tls://{user}:{PASSWORD}@{self.address('n1', 'leafnodes')}"
@@ -352,13 +349,12 @@ class Deployment:
         if tuple(self._command) == OWN_COMMAND:
             path += [entry or os.getcwd() for entry in sys.path]
         command = ["env", f"PYTHONPATH={os.pathsep.join(path)}", *self._command]
+        stack.enter_context(self._processes)
         for name in SERVERS:
-            (self.directory / name).mkdir()
-            self.servers[name] = ChildServer(self.directory / name, self._text(name), (), command)
-            stack.callback(self.servers[name].kill)
+            self._processes.add(name, self._text(name), command=command)
         for name in SERVERS:
             self.renew(name, short_lived=short_lived)
-        await asyncio.gather(*(asyncio.to_thread(each.start) for each in self.servers.values()))
+        await asyncio.to_thread(self._processes.start_together)
 
     def log(self, server: str) -> str:
         """Return the contents of all log files, the rotated ones too."""

@@ -29,7 +29,7 @@ async def _watch(deployment: Deployment, server: str, protocol: str, stack: Asyn
         transport = client._transport._io_writer.transport
         stack.callback(transport.resume_reading)
     else:
-        port = deployment.ports[server]["mqtt"]
+        port = deployment.port(server, "mqtt")
         reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=deployment.tls())
         transport = writer.transport
         stack.callback(lambda: writer.transport.abort())

@@ -6,20 +6,18 @@ import os
 import socket
 import subprocess
 import sys
-from contextlib import ExitStack
 from functools import cached_property, partial
 from typing import NamedTuple
-from urllib.request import urlopen
 
 import bcrypt
 
-from pubsub.testing.child import ChildServer
 from tests.cluster.proxies import Proxies
 from tests.ordinary import logins
 from tests.support.certs import Authority
 from tests.support.machines import Machines
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
+from tests.support.servers import Processes
 
 #: Bytes per second of a slow link.
 SLOW_LINK = 20_000_000
@@ -50,21 +48,7 @@ def _address(port):
     return f"127.0.0.1:{port}"
 
 
-class _FarServer(ChildServer):
-    """A server on another machine."""
-
-    address = ""
-
-    @property
-    def host(self):
-        return self.address
-
-    @property
-    def http_url(self):
-        return f"http://{self.address}:8222"
-
-
-class Deployment(ExitStack):
+class Deployment(Processes):
     """Running servers of one program.
 
     :ivar places: by name; the streams and the publishers of feeds are at ``n1``.
@@ -72,11 +56,11 @@ class Deployment(ExitStack):
     """
 
     def __init__(self, directory, command, conditions, *, is_ours):
-        super().__init__()
+        super().__init__(directory)
         self.conditions = conditions
-        self.directory, self._command, self.is_ours = directory, command, is_ours
+        self._command, self.is_ours = command, is_ours
         self._proxies = self.enter_context(Proxies())
-        self.servers, self.places, self.authority = {}, {}, ""
+        self.places, self.authority = {}, ""
         self._configs = {}
 
     @cached_property
@@ -91,45 +75,37 @@ class Deployment(ExitStack):
         :param host: the name of the machine, if it is not that of the server.
         :param is_peer: it is nats-server in any case, without JetStream.
         """
-        directory = self.directory / name
-        directory.mkdir(parents=True)
         config = {"server_name": name, "http_port": 8222, **config}
         is_leaf = "remotes" in config.get("leafnodes", {})
         if not (is_leaf or is_peer):
-            config["jetstream"] = {"store_dir": str(directory / "store"), "domain": _DOMAIN}
+            config["jetstream"] = {"store_dir": f"{self.directory}/{name}/store", "domain": _DOMAIN}
         self._configs[name] = config
         program = [NATS_SERVER] if is_peer else self._command
         command = *self.machines.add(host or name), *self.conditions.prefix(self), *program
-        flags = "-a", "0.0.0.0", "-p", "4222"
-        server = _FarServer(directory, json.dumps(config, indent=1), flags, command)
-        server.address = self.machines.address(host or name)
-        self.callback(server.kill)
-        self.servers[name] = server.start()
-        url = f"nats://{login}{server.address}:4222"
+        flags, address = ("-a", "0.0.0.0", "-p", "4222"), self.machines.address(host or name)
+        text = json.dumps(config, indent=1)
+        self.add(name, text, args=flags, command=command, host=address).start()
+        url = f"nats://{login}{address}:4222"
         self.places[name] = Place(url, 0, _DOMAIN if is_leaf else "")
 
-    def reload(self, name, changes):
+    def change(self, name, changes):
         """Change the file of a server of :meth:`start_on`."""
         self.servers[name].reload(json.dumps(self._configs[name] | changes, indent=1))
 
-    def start(self, name, config, *, slow_disk=False, small=False):
+    def start_here(self, name, config, *, slow_disk=False, small=False):
         """Start a server. Unless it is a leaf node, it has JetStream."""
-        directory = self.directory / name
-        directory.mkdir(parents=True)
         config = {"server_name": name, "http": _address(-1), **config}
         is_leaf = "remotes" in config.get("leafnodes", {})
         mqtt = 0 if is_leaf or "gateway" in config else free_port()
         if not is_leaf:
-            config["jetstream"] = {"store_dir": str(directory / "store"), "domain": _DOMAIN}
+            config["jetstream"] = {"store_dir": f"{self.directory}/{name}/store", "domain": _DOMAIN}
         if small and self.is_ours:
             config["memory_limit"] = SMALL
         if mqtt:
             config["mqtt"] = {"listen": _address(mqtt)}
         conditions = self.conditions._replace(slow_disk=True) if slow_disk else self.conditions
         command = *conditions.prefix(self), *self._command
-        server = ChildServer(directory, json.dumps(config, indent=1), command=command)
-        self.callback(server.kill)
-        self.servers[name] = server.start()
+        server = self.add(name, json.dumps(config, indent=1), command=command).start()
         http = server.http_gateway_url if "http_gateway" in config else ""
         self.places[name] = Place(server.url, mqtt, _DOMAIN if is_leaf else "", http)
 
@@ -161,38 +137,28 @@ class Deployment(ExitStack):
         wait_for(lambda: _is_open(front), "the start of HAProxy")
         self.places["haproxy"] = Place(f"nats://{_address(front)}", mqtt)
 
-    def await_health(self):
-        for name, server in self.servers.items():
-            wait_for(lambda server=server: _is_healthy(server), f"the health of {name}")
-
 
 def _is_open(port):
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-def _is_healthy(server):
-    try:
-        with urlopen(f"{server.http_url}/healthz", timeout=5):
-            return True
-    except OSError:
-        return False
-
-
 def _single(deployment, **options):
     gateway = {"http_gateway": {"listen": _address(free_port()), "no_tls": True}}
-    deployment.start("n1", gateway if deployment.is_ours else {}, **options)
+    deployment.start_here("n1", gateway if deployment.is_ours else {}, **options)
 
 
 def _workers(deployment):
-    deployment.start("n1", {"workers": 2} if deployment.is_ours else {})
+    deployment.start_here("n1", {"workers": 2} if deployment.is_ours else {})
 
 
 def _tls(deployment):
     """With hashed passwords as well, a crowd would need all of two cores on either server."""
     authority = Authority(deployment.directory)
     issued = authority.issue("server")
-    deployment.start("n1", {"tls": {"cert_file": issued.cert_file, "key_file": issued.key_file}})
+    deployment.start_here(
+        "n1", {"tls": {"cert_file": issued.cert_file, "key_file": issued.key_file}}
+    )
     deployment.authority = authority.cert_file
 
 
@@ -204,7 +170,7 @@ def _passwords(deployment):
     for number in range(_USERS):
         hashed = bcrypt.hashpw(b"secret%d" % number, bcrypt.gensalt(cost, b"2a")).decode()
         users.append({"user": f"app{number}", "password": hashed})
-    deployment.start("n1", {"authorization": {"users": users}, "no_auth_user": "guest"})
+    deployment.start_here("n1", {"authorization": {"users": users}, "no_auth_user": "guest"})
     deployment.await_health()
     deployment.balance(["n1"])
     url = deployment.places["haproxy"].url.replace("//", "//app#:secret#@")
@@ -213,17 +179,14 @@ def _passwords(deployment):
 
 def _cluster(deployment, **options):
     """Three members, and HAProxy. Two leaf nodes of ``n2`` have a distant and a slow link."""
-    routes, hubs = ({name: free_port() for name in _MEMBERS} for _ in range(2))
-    urls = [f"nats://{_address(port)}" for port in routes.values()]
     for name in _MEMBERS:
-        config = {
-            "cluster": {"name": "main", "listen": _address(routes[name]), "routes": urls},
-            "leafnodes": {"listen": _address(hubs[name]), "no_advertise": True},
-        }
-        deployment.start(name, config, **options)
+        config = deployment.cluster(name, _MEMBERS, "main")
+        hub = {"listen": deployment.address(name, "leafnodes"), "no_advertise": True}
+        deployment.start_here(name, config | {"leafnodes": hub}, **options)
+    port = deployment.port("n2", "leafnodes")
     for name, link in ("leaf", {"round_trip": DISTANT}), ("slow-leaf", {"rate": SLOW_LINK}):
-        remote = {"url": f"nats://{deployment.link(hubs['n2'], **link)}"}
-        deployment.start(name, {"leafnodes": {"remotes": [remote]}})
+        remote = {"url": f"nats://{deployment.link(port, **link)}"}
+        deployment.start_here(name, {"leafnodes": {"remotes": [remote]}})
     deployment.await_health()
     deployment.balance(_MEMBERS)
 
@@ -234,10 +197,9 @@ def _regions(deployment, round_trip):
     links = {name: deployment.link(port, round_trip) for name, port in ports.items()}
     gateways = [{"name": name, "url": f"nats://{link}"} for name, link in links.items()]
     for name, port in ports.items():
-        route = _address(free_port())
         gateway = {"name": name, "listen": _address(port), "advertise": links[name]}
-        config = {"cluster": {"name": name, "listen": route, "routes": [f"nats://{route}"]}}
-        deployment.start(name, {**config, "gateway": {**gateway, "gateways": gateways}})
+        config = deployment.cluster(name, [name], name)
+        deployment.start_here(name, {**config, "gateway": {**gateway, "gateways": gateways}})
     deployment.await_health()
 
 

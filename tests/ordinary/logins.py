@@ -4,9 +4,6 @@ Each server has a machine of its own, since a server trusts its own machine. The
 that people write for nats-server: no route has a password, and no monitoring port has users.
 """
 
-import json
-from urllib.request import urlopen
-
 from tests.support.credentials import minted
 from tests.support.patience import wait_for
 
@@ -22,14 +19,9 @@ LOGIN, SYSTEM_LOGIN = "app:secret@", "sys:secret@"
 _MEMBERS = ("n1", "n2", "n3")
 
 
-def _page(deployment, name, path):
-    with urlopen(f"{deployment.servers[name].http_url}{path}", timeout=5) as answer:
-        return json.load(answer)
-
-
 def _await_routes(deployment, names):
     def is_complete(name):
-        routes = _page(deployment, name, "/routez")["routes"]
+        routes = deployment.page(name, "routez")["routes"]
         return len({route["remote_id"] for route in routes}) == len(names) - 1
 
     wait_for(lambda: all(map(is_complete, names)), "a route between each two servers")
@@ -119,6 +111,6 @@ def helm_scaled(deployment):
     helm(deployment)
     deployment.start_on("n4", _chart(4), LOGIN, host=_pod(3))
     for name in _MEMBERS:
-        deployment.reload(name, _chart(4))
+        deployment.change(name, _chart(4))
     _await_routes(deployment, (*_MEMBERS, "n4"))
     deployment.await_health()
