@@ -26,6 +26,7 @@ from tests.support.needs.engine import needs_engine
 from tests.support.needs.programs import program
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
+from tests.support.servers import Processes
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]
 
@@ -241,22 +242,15 @@ def test_server_without_grants_carries_out_no_request(holder, release, request, 
 
 @needs_engine
 @pytest.mark.parametrize("release", ["41a81a87"])
-def test_cluster_of_an_old_release_carries_out_no_request(release, previous, tmp_path_factory):  # noqa: F811
+def test_cluster_of_an_old_release_carries_out_no_request(release, previous, tmp_path):  # noqa: F811
     """The new server is suspended, and its users' requests must not reach the others unchecked."""
-    ports = free_port(), free_port(), free_port()
-    routes = json.dumps([f"nats://127.0.0.1:{port}" for port in ports])
-    members = ("old", previous, ""), ("other", previous, ""), ("new", OWN_COMMAND, USERS)
-    servers = []
-    with ExitStack() as stack:
-        for port, (name, command, users) in zip(ports, members, strict=True):
-            config = f"{users}server_name: {name}\n"
-            config += f'cluster {{ name: C, listen: "127.0.0.1:{port}", routes: {routes} }}'
-            server = ChildServer(tmp_path_factory.mktemp(name), config, (), command, jetstream=True)
-            stack.enter_context(server)
-            servers.append(server)
+    members = {"old": (previous, ""), "other": (previous, ""), "new": (OWN_COMMAND, USERS)}
+    with Processes(tmp_path) as site:
+        for name, (command, users) in members.items():
+            server = site.start(name, command, users, site.cluster(name, members), jetstream=True)
         wait_for(lambda: "too old for a rolling upgrade" in server.log)
-        admin = stack.enter_context(closing(Nats(servers[0].port)))
-        user = stack.enter_context(closing(Nats(server.port, "py")))
+        admin = site.enter_context(closing(Nats(site.servers["old"].port)))
+        user = site.enter_context(closing(Nats(server.port, "py")))
         bucket = {"name": "KV_carts", "subjects": ["$KV.carts.>"], "allow_direct": True}
         wait_for(lambda: "config" in admin.request("$JS.API.STREAM.CREATE.KV_carts", bucket))
         wait_for(lambda: user.request("$KV.carts.py.1", {"own": 1}))

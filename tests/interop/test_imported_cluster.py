@@ -13,6 +13,7 @@ from pubsub.testing.cluster import ChildCluster
 from tests.jetstream.processes.clients import NO_RESPONDERS, Client, code
 from tests.support.needs.engine import needs_engine
 from tests.support.patience import wait_for
+from tests.support.servers import start_as
 
 pytestmark = [needs_engine, pytest.mark.slow]
 
@@ -48,12 +49,11 @@ def test_no_message_and_no_consumer_is_lost(tmp_path: Path, followed_server: str
         for server in cluster.servers:
             server.stop()
             assert main(["import", *[str(server.directory / "jetstream")] * 2]) == 0
-            server._command = OWN_COMMAND
-        stale.start()
+        start_as(stale, OWN_COMMAND)
         with closing(Client(stale.port)) as client:
             assert code(client.request("S")) == NO_RESPONDERS
             for server in others:
-                server.start()
+                start_as(server, OWN_COMMAND)
             cluster.wait_until_ready()
             wait_for(lambda: client.api("STREAM.INFO.S").get("config", {}).get("num_replicas") == 3)
             cluster.wait_until_ready()

@@ -6,14 +6,14 @@ from __future__ import annotations
 import base64
 import shutil
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, closing
+from contextlib import closing
 from itertools import product
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from pubsub.testing.child import OWN_COMMAND, ChildServer
+from pubsub.testing.child import OWN_COMMAND
 from tests.mqtt.device import Nats
 from tests.releases.earlier import RELEASES, previous  # noqa: F401
 from tests.releases.load import Caller
@@ -21,7 +21,7 @@ from tests.simulation.fleet import template
 from tests.simulation.fleet.template import DOWN, UP
 from tests.support.needs.programs import followed_server  # noqa: F401
 from tests.support.patience import wait_for
-from tests.support.ports import free_port
+from tests.support.servers import Processes
 
 pytestmark = pytest.mark.slow
 
@@ -29,16 +29,14 @@ pytestmark = pytest.mark.slow
 class Node:
     """A server with a domain of its name, and a client."""
 
-    def __init__(self, directory: Path, config: str, stack: ExitStack) -> None:
-        directory.mkdir()
-        self.name, self._directory, self._stack = directory.name, directory, stack
-        store = f'jetstream {{ domain: {self.name}, store_dir: "{directory}" }}'
-        self._config = f"server_name: {self.name}\n{store}\n{config}"
+    def __init__(self, processes: Processes, name: str, config: str) -> None:
+        self._processes, self.name = processes, name
+        store = f'jetstream {{ domain: {name}, store_dir: "{processes.directory / name}" }}'
+        self._config = store, config
 
     def start(self, command: Sequence[str]) -> None:
-        self.server = ChildServer(self._directory, self._config, command=command)
-        self._stack.enter_context(self.server)
-        self.client = self._stack.enter_context(closing(Caller([self.server.port])))
+        self.server = self._processes.start(self.name, command, *self._config)
+        self.client = self._processes.enter_context(closing(Caller([self.server.port])))
 
     def stream(self, verb: str, name: str, config: Any) -> None:
         self.client.api(f"STREAM.{verb}.{name}", name=name, **config)
@@ -57,11 +55,10 @@ class Node:
 class MixedFleet:
     """A hub with isolated sites, which have narrow permissions."""
 
-    def __init__(self, directory: Path, stack: ExitStack) -> None:
-        self._directory, self._stack = directory, stack
-        self._address = f"127.0.0.1:{free_port()}"
+    def __init__(self, processes: Processes) -> None:
+        self._processes, self._address = processes, processes.address("hub", "leafnodes")
         listen = f'leafnodes {{ listen: "{self._address}", isolate_leafnode_interest: true }}'
-        self.hub = Node(directory / "hub", template.accounts("abc") + listen, stack)
+        self.hub = Node(processes, "hub", template.accounts("abc") + listen)
         self.sites: list[Node] = []
         self._sent: list[str] = []
 
@@ -72,7 +69,7 @@ class MixedFleet:
 
     def join(self, name: str, command: Sequence[str]) -> None:
         config = template.accounts() + template.remote(name, [self._address])
-        self.sites.append(site := Node(self._directory / name, config, self._stack))
+        self.sites.append(site := Node(self._processes, name, config))
         site.start(command)
         # nats-server waits long after a request that came before the connection
         self.hub.client.ask(f"$JS.{name}.API.CONSUMER.NAMES.LOG")
@@ -130,8 +127,8 @@ class MixedFleet:
 
 @pytest.fixture
 def fleet(tmp_path: Path) -> Iterator[MixedFleet]:
-    with ExitStack() as stack:
-        yield MixedFleet(tmp_path, stack)
+    with Processes(tmp_path) as processes:
+        yield MixedFleet(processes)
 
 
 @pytest.fixture

@@ -19,8 +19,6 @@ from functools import partial
 from itertools import count
 from pathlib import Path
 from threading import Event
-from urllib.error import HTTPError
-from urllib.request import urlopen
 
 import pytest
 
@@ -35,7 +33,9 @@ from tests.releases.earlier import RELEASES, previous
 from tests.releases.load import Caller, Load, plain_publishers
 from tests.releases.surge import QUEUE_LIMIT, create_consumers
 from tests.support.needs.engine import needs_engine
+from tests.support.pages import health, page_text
 from tests.support.patience import PATIENCE, wait_for
+from tests.support.servers import start_as
 
 __all__ = ["previous"]
 
@@ -65,14 +65,8 @@ def _misread(log: str) -> list[str]:
 
 def level_of(server: ClusterServer) -> int:
     """The level of the cluster."""
-    with urlopen(f"{server.http_url}/metrics") as answer:
-        found = re.search(rb"(?m)^pubsub_meta_level\S* (\d+)", answer.read())
+    found = re.search(r"(?m)^pubsub_meta_level\S* (\d+)", page_text(server, "metrics"))
     return int(found[1]) if found else 0
-
-
-def _start(server: ClusterServer, command: Sequence[str]) -> None:
-    server._command, server._foreign = command, command != OWN_COMMAND
-    server.start()
 
 
 class Upgrade:
@@ -132,7 +126,7 @@ class Upgrade:
         self.work()
         if wipe:
             shutil.rmtree(server.directory / "jetstream")
-        _start(server, command)
+        start_as(server, command)
         self.settle()
 
     def lead(self, server: ClusterServer, *names: str) -> None:
@@ -317,7 +311,7 @@ def test_no_change_from_elsewhere_runs_twice(tmp_path, previous, level):
                 try:
                     for server in servers:
                         server.stop()
-                        _start(server, OWN_COMMAND)
+                        start_as(server, OWN_COMMAND)
                         edge.settle()
                     wait_for(lambda: {*map(level_of, edge.members)} == {LEVEL}, "the next level")
                     goal = len(sent) + 20
@@ -344,16 +338,6 @@ def test_no_change_from_elsewhere_runs_twice(tmp_path, previous, level):
         assert restart(edge.members) == {("p", 1, 1), ("s", 1, 1)}
 
 
-def _health(server: ClusterServer) -> str:
-    """The text of a failure of ``/healthz``; ``""`` for a success."""
-    try:
-        urlopen(f"{server.http_url}/healthz").close()
-    except HTTPError as error:
-        with error:
-            return error.read().decode()
-    return ""
-
-
 @pytest.mark.parametrize(("release", "level"), [_TOO_OLD])
 def test_an_older_cluster_serves_beside_a_new_server_and_is_upgraded_together(
     tmp_path: Path, previous: Sequence[str], level: int
@@ -374,23 +358,23 @@ def test_an_older_cluster_serves_beside_a_new_server_and_is_upgraded_together(
         wait_for(lambda: level_of(one) == level, "the level of the earlier release")
         work(3)
         one.stop()
-        _start(one, OWN_COMMAND)
+        start_as(one, OWN_COMMAND)
         cause = "the release of n2, n3 is too old for a rolling upgrade"
-        wait_for(lambda: cause in one.log and cause in _health(one), "the refusal")
+        wait_for(lambda: cause in one.log and cause in health(one), "the refusal")
         # Streams would be placed on the new server, too, if the others took it for online.
         for _ in range(3):
             work(2)
-        assert [(level_of(each), _health(each)) for each in (two, three)] == [(level, "")] * 2
+        assert [(level_of(each), health(each)) for each in (two, three)] == [(level, "")] * 2
 
         one.stop()
-        _start(one, previous)
+        start_as(one, previous)
         cluster.wait_until_ready(timeout=PATIENCE)
         work(3)
 
         for server in cluster.servers:
             server.stop()
         for server in cluster.servers:
-            _start(server, OWN_COMMAND)
+            start_as(server, OWN_COMMAND)
         cluster.wait_until_ready(timeout=PATIENCE)
         wait_for(lambda: {*map(level_of, cluster.servers)} == {LEVEL}, "the next level")
         work(3)
