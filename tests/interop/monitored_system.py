@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 import socket
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -21,6 +21,7 @@ from pubsub.testing.child import ChildServer
 from tests.support.json_differences import Names
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
+from tests.support.servers import Processes
 
 __all__ = ["PlainClient", "System", "read_page", "running"]
 
@@ -232,15 +233,12 @@ class System:
     """The servers by name, and clients."""
 
     def __init__(self, directory: Path, command: Sequence[str], args: Sequence[str]) -> None:
-        self._stack = ExitStack()
-        self.servers: dict[str, ChildServer] = {}
+        self._processes = Processes(directory)
+        self.servers = self._processes.servers
         kinds = ("route", "gateway", "leafnode")
         self._ports = {f"{name} {kind}": free_port() for name in _SERVERS for kind in kinds}
         for name, text in _SERVERS.items():
-            (directory / name).mkdir()
-            config = f"server_name: {name}\nhttp: '127.0.0.1:-1'\n{_ACCOUNTS}{text % self._ports}"
-            server = ChildServer(directory / name, config, args, command)
-            self.servers[name] = self._stack.enter_context(server)
+            self._processes.start(name, command, _ACCOUNTS, text % self._ports, args=args)
             if name == "b1":
                 # with only one server to choose from, all systems have the same gateways
                 wait_for(lambda: self.page("b1", "gatewayz")[1]["outbound_gateways"], "a gateway")
@@ -253,7 +251,7 @@ class System:
     def client(self, server: str, user: str, **connect: Any) -> PlainClient:
         """Connect a client that stays connected."""
         client = PlainClient(self.servers[server].port, user, **connect)
-        self._stack.callback(client.close)
+        self._processes.callback(client.close)
         return client
 
     def names(self) -> Names:
@@ -266,7 +264,7 @@ class System:
 
     def close(self) -> None:
         """Stop all servers."""
-        self._stack.close()
+        self._processes.close()
 
     def _linked(self) -> bool:
         pages = {name: self.page(name, "varz")[1] for name in self.servers}

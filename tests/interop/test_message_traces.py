@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Callable, Coroutine, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +16,7 @@ from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.support.needs.router import native_backend
 from tests.support.patience import PATIENCE
 from tests.support.ports import free_port
+from tests.support.servers import Processes
 
 pytestmark = pytest.mark.interop
 
@@ -184,17 +185,11 @@ def _with_each_pair(
     found = {}
     commands = {"nats": [followed_server], "own": OWN_COMMAND}
     for near, far in (("nats", "nats"), ("own", "own"), ("own", "nats"), ("nats", "own")):
-        with ExitStack() as stack:
-            servers = []
+        with Processes(tmp_path / f"{near}-{far}") as site:
             blocks = link(free_port())
             for name, kind, block in zip(("one", "two"), (near, far), blocks, strict=True):
-                directory = tmp_path / f"{near}-{far}-{name}"
-                directory.mkdir()
-                config = f"server_name: {name}\n{block}\n{accounts}"
-                server = ChildServer(directory, config, command=commands[kind])
-                servers.append(stack.enter_context(server))
-            urls = [server.url for server in servers]
-            found[near, far] = asyncio.run(talk(*urls))
+                site.start(name, commands[kind], block, accounts)
+            found[near, far] = asyncio.run(talk(*(each.url for each in site.servers.values())))
     return found
 
 

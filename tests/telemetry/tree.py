@@ -5,14 +5,14 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Sequence
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from pathlib import Path
 
 import nats
 
-from pubsub.testing.child import OWN_COMMAND, ChildServer
+from pubsub.testing.child import OWN_COMMAND
 from tests.support.patience import PATIENCE, wait_for
-from tests.support.ports import free_port
+from tests.support.servers import Processes
 from tests.telemetry.collector import attributes, collecting
 
 TRACE = "4bf92f3577b34da6a3ce929d0e0e4736"
@@ -52,23 +52,12 @@ def check_tree(tmp_path: Path, first: Sequence[str] | None = None) -> None:
     :param first: the command of the first server, by default this one.
     """
     accounts = "msg_trace: traces"
-    route = free_port()
-    blocks = (
-        f'cluster {{ name: c, listen: "127.0.0.1:{route}" }}',
-        f'cluster {{ name: c, listen: "127.0.0.1:-1", routes: [ "nats://127.0.0.1:{route}" ] }}',
-    )
-    with collecting() as collector, ExitStack() as stack:
+    with collecting() as collector, Processes(tmp_path) as site:
         config = (CONFIG % (collector.url, accounts)).replace('listen: "127.0.0.1:-1"', "")
         without = re.sub("parts:.*", "", config)
-        servers = []
-        for name, text, block, command in zip(
-            "ab", (without, config), blocks, (first or OWN_COMMAND, OWN_COMMAND), strict=True
-        ):
-            (tmp_path / name).mkdir()
-            text = f"server_name: {name}\n{block}\n{text}"
-            server = ChildServer(tmp_path / name, text, command=command)
-            servers.append(stack.enter_context(server))
-        asyncio.run(_publish_for(servers[0].url, servers[1].url))
+        a = site.start("a", first or OWN_COMMAND, site.cluster("a", []), without)
+        b = site.start("b", OWN_COMMAND, site.cluster("b", "a"), config)
+        asyncio.run(_publish_for(a.url, b.url))
         wait_for(lambda: len(collector.spans) == 4, "the export of all spans")
     spans = {(span.name, attributes(span)["nats.server"]): span for span in collector.spans}
     path = [spans[key] for key in (("receive", "a"), ("send", "a"), ("receive", "b"))]

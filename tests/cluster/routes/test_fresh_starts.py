@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import json
-import subprocess
 import sys
-from contextlib import ExitStack, contextmanager
-from urllib.request import urlopen
+from contextlib import contextmanager
 
 import pytest
 
 from tests.support.certs import Authority
 from tests.support.needs.engine import needs_engine
-from tests.support.patience import PATIENCE, wait_for
+from tests.support.patience import wait_for
 from tests.support.ports import free_port
+from tests.support.servers import Processes
 from tests.support.thorough import rounds
 
 pytestmark = [
@@ -25,16 +23,16 @@ pytestmark = [
 ADDRESSES = ["127.0.0.1", "127.0.0.2", "127.0.0.3"]
 #: a server with a resolver of its own
 PROGRAM = f"""
-import random, runpy
+import random, runpy, sys
+# not the checkout, which would hide an installed package
+del sys.path[0]
 from pubsub.runtime import lookups
 lookups._addresses = lambda host: random.sample({ADDRESSES}, 3)
 runpy.run_module("pubsub", run_name="__main__")
 """
 CONFIG = """
 server_name: n{number}
-listen: "{address}:-1"
-http: "{address}:{http}"
-log_file: "{folder}.log"
+http: "{address}:-1"
 jetstream {{ store_dir: "{folder}" }}
 cluster {{
   name: C, listen: "{address}:{port}", advertise: "{address}:{port}"
@@ -48,17 +46,13 @@ cluster {{
 def started(directory, certified=""):
     """Yield a function that returns a monitoring page of each server, or ``[]``."""
 
-    def page(address, path):
-        with urlopen(f"http://{address}:{values['http']}/{path}", timeout=PATIENCE) as answer:
-            return json.load(answer)
-
     def pages(path):
         try:
-            return [page(address, path) for address in ADDRESSES]
+            return [server.page(path) for server in site.servers.values()]
         except OSError:
             return []
 
-    values = {"port": free_port(), "http": free_port(), "tls": ""}
+    values = {"port": free_port(), "tls": ""}
     if certified:
         authority = Authority(directory)
         issued = authority.issue(
@@ -69,18 +63,17 @@ def started(directory, certified=""):
         )
         files = f'cert_file: "{issued.cert_file}", key_file: "{issued.key_file}"'
         values["tls"] = f'tls {{ {files}, ca_file: "{authority.cert_file}" }}'
-    with ExitStack() as stack:
+    with Processes(directory) as site:
         for number, address in enumerate(ADDRESSES):
-            path, folder = directory / f"{number}.conf", directory / str(number)
-            path.write_text(CONFIG.format(number=number, address=address, folder=folder, **values))
-            # not in the checkout, which would hide an installed package
-            process = subprocess.Popen([sys.executable, "-c", PROGRAM, "-c", path], cwd=directory)
-            stack.callback(stack.enter_context(process).kill)
+            folder, command = directory / str(number), [sys.executable, "-c", PROGRAM]
+            config = CONFIG.format(number=number, address=address, folder=folder, **values)
+            site.add(folder.name, config, args=["-a", address], command=command, host=address)
+        site.start_together()
         yield pages
 
 
 def logs(directory):
-    return "".join(path.read_text() for path in directory.glob("*.log"))
+    return "".join(path.read_text() for path in directory.glob("*/server.log"))
 
 
 @pytest.mark.parametrize("start", range(rounds(4, 50)))

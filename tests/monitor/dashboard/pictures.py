@@ -22,10 +22,10 @@ from typing import Any
 
 import nats
 
-from pubsub.testing.child import ChildServer
+from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.monitor.dashboard.page import Application, Page
 from tests.support.chromium import Chromium
-from tests.support.ports import free_port
+from tests.support.servers import Processes
 
 PLACE = Path(__file__).parents[3] / "docs" / "topics" / "dashboard"
 #: seconds that the plots show
@@ -40,25 +40,11 @@ accounts {
 system_account: SYS
 """
 _HUB = """
-http_port: -1
 http_users: [ { user: ops, password: p } ]
 jetstream: enabled
-leafnodes { listen: "127.0.0.1:%(leaf)d" }
+leafnodes { listen: "%s" }
 """
-_MEMBER = """
-server_name: "%(name)s"
-cluster {
-  name: "%(cluster)s", listen: "127.0.0.1:%(own)d", routes: [ "nats-route://127.0.0.1:%(seed)d" ]
-}
-gateway {
-  name: "%(cluster)s", listen: "127.0.0.1:%(gateway)d"
-  gateways: [ { name: america, url: "nats://127.0.0.1:%(america)d" } ]
-}
-"""
-_LEAF = """
-server_name: "%s"
-leafnodes { remotes: [ { url: "nats://sensors:p@127.0.0.1:%d" } ] }
-"""
+_LEAF = 'leafnodes { remotes: [ { url: "nats://sensors:p@%s" } ] }'
 
 
 class Shop:
@@ -147,26 +133,17 @@ def read_slowly(server: ChildServer) -> socket.socket:
 
 def start(stack: ExitStack) -> dict[str, ChildServer]:
     """Start the servers."""
-    place = Path(stack.enter_context(TemporaryDirectory()))
-    leaf, seed, america = (free_port() for _ in range(3))
-    servers = {}
-
-    def run(name: str, config: str, **options: bool) -> None:
-        (place / name).mkdir()
-        servers[name] = stack.enter_context(ChildServer(place / name, config, **options))
-
-    ports = {"seed": seed, "america": america}
+    site = stack.enter_context(Processes(Path(stack.enter_context(TemporaryDirectory()))))
+    hub = site.address("paris-1", "leafnodes")
     for name in ("paris-1", "paris-2", "paris-3", "denver-1"):
-        cluster = "europe" if name.startswith("paris") else "america"
-        ports["own"] = seed if name == "paris-1" else free_port()
-        ports["gateway"] = america if cluster == "america" else free_port()
-        config = _MEMBER % {**ports, "name": name, "cluster": cluster} + _ACCOUNTS
-        if name == "paris-1":
-            config += _HUB % {"leaf": leaf}
-        run(name, config, jetstream=name == "paris-1")
+        cluster, seed = ("europe", "paris-1") if "paris" in name else ("america", name)
+        config = [_ACCOUNTS, site.cluster(name, [seed], cluster)]
+        config += [site.gateway(name, cluster, {"america": "denver-1"})]
+        config += [_HUB % hub] * (name == "paris-1")
+        site.start(name, OWN_COMMAND, *config, jetstream=name == "paris-1")
     for name in ("factory-1", "factory-2"):
-        run(name, _LEAF % (name, leaf))
-    return servers
+        site.start(name, OWN_COMMAND, _LEAF % hub)
+    return site.servers
 
 
 def main() -> None:
@@ -222,18 +199,15 @@ def replicas() -> None:
         await client.close()
         return servers[int(info.cluster.leader[-1]) - 1]
 
-    ports = [free_port() for _ in range(3)]
-    routes = json.dumps([f"nats://127.0.0.1:{port}" for port in ports])
-    with ExitStack() as stack:
-        servers = []
-        for number, port in enumerate(ports, 1):
-            config = f"server_name: paris-{number}, http_port: -1\n{_ACCOUNTS}"
-            config += f'cluster {{ name: europe, listen: "127.0.0.1:{port}", routes: {routes} }}'
-            place = Path(stack.enter_context(TemporaryDirectory()))
-            servers.append(stack.enter_context(ChildServer(place, config, jetstream=True)))
+    names = "paris-1", "paris-2", "paris-3"
+    with TemporaryDirectory() as place, Processes(Path(place)) as site:
+        for name in names:
+            block = site.cluster(name, names, "europe")
+            site.start(name, OWN_COMMAND, _ACCOUNTS, block, jetstream=True)
+        servers = [*site.servers.values()]
         time.sleep(5)
         leader = asyncio.run(use(servers))
-        browser = stack.enter_context(Chromium())
+        browser = site.enter_context(Chromium())
         page = Page(browser, leader.http_url)
         page.enter_login(None, user="sys", **{"pass": "p"})
         page.finish("Log in")

@@ -9,8 +9,8 @@ import json
 import random
 import time
 from base64 import urlsafe_b64encode
-from collections.abc import Callable, Iterable
-from contextlib import ExitStack, closing
+from collections.abc import Iterable
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 from urllib.request import urlopen
@@ -19,7 +19,7 @@ import pytest
 from nats.js.errors import KeyNotFoundError, ObjectNotFoundError
 
 from pubsub.consensus import library
-from pubsub.testing.child import ChildServer
+from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.auth.jwt.world import UNLIMITED, World
 from tests.monitor.dashboard.one_server import (
     CONFIG,
@@ -36,6 +36,7 @@ from tests.monitor.dashboard.page import Application, Page
 from tests.support.certs import Authority
 from tests.support.overload import Overload
 from tests.support.patience import PATIENCE, wait_for
+from tests.support.servers import Processes
 
 __all__ = ["app", "page", "server", "tab"]
 
@@ -796,26 +797,18 @@ def test_credentials_file_in_operator_mode(tab: Page, tmp_path: Path) -> None:
         tab.fails("Create", "maximum number of streams reached")
 
 
-def test_three_servers(tab: Page, tmp_path: Path, free_port: Callable[[], int]) -> None:
+def test_three_servers(tab: Page, tmp_path: Path) -> None:
     if (missing := library.missing()) is not None:
         pytest.skip(missing)
-    ports = {name: free_port() for name in "abc"}
-    routes = json.dumps([f"nats://127.0.0.1:{port}" for port in ports.values()])
-    with ExitStack() as stack:
-        servers = {}
-        for name, port in ports.items():
-            config = CONFIG.replace("true", "false") + (
-                f"server_name: {name}, server_tags: [{name}], no_auth_user: ann\n"
-                f'cluster {{ name: C, listen: "127.0.0.1:{port}", routes: {routes} }}'
-            )
-            (tmp_path / name).mkdir()
-            servers[name] = stack.enter_context(
-                ChildServer(tmp_path / name, config, jetstream=True)
-            )
+    with Processes(tmp_path) as site:
+        for name in "abc":
+            config = CONFIG.replace("true", "false"), f"server_tags: [{name}], no_auth_user: ann"
+            site.start(name, OWN_COMMAND, *config, site.cluster(name, "abc"), jetstream=True)
+        servers = site.servers
         tab.open(servers["a"].http_url)
         tab.go("streams")
         tab.shows(".note:not(.alarm)", "3 servers")
-        app = stack.enter_context(closing(Application(servers["a"].url)))
+        app = site.enter_context(closing(Application(servers["a"].url)))
         app.stream("FAR", "x", placement={"tags": ["b"]})
         tab.begin("Log in", method="No credentials")
         tab.finish("Log in")

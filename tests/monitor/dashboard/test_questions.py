@@ -3,24 +3,22 @@ servers."""
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
-from contextlib import ExitStack, closing
-from pathlib import Path
+from contextlib import closing
 
 import pytest
 
-from pubsub.testing.child import OWN_COMMAND, ChildServer
+from pubsub.testing.child import OWN_COMMAND
 from tests.monitor.dashboard.page import Application, Page
 from tests.releases.earlier import RELEASES, previous  # noqa: F401
 from tests.support.needs.engine import needs_engine
 from tests.support.patience import PATIENCE, wait_for
-from tests.support.ports import free_port
+from tests.support.servers import Processes
 
 pytestmark = [needs_engine, pytest.mark.time_limit(240)]
 
 CONFIG = """
-http_port: -1, no_auth_user: app, system_account: SYS, authorization { timeout: 60 }
+no_auth_user: app, system_account: SYS, authorization { timeout: 60 }
 jetstream { domain: hub }
 P: "s3cr3t-pä55"
 accounts {
@@ -45,34 +43,22 @@ ROWS, FOUND, STATE = ".receivers li", ".messages .seq", ".searched span"
 NEXT = "$JS.hub.API.CONSUMER.MSG.NEXT.JOBS.workers"
 
 
-class Shop:
-    """The servers a, b and c, and a port for leaf nodes on c. The streams are on b.
+class Shop(Processes):
+    """The servers a, b and c, and a port for leaf nodes on c. The streams are on b."""
 
-    :param commands: for the servers that are not of this release.
-    """
-
-    def __init__(self, stack: ExitStack, directory: Path, **commands) -> None:
-        self._stack, self._directory = stack, directory
-        self.servers: dict[str, ChildServer] = {}
-        ports = {name: free_port() for name in "abc"}
-        routes = json.dumps([f"nats://127.0.0.1:{port}" for port in ports.values()])
-        self.hub = f"127.0.0.1:{free_port()}"
-        for name, port in ports.items():
-            config = f"{CONFIG}server_tags: [{name}]\n"
-            config += f'cluster {{ name: C, listen: "127.0.0.1:{port}", routes: {routes} }}\n'
-            config += f'leafnodes {{ listen: "{self.hub}" }}' if name == "c" else ""
-            self.start(name, config, jetstream=True, command=commands.get(name, OWN_COMMAND))
+    def open(self, **commands) -> None:
+        """:param commands: for the servers that are not of this release."""
+        self.hub = self.address("c", "leafnodes")
+        for name in "abc":
+            config = [CONFIG, f"server_tags: [{name}]", self.cluster(name, "abc")]
+            config += [{"leafnodes": {"listen": self.hub}}] * (name == "c")
+            self.start(name, commands.get(name, OWN_COMMAND), *config, jetstream=True)
         self.app = self.connect("a", "app")
-
-    def start(self, name: str, config: str, **options) -> None:
-        (self._directory / name).mkdir()
-        server = ChildServer(self._directory / name, f"server_name: {name}\n{config}", **options)
-        self.servers[name] = self._stack.enter_context(server)
 
     def connect(self, server: str, name: str, user: str = "") -> Application:
         login = {"user": user, "password": PASSWORD} if user else {}
         made = Application(self.servers[server].url, name=name, **login)
-        return self._stack.enter_context(closing(made))
+        return self.enter_context(closing(made))
 
     def stream(self, name: str, *tokens: str, **config: object) -> None:
         self.app.stream(name, *tokens, placement={"tags": ["b"]}, **config)
@@ -88,8 +74,9 @@ class Shop:
 
 @pytest.fixture(scope="module")
 def shop(tmp_path_factory) -> Iterator[Shop]:
-    with ExitStack() as stack:
-        yield Shop(stack, tmp_path_factory.mktemp("shop"))
+    with Shop(tmp_path_factory.mktemp("shop")) as made:
+        made.open()
+        yield made
 
 
 def row_with(page: Page, *words: str) -> None:
@@ -116,7 +103,7 @@ def test_who_holds_the_stuck_jobs(chromium, shop: Shop) -> None:
     crashed(crashed.client.close())
     remote = f'leafnodes {{ remotes: [ {{ url: "nats://{shop.hub}" }} ] }}'
     for leaf, more in ("factory", "no_system_account: true"), ("branch", ""):
-        shop.start(leaf, f"{remote}\n{more}")
+        shop.start(leaf, OWN_COMMAND, remote, more)
         far = shop.connect(leaf, f"{leaf}-worker")
         wait_for(lambda far=far: far(_is_answered(far)), "the leaf node")
         shop.take(far, f"_INBOX.{leaf}")
@@ -244,8 +231,8 @@ def test_where_is_the_order(chromium, shop: Shop) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("release", [RELEASES[-1][1]])
 def test_server_of_the_last_release_is_named_as_the_reason(chromium, previous, tmp_path) -> None:  # noqa: F811
-    with ExitStack() as stack:
-        shop = Shop(stack, tmp_path, b=previous)
+    with Shop(tmp_path) as shop:
+        shop.open(b=previous)
         app = shop.app
         shop.stream("OLD", "needle", "x")
         app.stream("JOBS", "x", "y", placement={"tags": ["c"]})
