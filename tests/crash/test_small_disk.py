@@ -9,8 +9,6 @@ import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
-from urllib.error import HTTPError
-from urllib.request import urlopen
 
 import nats
 import pytest
@@ -18,6 +16,7 @@ from nats.aio.client import Client
 
 from pubsub.testing.child import ChildServer
 from tests.crash.requests import Refused, api, ask, read_stream
+from tests.support.pages import health
 from tests.support.patience import PATIENCE
 
 #: the error for a message that does not fit
@@ -52,15 +51,6 @@ def use(server: ChildServer, function: Callable[[Client], Awaitable[None]]) -> N
             await function(client)
 
     asyncio.run(connected())
-
-
-def health(server: ChildServer) -> str:
-    """Why the server is not healthy; ``""`` if it is."""
-    try:
-        urlopen(f"{server.http_url}/healthz", timeout=PATIENCE).close()
-    except HTTPError as error:
-        return error.read().decode()
-    return ""
 
 
 def take_the_rest(disk: Path) -> None:

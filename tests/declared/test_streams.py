@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import json
 import re
 import time
 from contextlib import ExitStack, closing, contextmanager
-from urllib.error import HTTPError
-from urllib.request import urlopen
 
 import pytest
 from nats.js.errors import APIError
@@ -30,6 +27,7 @@ from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
 from tests.support.needs.engine import needs_engine
 from tests.support.overload import Overload
+from tests.support.pages import health, page, page_text
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
 
@@ -114,15 +112,6 @@ def test_included_files_lose_no_entries():
         names("include a\ninclude b\ninclude b\n")
 
 
-def health(server, query=""):
-    try:
-        with urlopen(f"{server.http_url}/healthz{query}"):
-            return ""
-    except HTTPError as error:
-        with error:
-            return json.load(error)["error"]
-
-
 @contextmanager
 def running(directory, text):
     """Yield a function that reloads a server with other entries, and a client."""
@@ -172,8 +161,7 @@ def test_changes_are_applied_but_no_message_is_lost(tmp_path, caplog):
 
 def test_a_rejected_change_is_a_warning_until_it_is_taken_back(tmp_path):
     def warnings():
-        with urlopen(f"{server.http_url}/healthz") as answer:
-            return [each["condition"] for each in json.load(answer).get("warnings", ())]
+        return [each["condition"] for each in page(server, "healthz").get("warnings", ())]
 
     with running(tmp_path, ORDERS % ("storage: file", "")):
         pass
@@ -442,8 +430,7 @@ def test_a_user_needs_no_right_to_create_a_stream_and_gains_none(tmp_path):
 
 def test_the_advisories_of_a_namesake_do_not_cross_a_leaf_connection():
     def crossed():
-        with urlopen(f"{hub.http_url}/leafz") as answer:
-            return sum(each["out_msgs"] for each in json.load(answer)["leafs"])
+        return sum(each["out_msgs"] for each in page(hub, "leafz")["leafs"])
 
     port, shared = free_port(), {"streams": {"S": {}}, "http_port": -1}
     remotes = [{"url": f"nats://127.0.0.1:{port}"}]
@@ -452,12 +439,7 @@ def test_the_advisories_of_a_namesake_do_not_cross_a_leaf_connection():
         serve(jetstream={"domain": "e"}, leafnodes={"remotes": remotes}, **shared),
         closing(Nats(hub.port)) as client,
     ):
-
-        def is_subscribed():
-            with urlopen(f"{hub.http_url}/leafz?subs=1") as answer:
-                return b"STREAM.DELETED.S" in answer.read()
-
-        wait_for(is_subscribed, "the interest of the leaf node")
+        wait_for(lambda: "STREAM.DELETED.S" in page_text(hub, "leafz?subs=1"), "its interest")
         before = crossed()
         assert client.request("$JS.API.STREAM.DELETE.S")["success"]
         assert client.request("$JS.e.API.STREAM.NAMES")["streams"] == ["S"]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 import subprocess
 import sys
@@ -10,7 +9,6 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
-from urllib.request import urlopen
 
 import pytest
 
@@ -22,7 +20,8 @@ from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.docs.deploying import DEPLOY, status
 from tests.jetstream.processes.clients import Site
 from tests.support.needs.engine import needs_engine
-from tests.support.patience import PATIENCE, wait_for
+from tests.support.pages import page
+from tests.support.patience import wait_for
 from tests.support.ports import free_port
 from tests.support.terminal import need
 
@@ -88,8 +87,7 @@ def test_server_answers_the_probes_and_leaves_by_lame_duck_mode(
         for probe in ("startupProbe", "readinessProbe", "livenessProbe"):
             request = container[probe]["httpGet"]
             assert request["port"] == "monitoring"
-            with urlopen(f"{server.http_url}{request['path']}", timeout=PATIENCE) as answer:
-                assert answer.status == 200
+            assert status(server, request["path"]) == 200
         hook = Manifest("kubernetes-cluster.yaml").container["lifecycle"]["preStop"]
         program, *arguments = hook["exec"]["command"]
         assert (program, arguments[-1]) == ("pubsub-server", "ldm=1")
@@ -134,8 +132,7 @@ def test_update_of_three_servers_that_waits_for_their_probes_keeps_all_replicas_
             wait_for(lambda: client.request("S").get("seq") == seq, "a leader")  # noqa: B023
             server.start()
             wait_for(partial(is_started, server), "the probe")
-            with urlopen(f"{server.http_url}/jsz", timeout=PATIENCE) as answer:
-                assert json.load(answer)["messages"] == seq
+            assert page(server, "jsz")["messages"] == seq
 
 
 @pytest.mark.parametrize("name", ["kubernetes.yaml", "kubernetes-cluster.yaml"])

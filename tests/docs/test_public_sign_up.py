@@ -10,8 +10,6 @@ import re
 import textwrap
 from contextlib import ExitStack, closing, suppress
 from itertools import count
-from urllib.error import HTTPError
-from urllib.request import urlopen
 
 import pytest
 
@@ -23,6 +21,7 @@ from tests.auth.oidc.logins import public, token
 from tests.docs.howtos import ROOT
 from tests.mqtt.device import Device
 from tests.oracle.connection import Connection
+from tests.support.pages import response
 from tests.support.patience import PATIENCE, wait_for
 
 PAGE = (ROOT / "docs/howto/public-sign-up.rst").read_text()
@@ -60,12 +59,7 @@ def config(directory, *, replicas=1, has_user_limits=True):
 
 
 def page(server, path):
-    try:
-        with urlopen(f"{server.http_url}/{path}", timeout=PATIENCE) as answer:
-            return json.load(answer)
-    except HTTPError as error:
-        with error:
-            return json.load(error)
+    return json.loads(response(server, path)[1])
 
 
 class User:

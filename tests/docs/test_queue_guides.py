@@ -5,9 +5,7 @@ from __future__ import annotations
 import shlex
 import shutil
 import subprocess
-from contextlib import closing, suppress
-from urllib.error import HTTPError
-from urllib.request import urlopen
+from contextlib import closing
 
 import pytest
 
@@ -15,6 +13,7 @@ from tests.docs.commands import commands
 from tests.docs.pages import EXAMPLES
 from tests.monitor.dashboard.page import Application
 from tests.support.needs.engine import needs_engine
+from tests.support.pages import response
 from tests.support.patience import PATIENCE, wait_for
 
 pytestmark = [needs_engine, pytest.mark.slow]
@@ -43,13 +42,12 @@ def test_the_defaults_of_faststream_cannot_scale_a_protected_stream_down(pubsub_
             app(start("P"))
         app(start("U"))
     text = "U differs from its declaration: num_replicas is 1 (declared: 3)"
-    wait_for(lambda: all(text in _health(each) for each in cluster.servers), "the warning")
 
+    def warns(server):
+        status, body = response(server, "healthz")
+        return status == 200 and text in body
 
-def _health(server):
-    with suppress(HTTPError), urlopen(f"{server.http_url}/healthz") as answer:
-        return answer.read().decode()
-    return ""
+    wait_for(lambda: all(map(warns, cluster.servers)), "the warning")
 
 
 @pytest.mark.interop

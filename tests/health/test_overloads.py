@@ -1,9 +1,7 @@
 """What a full queue refuses shows in the log, in a metric, and in ``/healthz``."""
 
-import json
 import sys
 from contextlib import closing
-from urllib.request import urlopen
 
 import pytest
 from twisted.internet.task import Clock
@@ -17,6 +15,7 @@ from pubsub.system import requests
 from tests.launch.workers.server import running
 from tests.monitor.metrics.everything import samples
 from tests.mqtt.device import Nats
+from tests.support.pages import page, page_text
 from tests.support.patience import wait_for
 
 
@@ -61,25 +60,21 @@ def test_a_server_shows_its_refusals_and_stays_healthy(tmp_path, monkeypatch):
     for module in direct, requests:
         monkeypatch.setattr(module, "_MAX_RUNNING", 0)
 
-    def page(path):
-        with urlopen(f"{server.http_url}/{path}") as answer:
-            return answer.read().decode()
-
     with (
         serve(jetstream={"store_dir": str(tmp_path)}, http="127.0.0.1:-1") as server,
         closing(Nats(server.port)) as client,
     ):
         client.request("$JS.API.STREAM.CREATE.S", {"name": "S", "allow_direct": True})
-        assert "queue_overloaded" not in page("healthz")
+        assert "queue_overloaded" not in page_text(server, "healthz")
         client.request("$JS.API.DIRECT.GET.S", {"seq": 1, "batch": 2})
         assert client.request("$SYS.REQ.ACCOUNT.PING.CONNZ")["error"]["code"] == 429
-        warnings = json.loads(page("healthz"))["warnings"]
+        warnings = page(server, "healthz")["warnings"]
         gets, system = (it for it in warnings if it["condition"] == "queue_overloaded")
         assert (gets["account"], gets["stream"]) == ("$G", "S")
         assert "$G.CONNZ" in system["warning"]
         for each in gets, system:
             assert f"client is 127.0.0.1:{client.socket.getsockname()[1]} - cid:" in each["warning"]
-        metrics = samples(page("metrics"))["pubsub_queue_refusals_total"]
+        metrics = samples(page_text(server, "metrics"))["pubsub_queue_refusals_total"]
         for queue, count in ("direct_gets", 1), ("system_requests", 1), ("pulls", 0):
             assert metrics[queue,] == count
 
@@ -113,8 +108,7 @@ def test_a_refused_pull_names_its_client_and_no_watcher(tmp_path):
     """
 
     def warning(stream):
-        with urlopen(f"{server.child.http_url}/healthz") as answer:
-            found = json.load(answer).get("warnings", ())
+        found = page(server.child, "healthz").get("warnings", ())
         return "".join(each["warning"] for each in found if each.get("stream") == stream)
 
     with running(tmp_path, config) as server, closing(Nats(server.child.port, "a")) as admin:

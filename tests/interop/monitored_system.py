@@ -14,11 +14,10 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
-from urllib.error import HTTPError
-from urllib.request import urlopen
 
 from pubsub.testing.child import ChildServer
 from tests.support.json_differences import Names
+from tests.support.pages import response
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
 from tests.support.servers import Processes
@@ -29,7 +28,7 @@ __all__ = ["PlainClient", "System", "read_page", "running"]
 _QUIET = 3.0
 #: The health check of nats-server has a deadline of 1 ms. If it is preempted for that long, it
 #: fails without looking at any listener, and so names none. Such a request is retried.
-_PREEMPTED = b'"failed to be ready for connections after 1ms: "'
+_PREEMPTED = '"failed to be ready for connections after 1ms: "'
 _ATTEMPTS = 3
 
 _ACCOUNTS = """
@@ -123,17 +122,13 @@ leafnodes {
 def read_page(server: ChildServer, page: str) -> tuple[int, Any]:
     """Return the status and the JSON of a monitoring page, or its text if it is not JSON."""
     for _ in range(_ATTEMPTS):
-        try:
-            with urlopen(f"{server.http_url}/{page}", timeout=PATIENCE) as answer:
-                code, body = answer.status, answer.read()
-        except HTTPError as error:
-            code, body = error.code, error.read()
+        code, body = response(server, page)
         if _PREEMPTED not in body:
             break
     try:
         return code, json.loads(body)
     except ValueError:
-        return code, body.decode()
+        return code, body
 
 
 class PlainClient:

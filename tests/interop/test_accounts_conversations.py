@@ -8,11 +8,9 @@ again::
 
 from __future__ import annotations
 
-import json
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from urllib.request import urlopen
 
 import pytest
 
@@ -21,6 +19,7 @@ from tests.interop.accounts_play import AccountsPlay, configurations
 from tests.interop.conversation import Chapter, Conversation, read_chapter, write_chapter
 from tests.interop.transcripts import DIFFERENCES, RECORD, RECORDED, Answer, Servers
 from tests.support.needs.programs import newer_server, program, version_of
+from tests.support.pages import page
 from tests.support.patience import PATIENCE
 
 CHAPTERS = [read_chapter(path) for path in sorted(Path(__file__).parent.glob("accounts/*.txt"))]
@@ -72,8 +71,7 @@ def _hold(server: ChildServer, chapter: Chapter, conversation: Conversation) -> 
 
 
 def _connections(server: ChildServer) -> int:
-    with urlopen(f"{server.http_url}/connz", timeout=PATIENCE) as page:
-        return int(json.load(page)["num_connections"])
+    return page(server, "connz")["num_connections"]
 
 
 @pytest.mark.parametrize(("chapter", "conversation"), CONVERSATIONS)

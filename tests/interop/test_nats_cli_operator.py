@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import json
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
-from urllib.request import urlopen
 
 import pytest
 
 from pubsub.testing.child import ChildServer
 from tests.interop.nats_cli import Commands
 from tests.support.needs.programs import program
+from tests.support.pages import page
 from tests.support.patience import PATIENCE
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]
@@ -75,8 +74,7 @@ def test_operator_command(server: ChildServer, tmp_path: Path, command: str, sho
 
 def test_server_reloads_and_writes_a_profile(server: ChildServer, tmp_path: Path) -> None:
     commands = Commands(server, tmp_path, "sys")
-    with urlopen(f"{server.http_url}/varz", timeout=PATIENCE) as answer:
-        server_id = json.load(answer)["server_id"]
+    server_id = page(server, "varz")["server_id"]
     commands.run("server", "config", "reload", server_id, "--force")
     commands.run("server", "request", "profile", "goroutine", str(tmp_path))
     assert [path for path in tmp_path.iterdir() if "goroutine" in path.name]

@@ -10,7 +10,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
-from urllib.request import urlopen
 
 import pytest
 from cryptography.x509.ocsp import load_der_ocsp_response
@@ -19,6 +18,7 @@ from pubsub.testing.child import OWN_COMMAND, ChildServer, ServerFailed
 from tests.support.certs import Authority, Issued
 from tests.support.json_differences import differences
 from tests.support.ocsp_responder import OcspResponder
+from tests.support.pages import page
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
 from tests.support.status_client import visit
@@ -284,11 +284,8 @@ class Links:
 
 def linked(server: ChildServer) -> bool:
     """Whether a server has a route, or gateways in both directions."""
-    with urlopen(f"{server.http_url}/routez") as answer:
-        routes = json.load(answer)["num_routes"]
-    with urlopen(f"{server.http_url}/gatewayz") as answer:
-        page = json.load(answer)
-    return bool(routes or (page.get("outbound_gateways") and page.get("inbound_gateways")))
+    routes, gateways = page(server, "routez")["num_routes"], page(server, "gatewayz")
+    return bool(routes or (gateways.get("outbound_gateways") and gateways.get("inbound_gateways")))
 
 
 @pytest.mark.parametrize("block", ["cluster", "gateway"])

@@ -15,7 +15,6 @@ import socket
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from urllib.request import urlopen
 
 import pytest
 
@@ -29,6 +28,7 @@ from tests.interop.transcripts import (
     _command,
 )
 from tests.support.needs.programs import version_of
+from tests.support.pages import page
 from tests.support.patience import PATIENCE
 
 CHAPTERS = [
@@ -87,8 +87,7 @@ def hold(server: ChildServer, conversation: Conversation) -> list[list[Answer]]:
 
 
 def _connections(server: ChildServer) -> int:
-    with urlopen(f"{server.http_url}/connz", timeout=PATIENCE) as page:
-        return int(json.load(page)["num_connections"])
+    return page(server, "connz")["num_connections"]
 
 
 # --- tests --------------------------------------------------------------------------------

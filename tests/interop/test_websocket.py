@@ -11,7 +11,6 @@ import os
 import re
 import socket
 import subprocess
-import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -26,6 +25,7 @@ from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.interop.conftest import Start
 from tests.interop.nats_py import asynchronous
 from tests.support.needs.programs import program
+from tests.support.pages import page
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.peer_frames import CLOSE, PING, REQUEST, masked
 
@@ -161,9 +161,6 @@ def test_info_has_the_same_fields(both: tuple[ChildServer, ChildServer]) -> None
 
 
 def test_monitoring_is_equal(both: tuple[ChildServer, ChildServer]) -> None:
-    def page(server: ChildServer, name: str) -> Any:
-        with urllib.request.urlopen(f"{server.http_url}/{name}", timeout=PATIENCE) as answer:
-            return json.load(answer)
 
     def shown(server: ChildServer) -> tuple[Any, Any]:
         block = page(server, "varz")["websocket"]

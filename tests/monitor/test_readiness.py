@@ -9,14 +9,13 @@ import socket
 import sys
 from contextlib import ExitStack, closing
 from pathlib import Path
-from urllib.error import HTTPError
-from urllib.request import urlopen
 
 import pytest
 
 from pubsub.health.conditions import HealthCheck
 from pubsub.testing.child import ChildServer
 from tests.launch.workers.server import Client, running
+from tests.support.pages import page, response
 from tests.support.patience import PATIENCE, wait_for
 from tests.transport.accepting import LIMITED
 
@@ -27,11 +26,9 @@ def failing(server: ChildServer) -> dict[str, str]:
     """The condition by check."""
     found = {}
     for check in HealthCheck:
-        try:
-            urlopen(server.http_url + check.path, timeout=PATIENCE).close()
-        except HTTPError as error:
-            with error:
-                found[check.name.lower()] = json.load(error)["condition"]
+        status, text = response(server, check.path)
+        if status != 200:
+            found[check.name.lower()] = json.loads(text)["condition"]
     return found
 
 
@@ -62,8 +59,7 @@ def test_at_max_connections_and_in_lame_duck_mode(tmp_path: Path, workers: int) 
 
 
 def _connections(server: ChildServer) -> int:
-    with urlopen(f"{server.http_url}/varz", timeout=PATIENCE) as answer:
-        return int(json.load(answer)["connections"])
+    return page(server, "varz")["connections"]
 
 
 def test_without_file_descriptors(tmp_path: Path) -> None:

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import json
 import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
-from urllib.error import HTTPError
-from urllib.request import urlopen
 
 import pytest
 
@@ -17,7 +14,8 @@ from pubsub.consensus.library import missing
 from pubsub.testing.child import ChildServer
 from pubsub.testing.logged import logged_exception
 from tests.mqtt.device import Device, Nats
-from tests.support.patience import PATIENCE, wait_for
+from tests.support.pages import health, page, page_text
+from tests.support.patience import wait_for
 
 
 class Site:
@@ -58,19 +56,14 @@ class Site:
         return self._clients.enter_context(closing(Nats(self.server.port, user)))
 
     def page(self, path: str) -> Any:
-        with urlopen(f"{self.server.http_url}/{path}", timeout=PATIENCE) as answer:
-            return answer.read().decode() if path == "metrics" else json.load(answer)
+        return page_text(self.server, path) if path == "metrics" else page(self.server, path)
 
     def figures(self, query: str = "") -> Any:
         """The first account on /mqttz."""
         return next(iter(self.page(f"mqttz?{query}")["accounts"]), {})
 
     def is_healthy(self) -> bool:
-        try:
-            return bool(self.page("healthz"))
-        except HTTPError as error:
-            error.close()
-            return False
+        return not health(self.server)
 
     def has_sessions(self) -> bool:
         with closing(self.open(5)) as device:

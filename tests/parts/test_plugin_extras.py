@@ -5,8 +5,6 @@ from __future__ import annotations
 import json
 import socket
 import sys
-import urllib.error
-import urllib.request
 from contextlib import ExitStack
 from dataclasses import dataclass
 from datetime import timedelta
@@ -52,6 +50,7 @@ from pubsub.plugin_support import threads as plugin_threads
 from pubsub.service import PubSubService
 from pubsub.testing.child import ChildServer
 from tests.launch.embedding.clients import PONG, REFUSED, connected, log_in
+from tests.support.pages import response
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
 from tests.support.reactor_peer import connect
@@ -138,17 +137,8 @@ def call(server, function):
     return server.submit(function).result()
 
 
-def get(server, path):
-    try:
-        with urllib.request.urlopen(server.http_url + path, timeout=PATIENCE) as answer:
-            return answer.status, answer.read().decode()
-    except urllib.error.HTTPError as error:
-        with error:
-            return error.code, error.read().decode()
-
-
 def samples(server, name):
-    families = [*text_string_to_metric_families(get(server, "/metrics")[1])]
+    families = [*text_string_to_metric_families(response(server, "/metrics")[1])]
     assert len({each.name for each in families}) == len(families)
     return [each for family in families for each in family.samples if each.name == name]
 
@@ -352,10 +342,10 @@ plugin = LazyServerPartPlugin("gauged", __name__ + ":Plugin")
 def test_own_condition_fails_its_checks_and_shows_its_remedy():
     guard = Guard()
     with guarded(guard, http_port=-1) as server:
-        assert [get(server, each.path)[0] for each in HealthCheck] == [200] * 4
+        assert [response(server, each.path)[0] for each in HealthCheck] == [200] * 4
         guard.found = [DOWN.problem("asleep"), SLOW.problem("yawning")]
-        assert [get(server, each.path)[0] for each in HealthCheck] == [200, 503, 200, 503]
-        page = json.loads(get(server, "/healthz?details=true")[1])
+        assert [response(server, each.path)[0] for each in HealthCheck] == [200, 503, 200, 503]
+        page = json.loads(response(server, "/healthz?details=true")[1])
         (error,), (warning,) = page["errors"], page["warnings"]
         assert (error["error"], error["remedy"]) == ("asleep", "Wake it.")
         assert error["condition"] == "guard_down"
@@ -374,7 +364,7 @@ def test_failing_plugin_leaves_the_pages_working(slip, logged_failures):
         else:
             guard.found = None if slip == "raises" else [DOWN._replace(fails="a").problem("x")]
         assert len(samples(server, "pubsub_info")) == 1
-        code, text = get(server, "/healthz")
+        code, text = response(server, "/healthz")
         assert (code, json.loads(text)["condition"]) == (503, "part_failed")
     assert logged_failures.flush()
 
@@ -400,7 +390,7 @@ def _silent(*arguments):
 )
 def test_failing_check_is_a_warning(method, body, text, monkeypatch, logged_failures):
     def warnings():
-        code, page = get(server, "/healthz")
+        code, page = response(server, "/healthz")
         assert code == 200
         return [
             (each["condition"], each["warning"]) for each in json.loads(page).get("warnings", ())
@@ -430,7 +420,7 @@ def test_failing_check_is_a_warning(method, body, text, monkeypatch, logged_fail
 @pytest.mark.skipif(sys.platform != "linux", reason="workers need Linux")
 def test_conditions_of_further_workers_come_and_go(tmp_path, monkeypatch):
     def errors():
-        page = json.loads(get(server, "/healthz?details=true")[1])
+        page = json.loads(response(server, "/healthz?details=true")[1])
         return {(each["error"], each["remedy"]) for each in page.get("errors", ())}
 
     folder, flag = tmp_path / "twisted" / "plugins", tmp_path / "down"

@@ -7,7 +7,6 @@ import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
-from urllib.request import urlopen
 
 from pubsub.testing.child import ChildServer
 from tests.support.paths import ROOT
@@ -47,8 +46,3 @@ def client(server: ChildServer, token: str = "", user: str = "") -> Iterator[Cli
 def refusal(server: ChildServer, token: str) -> str:
     with client(server, token) as tried:
         return tried.refusal
-
-
-def page(server: ChildServer, path: str) -> str:
-    with urlopen(f"{server.http_url}/{path}", timeout=PATIENCE) as response:
-        return response.read().decode()

@@ -9,9 +9,10 @@ import pytest
 from pubsub.errors import ConfigError, LoginNotChecked
 from pubsub.launch.configured import try_out
 from pubsub.testing.child import ChildServer
-from tests.auth.oidc.clients import page, refusal
+from tests.auth.oidc.clients import refusal
 from tests.auth.oidc.logins import BASE, Logins, config, options_of, public, token
 from tests.support.oidc_provider import rsa_key
+from tests.support.pages import page_text
 from tests.support.patience import wait_for
 
 
@@ -72,7 +73,7 @@ def test_key_file_rotates_and_its_keys_end_with_it(tmp_path):
         wait_for(lambda: refusal(server, new) == "")
         assert "-ERR" in refusal(server, old)
         server.reload(write("keys"))
-        wait_for(lambda: "cached keys are used" in page(server, "healthz"))
+        wait_for(lambda: "cached keys are used" in page_text(server, "healthz"))
         assert refusal(server, new) == ""
         server.reload(write("other"))
         assert "-ERR" in refusal(server, new)

@@ -19,9 +19,10 @@ from websockets.sync.client import connect as open_websocket
 from pubsub.embed import serve
 from pubsub.interfaces import Identity
 from pubsub.testing.child import ChildServer
-from tests.auth.oidc.clients import client, page, refusal
+from tests.auth.oidc.clients import client, refusal
 from tests.support.certs import Authority
 from tests.support.oidc_provider import Provider, running
+from tests.support.pages import page_text
 from tests.support.patience import PATIENCE, wait_for
 
 pytestmark = [pytest.mark.interop, pytest.mark.slow]
@@ -79,7 +80,7 @@ def test_issuers_have_their_accounts_beside_listed_users(server, provider, secur
         client(server, secure.token(uid="sam")),
         client(server, user="till"),
     ):
-        listed = json.loads(page(server, "connz?auth=1"))["connections"]
+        listed = json.loads(page_text(server, "connz?auth=1"))["connections"]
         found = {(each["account"], each["authorized_user"]) for each in listed}
         assert found == {("SHOP", "ann"), ("STAFF", "sam"), ("SHOP", "till")}
         assert ann.send("SUB to.ann 1") == ""
@@ -107,7 +108,7 @@ def test_each_protocol_takes_a_long_token_and_none_reveals_it(server, provider) 
         assert post(server, {"Authorization": f"Bearer {wrong}"}) == 401
         events = system.read_until("AUTH.ERR") + system.send()
         assert '"client_type":"mqtt"' in events
-        pages = [page(server, each) for each in ("connz?auth=1&state=all", "varz", "metrics")]
+        pages = [page_text(server, each) for each in ("connz?auth=1&state=all", "varz", "metrics")]
     for shown in events, server.log, *pages:
         assert [each for each in (token, wrong) if each[-40:] in shown] == []
 
@@ -151,7 +152,7 @@ def test_nats_py_reconnects_with_a_new_token_after_the_expiry(server, provider) 
             assert (await inbox.next_msg(PATIENCE)).data == b"again"
 
     asyncio.run(main())
-    assert "Authentication Expired" in page(server, "connz?state=closed")
+    assert "Authentication Expired" in page_text(server, "connz?state=closed")
 
 
 def test_keys_rotate_and_outlast_an_outage_and_a_reload(provider, tmp_path, request) -> None:
@@ -163,14 +164,14 @@ def test_keys_rotate_and_outlast_an_outage_and_a_reload(provider, tmp_path, requ
         new = provider.token(groups=["support"])
         with client(server, new) as ann:
             assert ann.send("SUB all 1") == ""
-            assert "issuer_unavailable" not in page(server, "healthz")
+            assert "issuer_unavailable" not in page_text(server, "healthz")
             provider.use_key(None)
 
             def warns() -> bool:
                 # The withdrawn key causes a fetch, as soon as another one is allowed.
                 time.sleep(0.25)
                 assert "Try Again" in refusal(server, old)
-                return "issuer_unavailable" in page(server, "healthz")
+                return "issuer_unavailable" in page_text(server, "healthz")
 
             wait_for(warns)
             server.reload(config(block(provider)))
@@ -178,7 +179,7 @@ def test_keys_rotate_and_outlast_an_outage_and_a_reload(provider, tmp_path, requ
             assert (ann.send(), refusal(server, new)) == ("", "")
             server.reload('http: "127.0.0.1:-1", authorization { token: other }')
             assert "Authorization Violation" in ann.read_until("-ERR")
-            assert "issuer_unavailable" not in page(server, "healthz")
+            assert "issuer_unavailable" not in page_text(server, "healthz")
 
 
 def test_reload_adds_issuers_to_all_workers(provider, secure, tmp_path) -> None:
@@ -190,7 +191,7 @@ def test_reload_adds_issuers_to_all_workers(provider, secure, tmp_path) -> None:
             assert "Authorization Violation" in anonymous.read_until("-ERR")
         token = provider.token(padding="x" * 9000)
         assert {refusal(server, token) for _ in range(16)} == {""}
-        wait_for(lambda: "certificate" in page(server, "healthz"))
+        wait_for(lambda: "certificate" in page_text(server, "healthz"))
         assert "Try Again" in refusal(server, secure.token())
 
 

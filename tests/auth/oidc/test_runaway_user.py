@@ -19,8 +19,9 @@ from nats.js.errors import APIError
 from pubsub.consensus.library import missing
 from pubsub.testing.child import ChildServer
 from pubsub.testing.cluster import ChildCluster
-from tests.auth.oidc.clients import EXAMPLE, client, page, refusal
+from tests.auth.oidc.clients import EXAMPLE, client, refusal
 from tests.auth.oidc.logins import public, token
+from tests.support.pages import page_text
 from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.slow
@@ -141,7 +142,7 @@ def test_runaway_loops_on_three_servers_cause_no_error_or_loss_for_another_user(
         asyncio.run(main(cluster.servers))
         rejections = Counter()
         for server in cluster.servers:
-            rejections += json.loads(page(server, "varz"))["limit_rejections"]
+            rejections += json.loads(page_text(server, "varz"))["limit_rejections"]
         limits = {"max_keys_per_prefix", "max_consumers_per_user", "max_connections_per_user"}
         assert {*rejections} == limits
         log = "".join(server.log for server in cluster.servers)

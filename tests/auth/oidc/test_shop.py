@@ -10,10 +10,11 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.child import ChildServer
-from tests.auth.oidc.clients import EXAMPLE, page
+from tests.auth.oidc.clients import EXAMPLE
 from tests.interop.web_site import Site
 from tests.support.chromium import PROGRAM, Chromium
 from tests.support.oidc_provider import node, packages
+from tests.support.pages import page_text
 from tests.support.paths import ROOT
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
@@ -102,8 +103,8 @@ def test_each_user_sees_only_its_own_cart_and_orders(shop: tuple[str, ChildServe
         support.clear_cookies()
         log_in(support, url, "sam")
         see(support, anns, bobs)
-        wait_for(lambda: "Authentication Expired" in page(server, "connz?state=closed"))
-        wait_for(lambda: '"sam"' in page(server, "connz?auth=1"))
+        wait_for(lambda: "Authentication Expired" in page_text(server, "connz?state=closed"))
+        wait_for(lambda: '"sam"' in page_text(server, "connz?auth=1"))
         click(ann, "#order")
         see(ann, anns, anns)
         click(support, "[value=tea]")

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import json
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
-from urllib.request import urlopen
 
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.launch.workers.asking import arrives
 from tests.launch.workers.server import Client, WorkerServer, running
+from tests.support.pages import page
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
 
@@ -90,9 +89,7 @@ def test_other_members_see_one_server(cluster: tuple[WorkerServer, ChildServer])
     both = sorted(f"127.0.0.1:{port}" for port in (server.child.port, peer.port))
     for worker in (0, 1):
         wait_for(lambda w=worker: urls(w) == both, "the addresses of all members")
-    with urlopen(f"{server.child.http_url}/varz") as answer:
-        varz = json.load(answer)
-    assert varz["remotes"] == 1
+    assert page(server.child, "varz")["remotes"] == 1
     wait_for(
         lambda: sorted(Client(peer.port).info.get("connect_urls", [])) == both,
         "the addresses there",

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
-from urllib.request import urlopen
 
 import pytest
 
@@ -17,6 +15,7 @@ from pubsub.testing.child import ChildServer
 from tests.cluster.gateways.raw import INFO, OLD_INFO, a_server, command, outbound
 from tests.launch.workers.asking import arrives
 from tests.launch.workers.server import Client, WorkerServer, running
+from tests.support import pages
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
 from tests.support.servers import command_of
@@ -192,14 +191,8 @@ def linked(
         yield server, peer
 
 
-def _page(server: ChildServer, name: str) -> dict[str, Any]:
-    with urlopen(f"{server.http_url}/{name}") as answer:
-        page: dict[str, Any] = json.load(answer)
-        return page
-
-
 def _connected(server: ChildServer) -> bool:
-    page = _page(server, "gatewayz")
+    page = pages.page(server, "gatewayz")
     return bool(page["outbound_gateways"] and page["inbound_gateways"])
 
 
@@ -283,7 +276,7 @@ def test_pages_show_one_server(linked: tuple[WorkerServer, ChildServer]) -> None
         wait_for(lambda c=client: arrives(c, remote, "counted"), "the interest")
 
     def sent() -> tuple[int, int]:
-        connection = _page(server.child, "gatewayz")["outbound_gateways"]["west"]["connection"]
+        connection = pages.page(server.child, "gatewayz")["outbound_gateways"]["west"]["connection"]
         return connection["out_msgs"], connection["out_bytes"]
 
     def are_counted() -> bool:
@@ -297,8 +290,8 @@ def test_pages_show_one_server(linked: tuple[WorkerServer, ChildServer]) -> None
         return sent() == (messages + 10, size + 40)
 
     wait_for(are_counted, "the messages of both workers")
-    (inbound,) = _page(peer, "gatewayz")["inbound_gateways"]["east"]
-    info = _page(server.child, "varz")
+    (inbound,) = pages.page(peer, "gatewayz")["inbound_gateways"]["east"]
+    info = pages.page(server.child, "varz")
     assert inbound["connection"]["name"] == info["server_id"]
     assert info["gateway"]["name"] == "east"
 

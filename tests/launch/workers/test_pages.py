@@ -15,6 +15,7 @@ from pubsub.monitor.subsz import SUBLIST_STATS
 from tests.launch.workers.asking import ask
 from tests.launch.workers.server import WorkerServer, running
 from tests.monitor.metrics.everything import samples
+from tests.support import pages
 from tests.support.patience import PATIENCE, wait_for
 
 USERS = """
@@ -44,8 +45,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WorkerServer]:
 
 def page(server: WorkerServer, path: str) -> Any:
     """Return a page of the monitoring port."""
-    with urlopen(f"{server.child.http_url}/{path}") as answer:
-        return json.load(answer)
+    return pages.page(server.child, path)
 
 
 def test_varz_has_the_sums(server: WorkerServer) -> None:
@@ -170,8 +170,7 @@ def test_metrics_count_the_api_requests_of_any_worker(tmp_path: Path) -> None:
 
         wait_for(lambda: answers() == 500, "the answers")
         refused = sum('"err_code":10167' in each for each in lines)
-        with urlopen(f"{server.child.http_url}/metrics") as answer:
-            found = samples(answer.read().decode())
+        found = samples(pages.page_text(server.child, "metrics"))
         assert found["pubsub_api_refused_requests_total"][()] == refused > 0
         assert found["pubsub_api_admitted_requests_total"][()] > 500 - refused
         assert found["pubsub_api_wait_seconds_total"][()] > 0
