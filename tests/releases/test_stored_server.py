@@ -75,3 +75,4 @@ def test_backups_are_restored(stores: Path) -> None:
             contents.check_quota(partial(SocketClient, server.port))
         if "FAIR" in _backups(stores):
             contents.check_turns(client)
+            contents.check_predecessor(client, wait_for)

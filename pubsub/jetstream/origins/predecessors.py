@@ -39,10 +39,9 @@ class Predecessor(NamedTuple):
     def reach(self, successor: StoredPosition) -> int:
         """The sequence up to which it has read the origin that its successor reads now."""
         own = self.position
-        if own.identity != successor.identity:
-            return 0
         if not own.epochs:
-            return own.seq
+            return own.seq if own.identity == successor.identity else 0
+        # a stream that is restored from a backup has another identity, but the same epochs
         return agreement(own.epochs, successor.epochs, own.seq) or 0
 
     def selects(self, delivered: Delivered, subject: bytes) -> bool:

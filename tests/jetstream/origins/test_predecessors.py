@@ -11,6 +11,7 @@ import pytest
 from pubsub.jetstream.origins.positions import StoredPosition
 from pubsub.jetstream.origins.predecessors import Predecessor
 from pubsub.jetstream.store.server_records import OwnRecord
+from tests.jetstream.backups.copies import back_up, restore
 from tests.jetstream.origins.worlds import Files, add, messages, wait
 from tests.jetstream.world import World
 from tests.simulation.cluster import Cluster
@@ -172,6 +173,20 @@ def test_the_sequences_of_a_new_origin_are_not_passed_over(world: World, letters
     _publish(world, "a7 a8")
     wait(world, 30)
     assert _copies(world) == "a1 a3 a7 a8"
+
+
+def test_only_the_shared_sequences_of_a_restored_origin_are_passed_over(world: World) -> None:
+    _copy_a(world)
+    archive, _ = back_up(world, "O")
+    config = world.request("STREAM.INFO.O")["config"]
+    _publish(world, "a5")
+    wait(world, 2)
+    world.request("STREAM.DELETE.O")
+    _update(world, _source("ab"))
+    restore(world, archive, config)
+    _publish(world, "a6")
+    wait(world, 30)
+    assert _copies(world) == "a1 a3 a5 b2 b4 a6"
 
 
 @needs_engine
