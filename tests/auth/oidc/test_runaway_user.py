@@ -36,6 +36,8 @@ def shop_config(directory, *, has_user_limits=True):
         "max_value_size": "num_replicas: 3, max_bytes: 20KB",
         "max_msg_size": "num_replicas: 3, max_msgs: 140",
         "max_subscriptions": "max_connections: 20",
+        # A request gets no answer if a change of leader takes 4.5 s, as on a busy machine.
+        "store_dir": "balance_leaders: false, election_timeout: 10s",
         "oidc {": "timeout: 60",
         "audience": f'jwks_file: "{keys}"',
     }.items():
