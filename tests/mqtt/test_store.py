@@ -27,7 +27,7 @@ from pubsub.router.mqtt_interfaces import IMqttHandler
 from pubsub.state.interfaces import IMqttState
 from tests.mqtt.device import PUBREC, PUBREL, LastWill, Nats, sized, text
 from tests.mqtt.inside import Inside, _running
-from tests.support.patience import wait_for
+from tests.support.patience import PATIENCE, wait_for
 
 _ONE, _TWO = b"NATS/1.0\r\nNmqtt-Pub:1\r\n\r\n", b"NATS/1.0\r\nNmqtt-Pub:2\r\n\r\n"
 
