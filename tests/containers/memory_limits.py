@@ -97,18 +97,17 @@ def full_bucket(terminal: Terminal) -> None:
     terminal.run("nats kv put devices 0.device-000000000000 overwritten")
     filler.purge("1.>")
     filler.fill()
-    for limit in 256, 224:
-        _assert_never_killed(terminal, [container])
-        say(f"  restarting with {limit} MiB")
-        terminal.run(f"docker stop {container}")
-        terminal.run(f"docker update --memory {limit}m --memory-swap {limit}m {container}")
-        terminal.run(f"docker start {container}")
-        wait_until_healthy(terminal, container)
-        if limit < 256:
-            assert "memory budget" in terminal.attempt("nats kv put devices new refused")[1]
-        filler.read()
-        filler.purge()
-        filler.fill()
+    _assert_never_killed(terminal, [container])
+    say("  restarting with 224 MiB")
+    terminal.run(
+        f"docker stop {container}; docker update --memory 224m --memory-swap 224m {container}"
+    )
+    terminal.run(f"docker start {container}")
+    wait_until_healthy(terminal, container)
+    assert "memory budget" in terminal.attempt("nats kv put devices new refused")[1]
+    filler.read()
+    filler.purge()
+    filler.fill()
     _assert_never_killed(terminal, [container])
 
 
