@@ -43,3 +43,18 @@ def test_no_module_imports_a_test_module() -> None:
 def test_each_form_of_import_is_found(source: str) -> None:
     assert _imports_a_test_module(source)
     assert not _imports_a_test_module(source.replace("test_", ""))
+
+
+@pytest.mark.parametrize("parent", ["", "jetstream"])
+def test_the_map_names_each_directory_that_has_no_package(parent: str) -> None:
+    text = (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8")
+    section = text.partition("### Map of the tests")[2].partition("\n#")[0]
+    # a directory that Git has emptied may still have bytecode
+    found = [each for each in (ROOT / "tests" / parent).iterdir() if any(each.rglob("*.py"))]
+    assert found
+    assert not [
+        each.name
+        for each in found
+        if not (ROOT / "pubsub" / parent / each.name / "__init__.py").exists()
+        and f"`{each.relative_to(ROOT).as_posix()}/`" not in section
+    ]
