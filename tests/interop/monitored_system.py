@@ -123,7 +123,7 @@ def read_page(server: ChildServer, page: str) -> tuple[int, Any]:
     """Return the status and the JSON of a monitoring page, or its text if it is not JSON."""
     for _ in range(_ATTEMPTS):
         code, body = response(server, page)
-        if _PREEMPTED not in body:
+        if _PREEMPTED not in body.encode():
             break
     try:
         return code, json.loads(body)
