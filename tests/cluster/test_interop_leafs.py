@@ -13,9 +13,9 @@ import pytest
 from nats.aio.msg import Msg
 
 from tests.cluster.leaf_pairs import Inbox, Pair, linked, settled
-from tests.cluster.proxies import Proxies
 from tests.support.aio import until
 from tests.support.ports import free_port
+from tests.support.relay import Relay
 from tests.support.servers import ALL_PAIRS, Processes
 
 pytestmark = pytest.mark.compared
@@ -144,14 +144,13 @@ def test_fifty_reconnects_leave_nothing(processes: Processes, hub: str, spoke: s
     """Like tests.faults.test_flapping_leafs, with hubs of nats-server."""
     port = free_port()
 
-    async def run(proxies: Proxies) -> None:
-        proxy = proxies.to(port)
+    async def run(relay: Relay) -> None:
         processes.start("hub", hub, f'leafnodes {{ listen: "127.0.0.1:{port}" }}')
         processes.start(
             "spoke",
             spoke,
             "leafnodes { reconnect: 100ms\n"
-            f' remotes [ {{ url: "127.0.0.1:{proxy.port}", ignore_discovered_servers: true }} ] }}',
+            f' remotes [ {{ url: "127.0.0.1:{relay.port}", ignore_discovered_servers: true }} ] }}',
         )
         here = await nats.connect(processes.servers["hub"].url)
         there = await nats.connect(processes.servers["spoke"].url)
@@ -168,9 +167,9 @@ def test_fifty_reconnects_leave_nothing(processes: Processes, hub: str, spoke: s
         await settled(there, here, "here")
         before = {name: figures(name) for name in ("hub", "spoke")}
         for turn in range(50):
-            proxy.cut()
+            relay.cut()
             await until(lambda: linked(processes, "spoke", 0), "the spoke sees the break")
-            proxy.mend()
+            relay.mend()
             await until(lambda: linked(processes, "spoke"), "the spoke is back")
             if turn % 10 == 0:
                 await settled(there, here, "here")
@@ -182,5 +181,5 @@ def test_fifty_reconnects_leave_nothing(processes: Processes, hub: str, spoke: s
         await here.close()
         await there.close()
 
-    with Proxies() as proxies:
-        asyncio.run(run(proxies))
+    with Relay(port) as relay:
+        asyncio.run(run(relay))

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import importlib.util
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
-from tests.cluster.proxies import Proxies
 from tests.faults.ears import Ears
+from tests.support.relay import Relay
 from tests.support.servers import Cluster
 
 
@@ -37,10 +38,10 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def proxies(cluster: Cluster) -> Iterator[Proxies]:
+def relay_to(cluster: Cluster) -> Iterator[Callable[..., Relay]]:
     """Creates links that fail, and closes them before the servers stop."""
-    with Proxies() as made:
-        yield made
+    with ExitStack() as stack:
+        yield lambda port, window=0: stack.enter_context(Relay(port, window))
 
 
 @pytest.fixture

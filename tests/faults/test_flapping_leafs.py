@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 
-from tests.cluster.proxies import Proxies, Proxy
 from tests.faults.ears import Ears, publish
 from tests.hostile.peers import Peer
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
+from tests.support.relay import Relay
 from tests.support.servers import Processes, needs_proc
 
 pytestmark = needs_proc
@@ -47,23 +48,23 @@ def published(publisher: Peer, subject: str, payload: bytes) -> bool:
     return True
 
 
-def break_it(processes: Processes, proxy: Proxy, turn: int) -> None:
+def break_it(processes: Processes, relay: Relay, turn: int) -> None:
     """Interrupt the link once, in some cases before its handshake is complete."""
-    accepted = proxy.accepted
-    proxy.snap()
-    wait_for(lambda: proxy.accepted > accepted, "it tries to come back")
+    accepted = relay.accepted
+    relay.snap()
+    wait_for(lambda: relay.accepted > accepted, "it tries to come back")
     if turn % 4:
         wait_for(lambda: linked(processes, "spoke"), "it is back")
 
 
 def test_two_hundred_disconnects_leave_nothing(
-    cluster: Processes, proxies: Proxies, ears: Ears, kind: str
+    cluster: Processes, relay_to: Callable[..., Relay], ears: Ears, kind: str
 ) -> None:
     """No subscriptions, connections, descriptors or memory; messages pass in between."""
     port = free_port()
     hub = cluster.start("hub", kind, f'leafnodes {{ listen: "127.0.0.1:{port}" }}')
-    proxy = proxies.to(port)
-    remote = f'{{ url: "127.0.0.1:{proxy.port}", ignore_discovered_servers: true }}'
+    relay = relay_to(port)
+    remote = f'{{ url: "127.0.0.1:{relay.port}", ignore_discovered_servers: true }}'
     spoke = cluster.start("spoke", kind, f"leafnodes {{ reconnect: 20ms, remotes [ {remote} ] }}\n")
     up, down = ears.listen(hub, "a.>", "work q"), ears.listen(spoke, "b", "work q", "c.*.d")
     at_hub, at_spoke = ears.publisher(hub), ears.publisher(spoke)
@@ -79,7 +80,7 @@ def test_two_hundred_disconnects_leave_nothing(
     before = {name: figures(cluster, name) for name in ("hub", "spoke")}
     memory = {}
     for turn in range(BREAKS):
-        break_it(cluster, proxy, turn)
+        break_it(cluster, relay, turn)
         if turn % 40 == 39:
             get_across(turn)
         if turn == WARM:

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from collections.abc import Callable
 
-from tests.cluster.proxies import Proxies
 from tests.faults.ears import Ear, Ears
 from tests.support.patience import wait_for
+from tests.support.relay import Relay
 from tests.support.servers import Cluster
 
 NAMES = "abc"
@@ -23,21 +24,24 @@ CHECK_EVERY = 50
 class Run:
     """The subscriptions of clients, and random changes of clients and servers."""
 
-    def __init__(self, cluster: Cluster, proxies: Proxies, ears: Ears, router: str) -> None:
+    def __init__(
+        self, cluster: Cluster, relay_to: Callable[..., Relay], ears: Ears, router: str
+    ) -> None:
         self.cluster = cluster
         self.ears = ears
         self.random = random.Random(20261123)
+        self.relays: list[Relay] = []
         for name in NAMES:
-            self._start(name, router, proxies)
-        self.proxies = proxies.all
+            self._start(name, router, relay_to)
         #: by server: its clients, each with its subscriptions by number
         self.clients: dict[str, list[tuple[Ear, dict[int, str]]]] = {name: [] for name in NAMES}
 
-    def _start(self, name: str, router: str, proxies: Proxies) -> None:
+    def _start(self, name: str, router: str, relay_to: Callable[..., Relay]) -> None:
         """Start a server; ``b`` and ``c`` connect to the earlier ones by links that can be
         interrupted."""
-        others = [proxies.to(self.cluster.port(other)).port for other in NAMES if other < name]
-        self.cluster.join(name, router, *others)
+        relays = [relay_to(self.cluster.port(other)) for other in NAMES if other < name]
+        self.relays += relays
+        self.cluster.join(name, router, *(relay.port for relay in relays))
 
     def step(self) -> None:
         """Make one random change."""
@@ -73,7 +77,7 @@ class Run:
             ear.hang_up()
 
     def snap(self, name: str) -> None:
-        self.random.choice(self.proxies).snap()
+        self.random.choice(self.relays).snap()
 
     def die(self, name: str) -> None:
         self.cluster.servers[name].kill()
@@ -110,9 +114,9 @@ class Run:
 
 
 def test_each_server_knows_the_interest_of_the_others(
-    cluster: Cluster, proxies: Proxies, ears: Ears, kind: str
+    cluster: Cluster, relay_to: Callable[..., Relay], ears: Ears, kind: str
 ) -> None:
-    run = Run(cluster, proxies, ears, kind)
+    run = Run(cluster, relay_to, ears, kind)
     wait_for(cluster.meshed)
     for step in range(1, STEPS + 1):
         run.step()

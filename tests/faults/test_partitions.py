@@ -7,12 +7,13 @@ Afterwards, both ends have exactly the interest of the other, and receive messag
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable
 
 import pytest
 
-from tests.cluster.proxies import Proxies
 from tests.faults.ears import Ears, publish
 from tests.support.patience import wait_for
+from tests.support.relay import Relay
 from tests.support.servers import Cluster
 
 #: detect a silent peer soon, or never, so that a busy machine does not cause it by chance
@@ -22,19 +23,19 @@ PINGS = f'ping_interval: "200ms", {SOON}'
 
 @pytest.mark.parametrize("ways", ["forth back", "forth", "back"])
 def test_silent_link_is_replaced(
-    cluster: Cluster, proxies: Proxies, ears: Ears, kind: str, ways: str
+    cluster: Cluster, relay_to: Callable[..., Relay], ears: Ears, kind: str, ways: str
 ) -> None:
     b = cluster.join("b", kind, extra=PINGS)
-    proxy = proxies.to(cluster.port("b"))
-    a = cluster.join("a", kind, proxy.port, extra=PINGS)
+    relay = relay_to(cluster.port("b"))
+    a = cluster.join("a", kind, relay.port, extra=PINGS)
     far, near = ears.listen(b, "x.far", "x.old", "work q"), ears.listen(a, "x.near", "work q")
     gone = ears.listen(b, "x.gone")
     to_b = {("x.far", ""): 1, ("x.old", ""): 1, ("x.gone", ""): 1, ("work", "q"): 1}
     wait_for(lambda: cluster.remote_interest("a").get("b") == Counter(to_b), "a knows b")
     wait_for(lambda: cluster.remote_interest("b").get("a") == {("x.near", ""): 1, ("work", "q"): 1})
 
-    directions = [getattr(proxy, way) for way in ways.split()]
-    proxy.hold(*directions)
+    directions = [getattr(relay, way) for way in ways.split()]
+    relay.hold(*directions)
     # an end that receives nothing closes the connection, and a new one cannot be registered while
     # the link is interrupted
     for name in "ab":
@@ -48,7 +49,7 @@ def test_silent_link_is_replaced(
 
     for name in "ab":
         cluster.reload(name, SOON, NEVER)
-    proxy.release(*directions)
+    relay.release(*directions)
     to_b = {("x.far", ""): 1, ("x.new", ""): 1, ("work", "q"): 1}
     to_a = {("x.near", ""): 1, ("x.late", ""): 1, ("work", "q"): 1}
     wait_for(lambda: cluster.remote_interest("a").get("b") == Counter(to_b), "a knows b again")

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import pytest
 
 from pubsub.testing.child import ChildServer
-from tests.cluster.proxies import Proxies
 from tests.faults.ears import Ear, Ears
 from tests.hostile.peers import Peer
 from tests.support.patience import wait_for
+from tests.support.relay import Relay
 from tests.support.servers import Cluster, needs_proc
 
 pytestmark = needs_proc
@@ -42,33 +44,32 @@ def knows(cluster: Cluster, name: str, other: str, *subjects: str) -> bool:
 
 
 def slow_beside_fast(
-    cluster: Cluster, proxies: Proxies, router: str, window: int
-) -> tuple[ChildServer, ChildServer, ChildServer]:
+    cluster: Cluster, relay_to: Callable[..., Relay], router: str, window: int
+) -> tuple[ChildServer, ChildServer, ChildServer, Relay]:
     """Start three members: ``a`` has a slow link to ``c`` and a fast one to ``b``."""
     c = cluster.join("c", router)
-    proxy = proxies.to(cluster.port("c"), window)
+    relay = relay_to(cluster.port("c"), window)
     extra = 'pool_size: 1, ping_interval: "29s", write_deadline: "60s"'
-    a = cluster.join("a", router, proxy.port, extra=extra, top="max_pending: 2MB")
+    a = cluster.join("a", router, relay.port, extra=extra, top="max_pending: 2MB")
     wait_for(lambda: cluster.meshed("a", "c"))
     b = cluster.join("b", router, "a")
     wait_for(cluster.meshed)
-    return a, b, c
+    return a, b, c, relay
 
 
 @pytest.mark.parametrize("router", ["native", "python"])
 def test_slow_route_has_a_bounded_queue_and_delays_no_other(
-    cluster: Cluster, proxies: Proxies, ears: Ears, router: str
+    cluster: Cluster, relay_to: Callable[..., Relay], ears: Ears, router: str
 ) -> None:
     """Of 160 MiB, at most 8 MiB wait for a link that carries 64 KiB a second."""
-    a, b, c = slow_beside_fast(cluster, proxies, router, 4096)
-    (proxy,) = proxies.all
+    a, b, c, relay = slow_beside_fast(cluster, relay_to, router, 4096)
     fast = [ears.listen(a, "load"), ears.listen(b, "load")]
     slow = ears.listen(c, "load", "after")
     wait_for(lambda: knows(cluster, "a", "b", "load") and knows(cluster, "a", "c", "after"))
     publisher = ears.publisher(a)
     load(publisher, 4, *fast)
     before = a.resident()
-    proxy.forth.rate, proxy.forth.delay = 65536, 0.02
+    relay.forth.rate, relay.forth.delay = 65536, 0.02
     load(publisher, 320, *fast)
     grown = a.resident() - before
     assert grown < 4 * 2 * MEBIBYTE + WORK
@@ -76,7 +77,7 @@ def test_slow_route_has_a_bounded_queue_and_delays_no_other(
     assert cluster.page("a", "varz")["slow_consumer_stats"]["routes"] > 0
     # the fast member was not treated as a slow one
     assert f"{cluster.peers('a') & {'b'}}" == "{'b'}"
-    proxy.forth.rate, proxy.forth.delay = 0.0, 0.0
+    relay.forth.rate, relay.forth.delay = 0.0, 0.0
     wait_for(cluster.meshed, "the slow one is back")
     wait_for(lambda: knows(cluster, "a", "c", "load", "after"))
     publisher.send(b"PUB after 3\r\nend\r\n")
@@ -84,12 +85,11 @@ def test_slow_route_has_a_bounded_queue_and_delays_no_other(
 
 
 def test_slow_route_delivers_everything_in_order(
-    cluster: Cluster, proxies: Proxies, ears: Ears, kind: str
+    cluster: Cluster, relay_to: Callable[..., Relay], ears: Ears, kind: str
 ) -> None:
     """With high latency and small windows; other connections are not delayed."""
-    a, b, c = slow_beside_fast(cluster, proxies, kind, 4096)
-    (proxy,) = proxies.all
-    for direction in (proxy.forth, proxy.back):
+    a, b, c, relay = slow_beside_fast(cluster, relay_to, kind, 4096)
+    for direction in (relay.forth, relay.back):
         direction.delay = 0.05
     far, near = ears.listen(c, "x"), [ears.listen(a, "x"), ears.listen(b, "x")]
     wait_for(lambda: knows(cluster, "a", "b", "x") and knows(cluster, "a", "c", "x"))
@@ -104,23 +104,23 @@ def test_slow_route_delivers_everything_in_order(
 
 @pytest.mark.parametrize("router", ["native", "python"])
 def test_blocked_route_is_closed_after_write_deadline(
-    cluster: Cluster, proxies: Proxies, ears: Ears, router: str
+    cluster: Cluster, relay_to: Callable[..., Relay], ears: Ears, router: str
 ) -> None:
     """Not only with the next PING, half a minute later; then it reconnects."""
     b = cluster.join("b", router)
-    proxy = proxies.to(cluster.port("b"), 4096)
+    relay = relay_to(cluster.port("b"), 4096)
     extra = 'ping_interval: "29s", write_deadline: "400ms"'
-    a = cluster.join("a", router, proxy.port, extra=extra)
+    a = cluster.join("a", router, relay.port, extra=extra)
     here, there = ears.listen(a, "load"), ears.listen(b, "load", "after")
     wait_for(lambda: knows(cluster, "a", "b", "load", "after"))
-    proxy.hold(proxy.forth, proxy.back)
+    relay.hold(relay.forth, relay.back)
     publisher = ears.publisher(a)
     load(publisher, 40, here)
     text = "Slow Consumer Detected: WriteDeadline of 0.4s exceeded with "
     wait_for(lambda: text in a.log, "it is closed")
     wait_for(lambda: "Slow Consumer (Write Deadline)" in a.log)
     assert "Stale Connection" not in a.log
-    proxy.release(proxy.forth, proxy.back)
+    relay.release(relay.forth, relay.back)
     wait_for(lambda: knows(cluster, "a", "b", "load", "after"), "it is back")
     publisher.send(b"PUB after 3\r\nend\r\n")
     wait_for(lambda: there.payloads("after") == [b"end"])

@@ -3,12 +3,8 @@
 from __future__ import annotations
 
 import re
-import socket
-from contextlib import suppress
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
-from select import select
-from socketserver import BaseRequestHandler
 from threading import Thread
 from urllib.parse import urlsplit
 
@@ -19,24 +15,14 @@ from tests.http_gateway.caller import GATEWAY
 from tests.support.chromium import PROGRAM, Chromium
 from tests.support.needs.engine import needs_engine
 from tests.support.paths import ROOT
-from tests.support.patience import PATIENCE, wait_for
+from tests.support.patience import wait_for
+from tests.support.relay import Relay
 
 CONFIG = """
 authorization { token: s3cr3t }
 streams { ORDERS { subjects: ["orders.>"], num_replicas: 3 }
           JOBS { retention: interest, num_replicas: 3 } }
 """
-
-
-class Balancer(BaseRequestHandler):
-    """Passes a connection on to the URL ``target`` of its server."""
-
-    def handle(self):
-        address = "127.0.0.1", urlsplit(self.server.target).port
-        with suppress(OSError), socket.create_connection(address) as far:
-            ends = {self.request: far, far: self.request}
-            while (ready := select([*ends], [], [], PATIENCE)[0]) and (data := ready[0].recv(9999)):
-                ends[ready[0]].sendall(data)
 
 
 def listen(lab, handler):
@@ -72,16 +58,16 @@ def test_a_page_misses_no_event_when_the_leader_dies(lab, tmp_path):
     assert next(jobs)["id"] == str(stored["seq"])
     leader = cluster.leader("ORDERS")
     other = next(each for each in cluster.servers if each is not leader)
-    balancer = listen(lab, Balancer)
-    balancer.target = leader.http_gateway_url
+    balancer = lab.stack.enter_context(Relay(urlsplit(leader.http_gateway_url).port))
+    balanced = f"http://127.0.0.1:{balancer.port}"
     with Chromium() as browser:
         browser.open(origin)
         browser.wait(f"location.origin === '{origin}'")
-        for name, url in ("moved", balancer.url), ("stayed", other.http_gateway_url):
+        for name, url in ("moved", balanced), ("stayed", other.http_gateway_url):
             own = script.replace("http://localhost:8080", url)
             browser.run(f"window.{name} = []; (show => {{ {own} }})(text => {name}.push(+text))")
         browser.wait("moved.length === 3 && stayed.length === 3")
-        balancer.target = other.http_gateway_url
+        balancer.target = urlsplit(other.http_gateway_url).port
         leader.kill()
         store(other, range(4, 31))
         browser.wait("moved.includes(30) && stayed.includes(30)")

@@ -11,12 +11,12 @@ from typing import NamedTuple
 
 import bcrypt
 
-from tests.cluster.proxies import Proxies
 from tests.ordinary import logins
 from tests.support.certs import Authority
 from tests.support.machines import Machines
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
+from tests.support.relay import Relay
 from tests.support.servers import Processes
 
 #: Bytes per second of a slow link.
@@ -59,7 +59,6 @@ class Deployment(Processes):
         super().__init__(directory)
         self.conditions = conditions
         self._command, self.is_ours = command, is_ours
-        self._proxies = self.enter_context(Proxies())
         self.places, self.authority = {}, ""
         self._configs = {}
 
@@ -111,10 +110,10 @@ class Deployment(Processes):
 
     def link(self, port, round_trip=0.0, rate=0):
         """Return the address of a link to a port."""
-        proxy = self._proxies.to(port)
-        for direction in proxy.forth, proxy.back:
+        relay = self.enter_context(Relay(port))
+        for direction in relay.forth, relay.back:
             direction.delay, direction.rate = round_trip / 2, rate
-        return _address(proxy.port)
+        return _address(relay.port)
 
     def balance(self, names):
         """Start HAProxy in front of these servers, as the place ``haproxy``."""

@@ -17,6 +17,7 @@ from tests.cluster.leaf_pairs import Inbox, Pair, linked, settled
 from tests.support.aio import until
 from tests.support.certs import Authority
 from tests.support.ports import free_port
+from tests.support.relay import Link, Relay
 from tests.support.servers import Processes
 
 pytestmark = pytest.mark.compared
@@ -106,45 +107,19 @@ def test_reload_changes_permissions_on_the_open_link(processes: Processes, spoke
     asyncio.run(run())
 
 
-class HttpProxy:
-    """A proxy that requires a password."""
+class HttpProxy(Relay):
+    """Accepts any request for a tunnel, and keeps the first one."""
 
-    def __init__(self) -> None:
-        self.requests: list[bytes] = []
-        self._pumps: set[asyncio.Task[None]] = set()
+    request = b""
 
-    async def open(self) -> int:
-        """Start the proxy, and return its port."""
-        self._server = await asyncio.start_server(self._serve, "127.0.0.1", 0)
-        port: int = self._server.sockets[0].getsockname()[1]
-        return port
-
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        head = await reader.readuntil(b"\r\n\r\n")
-        self.requests.append(head)
-        host, port = head.split()[1].decode().rsplit(":", 1)
-        other_reader, other_writer = await asyncio.open_connection(host, int(port))
-        writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
-        for source, sink in ((reader, other_writer), (other_reader, writer)):
-            task = asyncio.ensure_future(self._pump(source, sink))
-            self._pumps.add(task)
-            task.add_done_callback(self._pumps.discard)
-
-    async def _pump(self, source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
-        try:
-            while data := await source.read(65536):
-                sink.write(data)
-                await sink.drain()
-        except OSError:
-            pass
-        finally:
-            sink.close()
-
-    async def close(self) -> None:
-        """Stop the proxy."""
-        self._server.close()
-        for task in list(self._pumps):
-            task.cancel()
+    async def open(self, link: Link) -> None:
+        request = b""
+        while not request.endswith(b"\r\n\r\n"):
+            request += (more := await self.loop.sock_recv(link.near, 4096))
+            assert more, request
+        self.request = self.request or request
+        await super().open(link)
+        await self.loop.sock_sendall(link.near, b"HTTP/1.1 200 OK\r\n\r\n")
 
 
 @pytest.mark.parametrize("hub", ["newer"])
@@ -156,9 +131,7 @@ def test_hub_is_reached_through_an_http_proxy(
     mine = authority.issue("localhost")
     hub_port = free_port()
 
-    async def run() -> None:
-        proxy = HttpProxy()
-        port = await proxy.open()
+    async def run(proxy: HttpProxy) -> None:
         processes.start(
             "hub",
             hub,
@@ -170,20 +143,20 @@ def test_hub_is_reached_through_an_http_proxy(
             "native",
             f"""leafnodes {{ remotes [ {{
                 url: "tls://localhost:{hub_port}", tls {{ ca_file: "{authority.cert_file}" }}
-                proxy {{ url: "http://127.0.0.1:{port}", username: u, password: p }}
+                proxy {{ url: "http://127.0.0.1:{proxy.port}", username: u, password: p }}
             }} ] }}""",
         )
         await until(lambda: linked(processes, "hub") and linked(processes, "spoke"))
         here = await nats.connect(processes.servers["hub"].url)
         there = await nats.connect(processes.servers["spoke"].url)
         await settled(here, there, "s")
-        assert proxy.requests[0].startswith(b"CONNECT localhost:%d HTTP/1.1\r\n" % hub_port)
-        assert b"Proxy-Authorization: Basic dTpw\r\n" in proxy.requests[0]
+        assert proxy.request.startswith(b"CONNECT localhost:%d HTTP/1.1\r\n" % hub_port)
+        assert b"Proxy-Authorization: Basic dTpw\r\n" in proxy.request
         await here.close()
         await there.close()
-        await proxy.close()
 
-    asyncio.run(run())
+    with HttpProxy(hub_port) as proxy:
+        asyncio.run(run(proxy))
 
 
 @pytest.mark.parametrize(("hub", "spoke"), [("native", "newer")])

@@ -17,7 +17,7 @@ from twisted.internet.task import deferLater
 from twisted.internet.threads import deferToThread
 from twisted.logger import LogLevel, formatEvent
 
-from tests.jetstream.store.postgresql.relay import Relay
+from tests.jetstream.store.postgresql.relay import DatabaseRelay
 from tests.parts.jetstream_servers import server
 from tests.support.databases import Database
 from tests.support.patience import PATIENCE
@@ -149,8 +149,8 @@ class Site:
         self._ends.append(started.remove)
         return started
 
-    def relay(self, target: Database) -> Relay:
-        relay = Relay(target.port)
+    def relay(self, target: Database) -> DatabaseRelay:
+        relay = DatabaseRelay(target.port)
         self._ends.append(relay.close)
         return relay
 
