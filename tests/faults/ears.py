@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import socket
 import threading
 from collections import Counter
@@ -11,17 +10,15 @@ from types import TracebackType
 
 from pubsub.testing.child import ChildServer
 from tests.hostile.peers import Peer, hello
+from tests.support.client import Client, dial, pub
 from tests.support.patience import PATIENCE
 
 __all__ = ["Ear", "Ears", "publish"]
 
-_MESSAGE = re.compile(rb"MSG (\S+) (\S+) (?:\S+ )?(\d+)\r\n")
-
 
 def publish(peer: Peer, subject: str, *payloads: bytes) -> None:
     """Publish, and wait until the server has processed it."""
-    lines = (b"PUB %b %d\r\n%b\r\n" % (subject.encode(), len(each), each) for each in payloads)
-    peer.send(b"".join(lines))
+    peer.send(*(pub(subject, each) for each in payloads))
     peer.ping()
 
 
@@ -32,7 +29,7 @@ class Ear:
     """
 
     def __init__(self, server: ChildServer, *subjects: str, long: int) -> None:
-        self._peer = Peer(server.port, host=server.host)
+        self._peer = Client(dial(server.port, server.host))
         self._long = long
         self._sids = 0
         self.received: list[tuple[str, bytes | int]] = []
@@ -73,27 +70,22 @@ class Ear:
     def hang_up(self) -> None:
         """Disconnect."""
         with suppress(OSError):
-            self._peer.sock.shutdown(socket.SHUT_RDWR)
+            self._peer.socket.shutdown(socket.SHUT_RDWR)
         self._thread.join(PATIENCE)
-        self._peer.hang_up()
+        self._peer.close()
 
     def _listen(self) -> None:
-        stream = self._peer.sock.makefile("rb")
         # closing either end of the connection ends the thread
-        with suppress(OSError, ValueError):
-            self._peer.sock.settimeout(None)
-            for line in stream:
-                match = _MESSAGE.fullmatch(line)
-                if match is not None:
-                    size = int(match[3])
-                    payload = stream.read(size + 2)[:-2]
-                    self.received.append(
-                        (match[1].decode(), size if size > self._long else payload)
-                    )
+        with suppress(OSError):
+            self._peer.socket.settimeout(None)
+            while line := self._peer.line():
+                if line.startswith(b"MSG "):
+                    message = self._peer.read_message(line)
+                    size = len(message.payload)
+                    kept = size if size > self._long else message.payload
+                    self.received.append((message.subject, kept))
                 elif line == b"PONG\r\n":
                     self._pongs.release()
-                elif line == b"PING\r\n":
-                    self._peer.send(b"PONG\r\n")
 
 
 class Ears:
@@ -112,7 +104,7 @@ class Ears:
 
     def publisher(self, server: ChildServer) -> Peer:
         """Connect a publisher to a server."""
-        peer = Peer(server.port, host=server.host)
+        peer = Peer(dial(server.port, server.host))
         peer.hello()
         self._peers.append(peer)
         return peer

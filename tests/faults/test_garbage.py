@@ -126,8 +126,7 @@ def test_invalid_lines_affect_no_other_connection(cluster: Cluster, ears: Ears, 
 
 def _send(port: int, data: bytes) -> None:
     """Send data; the server may close the connection before the end."""
-    with Peer(port, info=False) as peer, suppress(OSError):
-        peer.line()
+    with Peer(port) as peer, suppress(OSError):
         peer.send(data)
         peer.half_close()
         peer.rest()
@@ -158,8 +157,7 @@ def test_invalid_lines_are_answered_as_by_nats_server(cluster: Cluster, router: 
 
 
 def _answer(port: int, data: bytes) -> bytes:
-    with Peer(port, info=False) as peer:
-        assert peer.line().startswith(b"INFO ")
+    with Peer(port) as peer:
         peer.send(data)
         return _errors(peer.rest())
 

@@ -72,8 +72,7 @@ def test_connection_to_the_wrong_port_gets_an_error(
     a, doors = open_house(cluster, router)
     listener, publisher = ears.listen(a, "x"), ears.publisher(a)
     for number, (door, kind, answer) in enumerate(WRONG_DOORS):
-        with Peer(doors[door], info=False) as peer:
-            assert peer.line().startswith(b"INFO ")
+        with Peer(doors[door]) as peer:
             peer.send(b"CONNECT %b\r\n" % json.dumps(CONNECTS[kind]).encode() + NEXT.get(kind, b""))
             assert peer.rest().endswith(answer), (door, kind)
         publish(publisher, "x", b"%d" % number)

@@ -7,8 +7,9 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from tests.hostile.peers import PATIENCE, Peer, hello
+from tests.hostile.peers import Peer, hello
 from tests.hostile.servers import Server
+from tests.support.patience import PATIENCE
 
 #: one message, and the maximum size of a connection's socket buffers
 PAYLOAD = b"PUB load 8192\r\n" + b"x" * 8192 + b"\r\n"
@@ -18,12 +19,11 @@ class Deaf(Peer):
     """A subscriber with a small window that does not read."""
 
     def __init__(self, server: Server, subject: bytes = b"load") -> None:
-        self.sock = socket.socket()
-        self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-        self.sock.settimeout(PATIENCE)
-        self.sock.connect(("127.0.0.1", server.port))
-        self._buffer = b""
-        self.read_info()
+        narrow = socket.socket()
+        narrow.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+        narrow.settimeout(PATIENCE)
+        narrow.connect(("127.0.0.1", server.port))
+        super().__init__(narrow)
         self.send(hello() + b"SUB %b 1\r\n" % subject)
         self.ping()
 

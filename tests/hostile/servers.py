@@ -13,8 +13,10 @@ from typing import Any, TypeVar
 
 import pytest
 
-from tests.hostile.peers import PATIENCE, Peer
+from tests.hostile.peers import Peer
 from tests.support import servers
+from tests.support.client import dial
+from tests.support.patience import PATIENCE
 
 Found = TypeVar("Found")
 
@@ -54,7 +56,7 @@ class Server(servers.Server):
 
     def peer(self, source: str = "") -> Peer:
         """Open a connection, and read INFO."""
-        return Peer(self.port, source)
+        return Peer(dial(self.port, source=source))
 
     def client(self, **options: Any) -> Peer:
         """Open a connection, and complete CONNECT and PING."""

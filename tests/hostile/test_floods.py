@@ -8,8 +8,9 @@ import socket
 
 import pytest
 
-from tests.hostile.peers import PATIENCE, Peer, Witness, hello
+from tests.hostile.peers import Peer, Witness, hello
 from tests.hostile.servers import Server, Starter, eventually
+from tests.support.patience import PATIENCE
 from tests.support.servers import needs_proc
 
 FULL = b"-ERR 'maximum connections exceeded'\r\n"
@@ -28,7 +29,7 @@ def test_connections_above_the_maximum_get_an_error_and_are_closed(start: Starte
         for peer in inside:
             peer.ping()
     assert server.reason(outside[-1].cid) == "Maximum Connections Exceeded"
-    inside.pop().hang_up()
+    inside.pop().close()
     eventually(lambda: server.varz("connections") == 9, "one has left")
     server.client().ping()
     assert server.varz("total_connections") == 10 + 300 + 1

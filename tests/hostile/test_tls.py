@@ -11,9 +11,9 @@ import pytest
 
 from bench.bystanders.action import Action
 from tests.hostile.bystanders import check_delay
-from tests.hostile.peers import PATIENCE
 from tests.hostile.servers import Server, Starter
 from tests.support.certs import Authority
+from tests.support.patience import PATIENCE
 
 #: clients that begin at the same time
 MANY = 200

@@ -12,8 +12,9 @@ import pytest
 
 from bench.bystanders.action import Action
 from tests.hostile.bystanders import check_delay
-from tests.hostile.peers import PATIENCE, Witness, hello
+from tests.hostile.peers import Witness, hello
 from tests.hostile.servers import Server, Starter
+from tests.support.patience import PATIENCE
 from tests.support.peer_frames import CLOSE, COMPRESSED, PING, REQUEST, masked
 from tests.support.servers import needs_proc
 

@@ -93,8 +93,7 @@ class AccountsPlay(Play):
         deadline = time.monotonic() + PATIENCE
         while not self._metrics.get(name):
             assert time.monotonic() < deadline, "there was no measurement"
-            self._peers[name].send(b"PING\r\n")
-            self._note(name, self._peers[name].read_to_pong())
+            self._note(name, self._peers[name].ping())
         self._answers = kept
         super()._note(name, self._metrics[name].pop(0))
 
@@ -107,8 +106,7 @@ class AccountsPlay(Play):
             self._answers.append(("server", b"refused"))
         for peer in sorted(self._peers):
             if self._peers[peer].open:
-                self._peers[peer].send(b"PING\r\n")
-                self._note(peer, self._peers[peer].read_to_pong())
+                self._note(peer, self._peers[peer].ping())
 
     def _note(self, name: str, data: bytes) -> None:
         metrics = self._metrics.setdefault(name, [])

@@ -40,12 +40,12 @@ from __future__ import annotations
 
 import json
 import re
-import socket
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.support.patience import PATIENCE
+from tests.support.client import Wire, dial
 
 __all__ = ["Chapter", "Conversation", "Play", "Step", "read_chapter", "write_chapter"]
 
@@ -163,62 +163,43 @@ def _escaped(data: bytes) -> str:
 # playing one
 
 
-class Peer:
-    """One connection of a conversation."""
+class Peer(Wire):
+    """One connection of a conversation. It closes when it reads the end."""
 
     def __init__(self, address: tuple[str, int]) -> None:
-        self._socket = socket.create_connection(address, PATIENCE)
-        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self._unread = b""
+        super().__init__(dial(address[1], address[0]))
         self._pings = 0
         self.open = True
 
-    def send(self, data: bytes) -> None:
+    def say(self, data: bytes) -> None:
         """Send data; ignore the error if the server has closed the connection."""
         self._pings += len(_PING.findall(data))
         try:
-            self._socket.sendall(data)
+            self.send(data)
         except ConnectionError:
             self.open = False
 
-    def read_line(self) -> bytes:
-        """Read one line, or the remaining data if the server closes the connection."""
-        return self._read(lambda data: data.find(b"\n") + 1)
+    def ping(self) -> bytes:
+        """Send PING, and read all data up to its answer, or to the end."""
+        self.say(b"PING\r\n")
+        count, self._pings = self._pings, 0
+        while not (size := _after_pongs(self._unread, count)) and self._fill():
+            pass
+        return self.read(size or len(self._unread))
 
-    def read_to_pong(self) -> bytes:
-        """Read all data up to the answer to the last PING, or to the end."""
-        data = self._read(lambda data: _after_pongs(data, self._pings))
-        self._pings = 0
-        return data
-
-    def read_to_end(self) -> bytes:
-        """Read all data until the server closes the connection."""
-        return self._read(lambda data: 0)
-
-    def _read(self, enough: Callable[[bytes], int]) -> bytes:
-        while not (size := enough(self._unread)):
-            data = self._receive()
-            if not data:
-                size = len(self._unread)
-                self.close()
-                break
-            self._unread += data
-        result, self._unread = self._unread[:size], self._unread[size:]
-        return result
-
-    def _receive(self) -> bytes:
-        try:
-            return self._socket.recv(65536)
-        except ConnectionError:
-            return b""
+    def _fill(self) -> bool:
+        with suppress(ConnectionError):
+            if super()._fill():
+                return True
+        self.close()
+        return False
 
     def close(self) -> None:
-        """Close the connection."""
         self.open = False
-        self._socket.close()
+        super().close()
 
 
-def _after_pongs(data: bytes, count: int) -> int:
+def _after_pongs(data: bytearray, count: int) -> int:
     """Return the length of ``data`` up to that many PONGs; 0 if some are missing."""
     pongs = [match.end() for match in _PONG.finditer(data)]
     return pongs[count - 1] if len(pongs) >= count else 0
@@ -254,11 +235,11 @@ class Play:
         name = step.peer
         if name not in self._peers:
             self._peers[name] = Peer(self._address)
-            self._note(name, self._peers[name].read_line())
+            self._note(name, self._peers[name].readline())
         peer = self._peers[name]
         if not peer.open:
             raise AssertionError(f"{name} was closed by the server before {step.data!r}")
-        peer.send(step.data)
+        peer.say(step.data)
         self._unfinished.discard(name)
         if step.sign == "-":
             self._unfinished.add(name)
@@ -266,11 +247,10 @@ class Play:
         if step.sign == ".":
             peer.close()
         elif step.sign == "!":
-            self._note(name, peer.read_to_end())
+            self._note(name, peer.read())
         for other in sorted(self._peers, key=lambda key: key != name):
             if self._peers[other].open and other not in self._unfinished:
-                self._peers[other].send(b"PING\r\n")
-                self._note(other, self._peers[other].read_to_pong())
+                self._note(other, self._peers[other].ping())
 
     def _note(self, name: str, data: bytes) -> None:
         for line in _LINES.findall(normalised(data)):
