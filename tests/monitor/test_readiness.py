@@ -14,7 +14,8 @@ import pytest
 
 from pubsub.health.conditions import HealthCheck
 from pubsub.testing.child import ChildServer
-from tests.launch.workers.server import Client, running
+from tests.launch.workers.server import running
+from tests.support.client import Client
 from tests.support.pages import page, response
 from tests.support.patience import PATIENCE, wait_for
 from tests.transport.accepting import LIMITED
@@ -72,7 +73,7 @@ def test_without_file_descriptors(tmp_path: Path) -> None:
             assert failing(server) == unready("not_accepting")
         wait_for(lambda: not failing(server), "free descriptors")
         with closing(Client(server.port)) as client:
-            client.begin()
+            client.connect()
 
 
 @pytest.mark.slow

@@ -91,20 +91,20 @@ class Site(ExitStack):
         """Answer in a thread; ``decide`` returns ``jwt`` or ``error`` for a request."""
         service = self.connect(CLIENT, login)
         service.subscribe("$SYS.REQ.USER.AUTH")
-        service.stream.settimeout(None)
+        service.socket.settimeout(None)
 
         def serve() -> None:
             with suppress(ConnectionError):
                 while True:
-                    _, reply, payload = service.next_message()
-                    request = read_token(payload.decode())["nats"]
+                    message = service.next_message()
+                    request = read_token(message.payload.decode())["nats"]
                     about = {"sub": request["user_nkey"], "aud": request["server_id"]["id"]}
                     answer = signed("authorization_response", decide(request), issuer, about)
-                    service.publish(reply, answer)
+                    service.publish(message.reply, answer)
 
         (thread := threading.Thread(target=serve, daemon=True)).start()
         self.callback(thread.join)
-        self.callback(service.stream.shutdown, socket.SHUT_RDWR)
+        self.callback(service.socket.shutdown, socket.SHUT_RDWR)
 
 
 def signed(kind: str, options: Mapping[str, Any], signer: Key, about: Mapping[str, Any]) -> str:

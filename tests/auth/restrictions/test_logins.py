@@ -78,7 +78,7 @@ def test_a_callout_treats_the_no_auth_user_as_any_user(scope, asked, command, tm
         for way in WAYS if site.is_own else SHARED_WAYS:
             assert is_admitted(site, Credentials({}), way) == (way.name not in asked), way
             if way.name in asked:
-                reason = json.loads(events.next_message()[2])["reason"]
+                reason = json.loads(events.next_message().payload)["reason"]
                 assert reason == "Auth callout service returned an error: no guest with y"
 
 

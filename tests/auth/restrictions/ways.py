@@ -6,10 +6,9 @@ peer or closed its connection.
 
 from __future__ import annotations
 
-import io
 import itertools
 import json
-import socket
+import re
 import ssl
 from collections.abc import Mapping
 from contextlib import ExitStack
@@ -17,9 +16,9 @@ from typing import Any, NamedTuple
 
 from tests.http_gateway.caller import Caller, basic
 from tests.mqtt.device import Device
+from tests.support.client import Client, Message, connect_line, dial
 from tests.support.credentials.nsc import Key
-from tests.support.patience import PATIENCE
-from tests.support.peer_frames import CLOSE, REQUEST, masked
+from tests.support.frames import Frames
 
 _numbers = itertools.count()
 
@@ -62,100 +61,45 @@ class Credentials(NamedTuple):
     tls: ssl.SSLContext | None = None
 
 
-class _Frames(io.RawIOBase):
-    """A WebSocket that looks like a socket."""
-
-    def __init__(self, below: socket.socket, path: str, stack: ExitStack) -> None:
-        self._below, self._file, self._rest = below, stack.enter_context(below.makefile("rb")), b""
-        scheme = "https" if isinstance(below, ssl.SSLSocket) else "http"
-        more = f"Origin: {scheme}://localhost:8080\r\n"
-        more += "Sec-WebSocket-Protocol: mqtt\r\n" * (path == "/mqtt")
-        below.sendall(REQUEST[:-2].replace(b"/", path.encode(), 1) + more.encode() + b"\r\n")
-        if b" 101 " not in (status := self._file.readline()):
-            raise ConnectionError(status)
-        while self._file.readline().strip():
-            pass
-
-    def sendall(self, data: bytes) -> None:
-        self._below.sendall(masked(data))
-
-    def makefile(self, mode: str) -> io.BufferedReader:
-        return io.BufferedReader(self)
-
-    def readable(self) -> bool:
-        return True
-
-    def readinto(self, buffer: Any) -> int:
-        while not self._rest:
-            first, size = self._file.read(2) or (CLOSE, 0)
-            if first == CLOSE:
-                return 0
-            if size > 125:
-                size = int.from_bytes(self._file.read(2 if size == 126 else 8), "big")
-            self._rest = self._file.read(size)
-        data, self._rest = self._rest[: len(buffer)], self._rest[len(buffer) :]
-        buffer[: len(data)] = data
-        return len(data)
-
-
-class NatsPeer:
+class NatsPeer(Client):
     """A client, or a leaf node that ignores the permissions in INFO."""
 
-    def __init__(self, stream: Any, file: Any, credentials: Credentials, is_leaf: bool) -> None:
-        self.stream, self._file, self._is_leaf = stream, file, is_leaf
-        #: subject, reply subject and payload
-        self.messages: list[tuple[str, str, bytes]] = []
+    def __init__(self, stream: Any, credentials: Credentials, is_leaf: bool) -> None:
+        super().__init__(stream)
+        self._is_leaf = is_leaf
         self.errors: list[bytes] = []
-        fields = {"verbose": False, "name": f"n{next(_numbers)}", **credentials.fields}
-        nonce = json.loads(self._line()[5:]).get("nonce", "")
+        fields = {"name": f"n{next(_numbers)}", **credentials.fields}
         if credentials.key is not None:
-            fields["sig"] = credentials.key.sign_nonce(nonce)
-        self.send(f"CONNECT {json.dumps(fields)}")
+            fields["sig"] = credentials.key.sign_nonce(self.info.get("nonce", ""))
+        self.sync(connect_line(**fields))
         if self.errors:
             raise ConnectionError(self.errors)
 
-    def _line(self) -> bytes:
-        if not (line := self._file.readline()):
-            raise ConnectionError(self.errors)
-        return line
+    def line(self) -> bytes:
+        return re.sub(rb"^LMSG (\S+)", rb"MSG \1 leaf", super().line())
 
-    def read(self) -> str:
-        line = self._line()
-        verb, *words = line.decode().split()
-        if verb in ("MSG", "LMSG"):
-            payload = self._file.read(int(words.pop()) + 2)[:-2]
-            self.messages.append((words[0], "".join(words[1 + (verb == "MSG") :]), payload))
-        elif verb == "PING":
-            self.stream.sendall(b"PONG\r\n")
-        elif verb == "-ERR":
-            self.errors.append(line)
-        return verb
-
-    def send(self, *lines: str) -> None:
-        self.stream.sendall("\r\n".join([*lines, "PING", ""]).encode())
-        while self.read() != "PONG":
-            pass
+    def error_received(self, line: bytes) -> None:
+        self.errors.append(line)
 
     def publish(self, subject: str, payload: str = "", reply: str = "") -> None:
-        self.send(f"{'LMSG' if self._is_leaf else 'PUB'} {subject} {reply} {len(payload)}", payload)
+        self.sync(f"{'LMSG' if self._is_leaf else 'PUB'} {subject} {reply} {len(payload)}", payload)
 
     def subscribe(self, subject: str) -> None:
-        self.send(f"LS+ {subject}" if self._is_leaf else f"SUB {subject} {next(_numbers)}")
+        self.sync(f"LS+ {subject}" if self._is_leaf else f"SUB {subject} {next(_numbers)}")
 
     def received(self) -> list[str]:
-        self.send()
-        subjects, self.messages = [each[0] for each in self.messages], []
+        self.sync()
+        subjects, self.messages = [each.subject for each in self.messages], []
         return subjects
 
-    def next_message(self) -> tuple[str, str, bytes]:
-        while not self.messages:
-            self.read()
+    def next_message(self) -> Message:
+        self.wait_until(lambda: self.messages)
         return self.messages.pop(0)
 
     def request(self, subject: str, payload: str = "") -> Any:
         self.subscribe(inbox := f"_INBOX.{next(_numbers)}")
         self.publish(subject, payload, inbox)
-        return json.loads(self.next_message()[2])
+        return json.loads(self.next_message().payload)
 
 
 class MqttPeer(Device):
@@ -213,15 +157,13 @@ def connect(way: Way, port: int, credentials: Credentials, stack: ExitStack) -> 
         stack.callback((caller := HttpPeer(port, credentials)).close)
         caller.received()
         return caller
-    stream: Any = stack.enter_context(socket.create_connection(("127.0.0.1", port), PATIENCE))
-    stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    stream: Any = stack.enter_context(dial(port))
     if credentials.tls is not None:
         stream = stack.enter_context(
             credentials.tls.wrap_socket(stream, server_hostname="localhost")
         )
     if way.path:
-        stream = _Frames(stream, way.path, stack)
-    file = stack.enter_context(stream.makefile("rb"))
+        stream = Frames(stream, way.path)
     if way.block == "mqtt":
-        return MqttPeer(stream, file, credentials)
-    return NatsPeer(stream, file, credentials, way.is_leaf)
+        return MqttPeer(stream, stack.enter_context(stream.makefile("rb")), credentials)
+    return NatsPeer(stream, credentials, way.is_leaf)

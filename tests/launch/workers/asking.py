@@ -6,7 +6,8 @@ import itertools
 import json
 from typing import Any
 
-from tests.launch.workers.server import Client, WorkerServer
+from tests.launch.workers.server import WorkerServer
+from tests.support.client import Client
 
 #: the numbers of the messages of :func:`arrives`
 _PROBES = itertools.count()

@@ -2,81 +2,17 @@
 
 from __future__ import annotations
 
-import json
 import os
 import signal
-import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from pubsub.testing.child import ChildServer
-from tests.support.patience import PATIENCE, wait_for
+from tests.support.client import Client
+from tests.support.patience import wait_for
 
-__all__ = ["Client", "WorkerServer", "running"]
-
-
-class Client:
-    """A blocking client of one worker.
-
-    :ivar info: the first INFO.
-    """
-
-    def __init__(self, port: int, **connect: object) -> None:
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout=PATIENCE)
-        self._input = self.socket.makefile("rb")
-        self.info = json.loads(self._input.readline().removeprefix(b"INFO "))
-        self._connect = {"verbose": False, "headers": True, "no_responders": True, **connect}
-
-    @property
-    def cid(self) -> int:
-        """The connection id."""
-        cid: int = self.info["client_id"]
-        return cid
-
-    def begin(self) -> Client:
-        """Send CONNECT."""
-        assert self.run(f"CONNECT {json.dumps(self._connect)}") == []
-        return self
-
-    def send(self, *lines: str) -> None:
-        """Send protocol lines."""
-        self.socket.sendall("".join(f"{line}\r\n" for line in lines).encode())
-
-    def run(self, *lines: str) -> list[str]:
-        """Send protocol lines, and return the lines that the server sends until it has processed
-        them."""
-        self.send(*lines, "PING")
-        return self.until("PONG")[:-1]
-
-    def until(self, last: str) -> list[str]:
-        """Return the lines up to this one."""
-        lines = [self.line()]
-        while lines[-1] != last:
-            lines.append(self.line())
-        return lines
-
-    def line(self) -> str:
-        """Return the next line that is neither PING nor INFO."""
-        while True:
-            line = self._input.readline()
-            assert line.endswith(b"\r\n"), "the connection was closed"
-            if not line.startswith((b"PING", b"INFO ")):
-                return line.decode().removesuffix("\r\n")
-
-    def closed(self) -> bool:
-        """Wait until the server closes the connection."""
-        try:
-            while self._input.readline():
-                pass
-        except ConnectionResetError:
-            pass
-        return True
-
-    def close(self) -> None:
-        """Close the connection."""
-        self._input.close()
-        self.socket.close()
+__all__ = ["WorkerServer", "running"]
 
 
 class WorkerServer:
@@ -103,10 +39,10 @@ class WorkerServer:
         """Connect a client to this worker. The kernel chooses, so this can take several
         attempts."""
         while True:
-            client = Client(self.child.port, **connect)
+            client = Client(self.child.port)
             if self.worker_of(client) == worker:
                 self._clients.append(client)
-                return client.begin()
+                return client.connect(**connect)
             client.close()
 
     def kill_worker(self, worker: int) -> None:

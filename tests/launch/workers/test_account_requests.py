@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from tests.launch.workers.server import Client, WorkerServer, running
+from tests.launch.workers.server import WorkerServer, running
+from tests.support.client import Client
 
 CONFIG = """
 accounts {
@@ -117,7 +118,7 @@ def test_latency_of_a_service_is_measured_once(server: WorkerServer, one: int, o
     buyer.send("PUB slow answers 1", "?")
     shop.send(f"PUB {shop.until('?')[0].split()[3]} 1", "!")
     assert buyer.until("!")
-    assert shop.line().startswith("MSG measured 2")
+    assert shop.line().startswith(b"MSG measured 2")
     measured = json.loads(shop.line())
     assert measured["responder"]["user"] == "shop"
     assert measured["requestor"]["acc"] == "BUYER"

@@ -15,7 +15,7 @@ from urllib.request import urlopen
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND
-from tests.launch.workers.server import Client
+from tests.support.client import Client
 from tests.support.patience import PATIENCE, wait_for
 
 #: Makes its first arguments, descriptors, those from 3 on, and executes the others.
@@ -67,9 +67,9 @@ def test_all_workers_accept_clients_from_the_socket(start: Start) -> None:
     port = clients.getsockname()[1]
     server = start("port: 1", clients, monitoring, names="clients:monitoring")
     # the first clients wait for the server
-    found = {0: Client(port).begin()}
+    found = {0: Client(port).connect()}
     while len(found) < 2:
-        client = Client(port).begin()
+        client = Client(port).connect()
         found.setdefault((client.cid - 1) % 2, client)
     found[0].run("SUB a 1")
     found[1].run("PUB a 2", "hi")

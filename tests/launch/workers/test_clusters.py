@@ -10,7 +10,8 @@ import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.launch.workers.asking import arrives
-from tests.launch.workers.server import Client, WorkerServer, running
+from tests.launch.workers.server import WorkerServer, running
+from tests.support.client import Client
 from tests.support.pages import page
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
@@ -45,7 +46,7 @@ def cluster(
 
 def test_messages_cross_the_cluster_once(cluster: tuple[WorkerServer, ChildServer]) -> None:
     server, peer = cluster
-    remote = Client(peer.port).begin()
+    remote = Client(peer.port).connect()
     clients = [server.client(worker) for worker in (0, 1)]
     for number, client in enumerate(clients):
         client.run(f"SUB ours.{number} 1", "SUB all 2")
@@ -60,7 +61,7 @@ def test_messages_cross_the_cluster_once(cluster: tuple[WorkerServer, ChildServe
 
 def test_request_reply_and_queue_groups(cluster: tuple[WorkerServer, ChildServer]) -> None:
     server, peer = cluster
-    remote = Client(peer.port).begin()
+    remote = Client(peer.port).connect()
     remote.run("SUB to.remote 1")
     for worker in (0, 1):
         client = server.client(worker)

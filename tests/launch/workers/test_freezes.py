@@ -20,8 +20,10 @@ from pubsub.testing.child import ChildServer
 from tests.jetstream.processes.clients import Site
 from tests.launch.workers.server import WorkerServer
 from tests.support.certs import Authority
+from tests.support.client import Client, dial
+from tests.support.frames import Frames
 from tests.support.needs.engine import needs_engine
-from tests.support.patience import PATIENCE, wait_for
+from tests.support.patience import wait_for
 from tests.support.ports import free_port
 
 _CONFIG = """
@@ -33,56 +35,26 @@ tls {{ cert_file: "{issued.cert_file}", key_file: "{issued.key_file}" }}
 allow_non_tls: true
 websocket {{ listen: "127.0.0.1:{websocket}", no_tls: true }}
 """
-_UPGRADE = (
-    b"GET / HTTP/1.1\r\nHost: localhost\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
-    b"Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\nSec-WebSocket-Version: 13\r\n\r\n"
-)
 _TRANSPORTS = "tcp", "tls", "websocket"
 #: The frozen ones of two workers.
 _WORKERS = [0, 1], [1]
 
 
-class _Client:
-    """It searches its input for texts, so it can ignore the headers of frames."""
-
+class _Client(Client):
     def __init__(self, server: ChildServer, transport: str) -> None:
-        self._is_framed, self._input = transport == "websocket", b""
-        port = urlsplit(server.websocket_url).port if self._is_framed else server.port
-        self.socket = socket.create_connection(("127.0.0.1", port), PATIENCE)
-        # Otherwise the end of a connection could wait behind a delayed acknowledgement.
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.socket.sendall(_UPGRADE * self._is_framed)
-        self.until(b"INFO ")
-        self.cid = json.loads(self.until(b"\r\n"))["client_id"]
+        is_framed = transport == "websocket"
+        super().__init__(
+            Frames(dial(urlsplit(server.websocket_url).port)) if is_framed else server.port
+        )
         if transport == "tls":
-            context = ssl.create_default_context(cafile=server.directory / "authority.pem")
-            self.socket = context.wrap_socket(self.socket, server_hostname="localhost")
-        self.send('CONNECT {"verbose":false}', f"SUB inbox.{self.cid} 1", "PING")
-        self.until(b"PONG\r\n")
-
-    def send(self, *lines: str) -> None:
-        for line in lines:
-            data = f"{line}\r\n".encode()
-            self.socket.sendall(
-                bytes([0x82, 0x80 | len(data), 0, 0, 0, 0]) * self._is_framed + data
-            )
-
-    def until(self, text: bytes) -> bytes:
-        while text not in self._input:
-            received = self.socket.recv(65536)
-            assert received, "the server has closed the connection"
-            self._input += received
-        before, _, self._input = self._input.partition(text)
-        return before
+            self.secure(ssl.create_default_context(cafile=server.directory / "authority.pem"))
+        self.connect().subscribe(f"inbox.{self.cid}")
 
     def begin(self, subject: str, payload: str = "") -> None:
-        self.send(f"PUB {subject} inbox.{self.cid} {len(payload)}", payload)
+        self.publish(subject, payload, f"inbox.{self.cid}")
 
     def answer(self) -> dict:
-        """Return the next answer, and answer the PINGs before it."""
-        self.send(*["PONG"] * self.until(b"MSG ").count(b"PING"))
-        self.until(b"\r\n")
-        return json.loads(self.until(b"\r\n"))
+        return json.loads(self.receive().payload)
 
     def request(self, subject: str, payload: str = "") -> dict:
         self.begin(subject, payload)
@@ -117,7 +89,7 @@ class _Site:
     def _client(self, transport: str) -> _Client:
         while True:
             client = _Client(self.server, transport)
-            self._stack.enter_context(client.socket)
+            self._stack.enter_context(client)
             if client.cid % self._workers == 0:
                 return client
 
@@ -180,5 +152,5 @@ def test_a_first_worker_that_is_frozen_alone_refuses_for_the_others(tmp_path: Pa
             time.sleep(4.5)
         finally:
             os.kill(first, signal.SIGCONT)
-        assert client.line().startswith("MSG inbox ")
+        assert client.line().startswith(b"MSG inbox ")
         assert json.loads(client.line())["error"]["err_code"] == 10167

@@ -14,8 +14,9 @@ from pubsub.launch.workers.gateways import GatewayRelay, RelayedGateways
 from pubsub.testing.child import ChildServer
 from tests.cluster.gateways.raw import INFO, OLD_INFO, a_server, command, outbound
 from tests.launch.workers.asking import arrives
-from tests.launch.workers.server import Client, WorkerServer, running
+from tests.launch.workers.server import WorkerServer, running
 from tests.support import pages
+from tests.support.client import Client
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
 from tests.support.servers import command_of
@@ -206,7 +207,7 @@ def test_all_workers_exchange_messages_with_the_other_cluster(
     linked: tuple[WorkerServer, ChildServer],
 ) -> None:
     server, peer = linked
-    remote = Client(peer.port).begin()
+    remote = Client(peer.port).connect()
     clients = [server.client(worker) for worker in (0, 1)]
     for number, client in enumerate(clients):
         client.run(f"SUB ours.{number} 1", "SUB all 2")
@@ -228,7 +229,7 @@ def test_all_workers_exchange_messages_with_the_other_cluster(
 def test_answers_to_new_subscriptions_arrive(linked: tuple[WorkerServer, ChildServer]) -> None:
     """The requester subscribes to the reply subject just before the request."""
     server, peer = linked
-    remote = Client(peer.port).begin()
+    remote = Client(peer.port).connect()
     clients = [server.client(worker) for worker in (0, 1)]
     for service, requester in [(remote, client) for client in clients] + [
         (client, remote) for client in clients
@@ -248,7 +249,7 @@ def test_answers_to_new_subscriptions_arrive(linked: tuple[WorkerServer, ChildSe
 
 def test_queue_groups_prefer_their_own_cluster(linked: tuple[WorkerServer, ChildServer]) -> None:
     server, peer = linked
-    remote = Client(peer.port).begin()
+    remote = Client(peer.port).connect()
     clients = [server.client(worker) for worker in (0, 1)]
     remote.run("SUB work group 1", "SUB end 2")
     for client in clients:
@@ -269,7 +270,7 @@ def test_queue_groups_prefer_their_own_cluster(linked: tuple[WorkerServer, Child
 
 def test_pages_show_one_server(linked: tuple[WorkerServer, ChildServer]) -> None:
     server, peer = linked
-    remote = Client(peer.port).begin()
+    remote = Client(peer.port).connect()
     remote.run("SUB counted 1")
     clients = [server.client(worker) for worker in (0, 1)]
     for client in clients:
@@ -285,7 +286,7 @@ def test_pages_show_one_server(linked: tuple[WorkerServer, ChildServer]) -> None
         for client in clients:
             client.run(*["PUB counted 4", "1234"] * 5)
         for _ in range(10):
-            while remote.line() != "1234":
+            while remote.line() != b"1234\r\n":
                 pass
         return sent() == (messages + 10, size + 40)
 
@@ -300,7 +301,7 @@ def test_workers_that_start_again_use_the_gateways(
     linked: tuple[WorkerServer, ChildServer],
 ) -> None:
     server, peer = linked
-    remote = Client(peer.port).begin()
+    remote = Client(peer.port).connect()
     remote.run("SUB there 1")
     witness = server.client(1)
     server.kill_worker(0)

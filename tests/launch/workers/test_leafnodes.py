@@ -13,7 +13,8 @@ import pytest
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.launch.workers.asking import arrives
-from tests.launch.workers.server import Client, WorkerServer, running
+from tests.launch.workers.server import WorkerServer, running
+from tests.support.client import Client
 from tests.support.patience import wait_for
 from tests.support.ports import free_port
 
@@ -51,7 +52,7 @@ def test_all_workers_exchange_messages_with_the_other_server(
     linked: tuple[WorkerServer, ChildServer],
 ) -> None:
     server, peer = linked
-    remote = Client(peer.port).begin()
+    remote = Client(peer.port).connect()
     clients = [server.client(worker) for worker in (0, 1)]
     for number, client in enumerate(clients):
         client.run(f"SUB ours.{number} 1", "SUB both 2")
@@ -65,7 +66,7 @@ def test_all_workers_exchange_messages_with_the_other_server(
 
 def test_request_and_reply_over_the_link(linked: tuple[WorkerServer, ChildServer]) -> None:
     server, peer = linked
-    remote = Client(peer.port).begin()
+    remote = Client(peer.port).connect()
     remote.run("SUB service 1", "SUB answers 2")
     for worker in (0, 1):
         client = server.client(worker)
@@ -86,7 +87,7 @@ def site(tmp_path: Path, command: tuple[str, ...]) -> Iterator[list[Client]]:
     with ExitStack() as stack:
         listen = f'leafnodes {{ listen: "127.0.0.1:{port}" }}'
         hub = stack.enter_context(ChildServer(tmp_path, listen, command=command))
-        clients = [Client(hub.port).begin()]
+        clients = [Client(hub.port).connect()]
         stack.callback(clients[0].close)
         for name, own in (("a", seed), ("b", -1)):
             config = f"""

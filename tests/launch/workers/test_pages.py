@@ -139,7 +139,7 @@ def test_client_of_another_worker_can_be_closed(server: WorkerServer) -> None:
     server_id = victim.info["server_id"]
     (answer,) = ask(server, 2, f"$SYS.REQ.SERVER.{server_id}.KICK", {"cid": victim.cid})
     assert "error" not in answer
-    assert victim.closed()
+    victim.wait_for_close()
     (answer,) = ask(server, 2, f"$SYS.REQ.SERVER.{server_id}.KICK", {"cid": victim.cid})
     assert answer["error"]["description"] == "no such client or leafnode id"
 

@@ -134,7 +134,8 @@ def test_lame_duck_mode_ends_when_no_worker_has_clients(tmp_path: Path) -> None:
     with running(tmp_path, 'lame_duck_duration: "30s", lame_duck_grace_period: "1ms"') as server:
         clients = [server.client(worker, protocol=1) for worker in (0, 1)]
         os.kill(server.child.pid, signal.SIGUSR2)
-        assert all(client.closed() for client in clients)
+        for client in clients:
+            client.wait_for_close()
         assert server.child._process is not None
         assert server.child._process.wait(60) == 0
         server.child.kill()

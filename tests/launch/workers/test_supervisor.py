@@ -29,7 +29,7 @@ def test_killed_worker_loses_only_its_own_connections(tmp_path: Path) -> None:
         kept, lost = server.client(0), server.client(1)
         kept.run("SUB news 1")
         server.kill_worker(1)
-        assert lost.closed()
+        lost.wait_for_close()
         # the server is the same, and never uses a connection id again
         back = server.client(1)
         assert back.info["server_id"] == kept.info["server_id"]
@@ -60,7 +60,8 @@ def test_all_workers_end_together(tmp_path: Path, number: int) -> None:
         clients = [server.client(0), server.client(1)]
         pids = server.pids()
         os.kill(server.child.pid, number)
-        assert all(client.closed() for client in clients)
+        for client in clients:
+            client.wait_for_close()
         wait_for(lambda: not server.child.running, "the end")
         assert not any(map(alive, pids))
         server.child.kill()

@@ -11,7 +11,8 @@ from typing import Any
 
 import pytest
 
-from tests.launch.workers.server import Client, WorkerServer, running
+from tests.launch.workers.server import WorkerServer, running
+from tests.support.client import Client
 from tests.support.patience import PATIENCE
 
 BOTH_WAYS = pytest.mark.parametrize(("one", "other"), [(0, 1), (1, 0)])
@@ -31,7 +32,7 @@ def request(client: Client, subject: str, body: object = None) -> dict[str, Any]
     client.run("SUB answer 77")
     client.send(f"PUB {subject} answer {len(text)}", text)
     header = client.line()
-    assert header.startswith("MSG answer 77 "), header
+    assert header.startswith(b"MSG answer 77 "), header
     answer: dict[str, Any] = json.loads(client.line())
     client.run("UNSUB 77")
     return answer
