@@ -264,6 +264,6 @@ def test_store_with_an_async_method_is_refused(monkeypatch, tmp_path):
 def test_async_hook_that_is_set_on_the_router_accepts_nothing(router, logged_failures):
     with serve(router=router) as server, connected(server) as client:
         server.submit(lambda it: it.router.set_hook(having(publishing=later))).result()
-        client.write(b"SUB a 1\r\nPUB a 0\r\n\r\n")
+        client.send(b"SUB a 1\r\nPUB a 0\r\n\r\n")
         assert b"MSG a 1 0\r\n" not in client
     assert "True or False, not coroutine" in str(logged_failures.flush())

@@ -145,7 +145,7 @@ def samples(server, name):
 
 def publish(server, subject):
     with connected(server, user="ann") as client:
-        client.write(b"PUB %b 0\r\n\r\nPING\r\n" % subject)
+        client.send(b"PUB %b 0\r\n\r\nPING\r\n" % subject)
         assert [client.readline(), client.readline()] == [PONG, PONG]
 
 
@@ -231,7 +231,7 @@ def test_hook_edits_headers_until_a_reload_removes_it(config, monkeypatch):
 
     def first_line():
         with connected(server, headers=True) as client:
-            client.write(b"SUB a 1\r\nPUB a 0\r\n\r\n")
+            client.send(b"SUB a 1\r\nPUB a 0\r\n\r\n")
             return [client.readline(), client.readline()][1]
 
     monkeypatch.setattr(GuardPlugin, "create", lambda *arguments: Marker())

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import socket
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
@@ -19,45 +18,6 @@ from tests.support.patience import PATIENCE
 
 #: runs ``twistd`` regardless of the location of its script
 TWISTD = "import sys; sys.argv[0] = 'twistd'; from twisted.scripts.twistd import run; run()"
-
-
-class Client:
-    """A minimal blocking client."""
-
-    def __init__(self, port: int, connect: bytes = b'{"verbose":false}') -> None:
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout=PATIENCE)
-        self.reader = self.socket.makefile("rb")
-        self.info = self.reader.readline()
-        self.round_trip(b"CONNECT " + connect + b"\r\n")
-
-    def send(self, data: bytes) -> None:
-        self.socket.sendall(data)
-
-    def round_trip(self, data: bytes) -> bytes:
-        """Send ``data``, and return the answer."""
-        self.send(data + b"PING\r\n")
-        return self.until(b"PONG\r\n")[: -len(b"PONG\r\n")]
-
-    def until(self, end: bytes) -> bytes:
-        text = b""
-        while not text.endswith(end):
-            line = self.reader.readline()
-            assert line, f"closed after {text!r}"
-            # the server sends a PING two seconds after CONNECT
-            if line != b"PING\r\n":
-                text += line
-        return text
-
-    def rest(self) -> bytes:
-        """Return all data until the server closes the connection."""
-        return self.reader.read()
-
-    def __enter__(self) -> Client:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.reader.close()
-        self.socket.close()
 
 
 class Process:

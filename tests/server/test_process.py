@@ -13,8 +13,9 @@ import pytest
 
 from pubsub.testing.child import OWN_COMMAND
 from tests.server import exchange
-from tests.server.processes import TWISTD, Client, Process, own, running
+from tests.server.processes import TWISTD, Process, own, running
 from tests.support.certs import Authority
+from tests.support.client import Client
 from tests.support.needs.router import native_backend
 from tests.support.patience import PATIENCE, wait_for
 
@@ -31,13 +32,13 @@ sys.exit(main())
 
 def converse(port: int) -> None:
     """Exchange small and large messages between two clients."""
-    with Client(port) as client, Client(port) as other:
-        assert client.round_trip(b"SUB a 1\r\n") == b""
-        assert client.round_trip(b"PUB a 2\r\nhi\r\n") == b"MSG a 1 2\r\nhi\r\n"
+    with Client(port).connect() as client, Client(port).connect() as other:
+        assert client.run("SUB a 1") == []
+        assert client.run("PUB a 2", "hi") == ["MSG a 1 2", "hi"]
         big = bytes(300_000)
         other.send(b"PUB a 300000\r\n" + big + b"\r\n")
-        assert client.until(b"\r\n") == b"MSG a 1 300000\r\n"
-        assert client.reader.read(300_002) == big + b"\r\n"
+        assert client.line() == b"MSG a 1 300000\r\n"
+        assert client.read(300_002) == big + b"\r\n"
 
 
 # signals
@@ -45,9 +46,9 @@ def converse(port: int) -> None:
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 def test_signal_to_end_closes_clients_and_exits_with_0(tmp_path: Path, number: int) -> None:
-    with running(own(), tmp_path) as server, Client(server.port) as client:
+    with running(own(), tmp_path) as server, Client(server.port).connect() as client:
         server.signal(number)
-        assert client.rest() == b""
+        assert client.read() == b""
         assert server.ended() == 0
     assert 'Trapped "' in server.log
     assert server.log.index("Initiating Shutdown...") < server.log.index("Server Exiting..")
@@ -83,29 +84,28 @@ def test_in_lame_duck_mode_sigterm_is_ignored(tmp_path: Path) -> None:
     (tmp_path / "x.conf").write_text(
         'lame_duck_duration: "30s"\nlame_duck_grace_period: "500ms"\nport: -1\nhost: 127.0.0.1'
     )
-    modern = b'{"verbose":false,"protocol":1}'
     with running([*OWN_COMMAND, "-c", "x.conf"], tmp_path) as server:
-        with Client(server.port, modern) as client:
-            client.until(b"\r\n")
+        with Client(server.port).connect(protocol=1) as client:
+            client.line()
             server.signal(signal.SIGUSR2)
             server.until("Entering lame duck mode, stop accepting new clients")
-            assert b'"ldm":true' in client.until(b"\r\n")
+            assert b'"ldm":true' in client.line()
             server.signal(signal.SIGTERM)
             server.until('Trapped "terminated" signal')
             with pytest.raises(ConnectionRefusedError):
                 Client(server.port)
-            assert client.round_trip(b"") == b""
-            assert client.rest() == b""
+            assert client.run() == []
+            assert client.read() == b""
         assert server.ended() == 0
     assert "Closing existing clients" in server.log
 
 
 def test_in_lame_duck_mode_sigint_ends_the_process(tmp_path: Path) -> None:
-    with running(own(), tmp_path) as server, Client(server.port) as client:
+    with running(own(), tmp_path) as server, Client(server.port).connect() as client:
         server.signal(signal.SIGUSR2)
         server.until("Entering lame duck mode")
         server.signal(signal.SIGINT)
-        assert client.rest() == b""
+        assert client.read() == b""
         assert server.ended() == 0
 
 
@@ -123,8 +123,8 @@ def test_sighup_reloads_and_logs_warnings(tmp_path: Path) -> None:
         server.until("Reloaded: debug = true")
         server.until("Plaintext passwords detected")
         server.until("Reloaded server configuration")
-        with Client(server.port) as client:
-            assert b'"max_payload":2000' in client.info
+        with Client(server.port).connect() as client:
+            assert client.info["max_payload"] == 2000
             server.until("[DBG] 127.0.0.1:")
         server.signal(signal.SIGTERM)
         assert server.ended() == 0
@@ -146,8 +146,8 @@ def test_refused_reload_changes_nothing(tmp_path: Path, config: str, text: str) 
         (tmp_path / "x.conf").write_text(base + config)
         server.signal(signal.SIGHUP)
         assert text in server.until("Failed to reload server configuration: ")
-        with Client(server.port) as client:
-            assert b'"max_payload":1048576' in client.info
+        with Client(server.port).connect() as client:
+            assert client.info["max_payload"] == 1048576
         server.signal(signal.SIGTERM)
         assert server.ended() == 0
 
@@ -278,10 +278,10 @@ def test_twistd_serves_reloads_and_ends(tmp_path: Path, reactor: str) -> None:
         config.write_text("host: 127.0.0.1\nport: -1\nmax_payload: 500000")
         server.signal(signal.SIGHUP)
         server.until("Reloaded server configuration")
-        with Client(server.port) as client:
-            assert b'"max_payload":500000' in client.info
+        with Client(server.port).connect() as client:
+            assert client.info["max_payload"] == 500000
             server.signal(signal.SIGTERM)
-            assert client.rest() == b""
+            assert client.read() == b""
         assert server.ended() == 0
     assert not (tmp_path / "twistd.pid").exists()
 

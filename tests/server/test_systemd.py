@@ -16,8 +16,9 @@ from urllib.request import urlopen
 import pytest
 
 from pubsub.testing.child import OWN_COMMAND
-from tests.server.processes import TWISTD, Client, Process, own, running
+from tests.server.processes import TWISTD, Process, own, running
 from tests.server.user_systemd import UserSystemd, user_systemd
+from tests.support.client import Client
 from tests.support.patience import PATIENCE, wait_for
 
 DEPLOY = Path(__file__).parent.parent.parent / "examples" / "deploy"
@@ -62,8 +63,8 @@ def test_process_notifies_the_socket_in_its_environment(
         manager.settimeout(PATIENCE)
         with running(command, tmp_path, NOTIFY_SOCKET=path) as server:
             assert manager.recv(1000).startswith(b"READY=1\n")
-            with Client(server.port) as client:
-                assert client.round_trip(b"") == b""
+            with Client(server.port).connect() as client:
+                assert client.run() == []
             server.signal(signal.SIGTERM)
             assert manager.recv(1000).startswith(b"STOPPING=1\n")
             assert server.ended() == 0
@@ -100,7 +101,7 @@ def test_systemd_starts_reloads_and_stops_the_server(systemd: UserSystemd, tmp_p
     assert status(systemd) == "Ready for clients"
     (file,) = tmp_path.glob("*.ports")
     port = int(file.read_text().split(":")[-1].partition('"')[0])
-    with Client(port) as client:
+    with Client(port).connect() as client:
         config.write_text("nonsense: 1")
         systemd.control("reload", "pubsub")
         wait_for(lambda: "the last reload failed: " in status(systemd))
@@ -111,7 +112,7 @@ def test_systemd_starts_reloads_and_stops_the_server(systemd: UserSystemd, tmp_p
         assert systemd.property("pubsub.service", "ActiveState") == "active"
         systemd.control("stop", "pubsub")
         # closed, after the first PING
-        assert client.rest().replace(b"PING\r\n", b"") == b""
+        assert client.read().replace(b"PING\r\n", b"") == b""
     assert systemd.property("pubsub.service", "Result") == "success"
 
 
@@ -136,9 +137,8 @@ def test_systemd_restarts_a_stalled_server(systemd: UserSystemd, tmp_path: Path)
 
 def max_payload(port: int) -> int:
     """Return the limit that the server announces."""
-    with Client(port) as client:
-        info: dict[str, int] = json.loads(client.info.removeprefix(b"INFO "))
-        return info["max_payload"]
+    with Client(port).connect() as client:
+        return client.info["max_payload"]
 
 
 def sockets(manager: UserSystemd, ports: dict[str, int]) -> None:
@@ -166,8 +166,8 @@ def test_restart_refuses_no_client_of_a_socket_unit(
     sockets(systemd, {"pubsub": port, "pubsub-monitoring": monitoring})
     assert systemd.property("pubsub.service", "ActiveState") == "inactive"
     # the first client starts the server
-    with Client(port) as client:
-        assert b'"port":%d,' % port in client.info
+    with Client(port).connect() as client:
+        assert client.info["port"] == port
     first = systemd.property("pubsub.service", "MainPID")
     with ThreadPoolExecutor() as pool:
         restart = pool.submit(systemd.control, "restart", "pubsub")

@@ -14,7 +14,8 @@ from twisted.internet.protocol import Factory, Protocol
 from twisted.logger import LogEvent, Logger, formatEvent
 
 from pubsub.transport.accepting import FIRST_REST, LONGEST_REST, RestingPort
-from tests.server.processes import Client, running
+from tests.server.processes import running
+from tests.support.client import Client
 from tests.support.needs.router import native_backend
 from tests.support.patience import PATIENCE
 from tests.transport.accepting import LIMITED, Reactor
@@ -153,7 +154,7 @@ def test_flood_of_connections_logs_few_lines_and_the_server_recovers(
         native_backend()
     command = [sys.executable, "-c", LIMITED, "-a", "127.0.0.1", "-p", "-1", "--router", router]
     assert resource.getrlimit(resource.RLIMIT_NOFILE)[0] > 200
-    with running(command, tmp_path) as server, Client(server.port) as client:
+    with running(command, tmp_path) as server, Client(server.port).connect() as client:
         address = ("127.0.0.1", server.port)
         held = [socket.create_connection(address, PATIENCE) for _ in range(80)]
         server.until("Temporary Accept Error")
@@ -162,10 +163,10 @@ def test_flood_of_connections_logs_few_lines_and_the_server_recovers(
         assert max(map(int, opened)) <= 64 - 64 // 8
         for _ in range(500):
             socket.create_connection(address, PATIENCE).close()
-        assert client.round_trip(b"SUB a 1\r\nPUB a 1\r\nx\r\n") == b"MSG a 1 1\r\nx\r\n"
+        assert client.run("SUB a 1", "PUB a 1", "x") == ["MSG a 1 1", "x"]
         for connection in held:
             connection.close()
-        with Client(server.port):
+        with Client(server.port).connect():
             pass
         server.process.terminate()
         assert server.ended() == 0

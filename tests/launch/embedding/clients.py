@@ -3,15 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import json
-import socket
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
-from typing import BinaryIO
 
 import nats
 
+from tests.support.client import Client, connect_line, dial
 from tests.support.patience import PATIENCE
 
 #: the functions that run a coroutine, by the name of their event loop
@@ -26,22 +22,17 @@ REFUSED = b"-ERR 'Authorization Violation'\r\n"
 TRY_AGAIN = b"-ERR 'Login Not Checked, Try Again'\r\n"
 
 
-@contextmanager
-def connected(server, **fields) -> Iterator[BinaryIO]:
-    """A blocking client that has sent CONNECT and PING."""
-    with (
-        socket.create_connection((server.host, server.port), PATIENCE) as connection,
-        connection.makefile("rwb", buffering=0) as stream,
-    ):
-        assert stream.readline().startswith(b"INFO ")
-        stream.write(b"CONNECT %b\r\nPING\r\n" % json.dumps({"verbose": False, **fields}).encode())
-        yield stream
+def connected(server, **fields) -> Client:
+    """A client that has sent CONNECT and PING, and has not waited for the answer."""
+    client = Client(dial(server.port, server.host))
+    client.send(connect_line(**fields), "PING")
+    return client
 
 
 def log_in(server, **fields) -> bytes:
     """Return the server's answer to CONNECT and PING."""
-    with connected(server, **fields) as stream:
-        return next(line for line in stream if line != b"PING\r\n")
+    with connected(server, **fields) as client:
+        return client.line()
 
 
 async def store(server, **options) -> int:

@@ -78,7 +78,7 @@ def test_server_never_sees_the_requester_of_another_one():
 
     with serve() as one, serve() as two, connected(one) as client:
         one.submit(subscribe).result()
-        client.write(b"PUB a 0\r\n\r\n")
+        client.send(b"PUB a 0\r\n\r\n")
         wait_for(lambda: seen)
     assert seen == [None, True]
 

@@ -160,7 +160,7 @@ def test_function_drops_messages(logged_failures, caplog):
         return later() if subject == b"hidden" else subject == b"good"
 
     with serve(hooks=[hook]) as server, connected(server) as client:
-        client.write(b"SUB * 1\r\nPUB bad 0\r\n\r\nPUB hidden 0\r\n\r\nPUB good 0\r\n\r\n")
+        client.send(b"SUB * 1\r\nPUB bad 0\r\n\r\nPUB hidden 0\r\n\r\nPUB good 0\r\n\r\n")
         assert next(line for line in client if line.startswith(b"MSG")) == b"MSG good 1 0\r\n"
     assert len(logged_failures.flush(TypeError)) == 1
     assert "Hook hook failed" in caplog.text

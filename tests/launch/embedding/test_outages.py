@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 import sys
 import threading
 from contextlib import ExitStack, closing
@@ -17,6 +16,7 @@ from pubsub.interfaces import Identity
 from pubsub.plugin_support.threads import MAX_THREADS
 from tests.launch.embedding.clients import PONG, REFUSED, TRY_AGAIN, connected, log_in
 from tests.mqtt.device import Device, text
+from tests.support.client import Client, connect_line
 from tests.support.needs.router import native_backend
 from tests.support.patience import PATIENCE, wait_for
 
@@ -115,10 +115,8 @@ def test_hung_directory_delays_only_its_own_logins(door):
 
 
 def nats_client(server, port, rest):
-    client = socket.create_connection((server.host, server.port), PATIENCE)
-    with client.makefile("rb") as stream:
-        stream.readline()
-    client.sendall(b'CONNECT {"user":"ann","verbose":false}\r\n' + rest)
+    client = Client(server.port)
+    client.send(connect_line(user="ann"), rest)
     return client
 
 

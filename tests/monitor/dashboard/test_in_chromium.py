@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from pubsub.testing.child import ChildServer
-from tests.monitor.dashboard.named_client import Client
 from tests.monitor.dashboard.page import Page
 from tests.mqtt.device import Device
 from tests.support.chromium import Chromium
+from tests.support.client import Client
 from tests.support.patience import wait_for
 
 MARKUP = '<img src="x" onerror="document.title=1"><b>bold</b>'
@@ -44,7 +44,7 @@ def names(browser: Chromium) -> list[str]:
 
 def test_plots_move_and_show_rates(server: ChildServer, browser: Chromium) -> None:
     browser.wait("document.querySelectorAll('.plot canvas').length === 4")
-    client = Client(server, "publisher")
+    client = Client(server.port).connect(name="publisher")
     client.send("SUB news 1", *["PUB news 2", "hi"] * 500)
     browser.wait("/^[1-9]/.test(document.querySelector('.figure strong').textContent)")
     browser.wait("/^[1-9]/.test(document.querySelector('.key b').textContent)")
@@ -52,7 +52,7 @@ def test_plots_move_and_show_rates(server: ChildServer, browser: Chromium) -> No
 
 
 def test_name_with_markup_is_text(server: ChildServer, browser: Chromium) -> None:
-    client = Client(server, MARKUP)
+    client = Client(server.port).connect(name=MARKUP)
     browser.run("location.hash = 'connections'")
     browser.wait("document.querySelector('tbody .first')")
     assert names(browser) == [MARKUP]
@@ -61,7 +61,7 @@ def test_name_with_markup_is_text(server: ChildServer, browser: Chromium) -> Non
 
 
 def test_connections_are_searched_and_sorted(server: ChildServer, browser: Chromium) -> None:
-    clients = [Client(server, name) for name in ("anna", "berta", "bert")]
+    clients = [Client(server.port).connect(name=name) for name in ("anna", "berta", "bert")]
     browser.run("location.hash = 'connections?sort=age'")
     browser.wait("document.querySelectorAll('tbody tr').length === 3")
     assert names(browser) == ["anna", "berta", "bert"]
@@ -79,7 +79,7 @@ def test_connections_are_searched_and_sorted(server: ChildServer, browser: Chrom
 
 
 def test_closed_connections_are_listed(server: ChildServer, browser: Chromium) -> None:
-    Client(server, "gone").close()
+    Client(server.port).connect(name="gone").close()
     browser.press("2")
     browser.wait("document.querySelector('.switch')")
     browser.run("document.querySelector('.switch a[href=\"#closed\"]').click()")
@@ -88,7 +88,7 @@ def test_closed_connections_are_listed(server: ChildServer, browser: Chromium) -
 
 
 def test_subjects_with_markup_are_a_tree(server: ChildServer, browser: Chromium) -> None:
-    client = Client(server, "reader")
+    client = Client(server.port).connect(name="reader")
     client.send("SUB <b>orders</b>.new 1")
     browser.run("location.hash = 'subjects?account=$G&search=orders'")
     browser.wait("document.querySelector('tbody a.first')")
@@ -123,7 +123,7 @@ def test_waiting_key_with_markup_is_text(tmp_path: Path, chromium: Chromium) -> 
     metadata = {"pubsub.max_ack_pending_per_key": "1"}
     config = {"durable_name": "c", "ack_policy": "explicit", "metadata": metadata}
     with ChildServer(tmp_path, args=["-m", "-1", "-js", "-sd", str(tmp_path)]) as server:
-        client = Client(server, "worker")
+        client = Client(server.port).connect(name="worker")
         client.send("SUB answers 1")
         publish("$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["S.>"]})
         chromium.open(f"{server.http_url}#streams")
@@ -143,7 +143,7 @@ def test_waiting_key_with_markup_is_text(tmp_path: Path, chromium: Chromium) -> 
 
 def test_log_lines_appear(server: ChildServer, browser: Chromium) -> None:
     browser.run("location.hash = 'log'")
-    client = Client(server, MARKUP)
+    client = Client(server.port).connect(name=MARKUP)
     client.send("NONSENSE")
     browser.wait("document.querySelector('.log .err span')?.textContent.includes('onerror')")
     assert browser.run("document.querySelectorAll('main img').length") == 0

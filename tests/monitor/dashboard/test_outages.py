@@ -11,9 +11,9 @@ import pytest
 
 from pubsub.monitor.dashboard.site import MAX_VIEWERS
 from pubsub.testing.child import ChildServer
-from tests.monitor.dashboard.named_client import Client
 from tests.monitor.dashboard.page import Application, Page
 from tests.support import firefox, ports
+from tests.support.client import Client
 from tests.support.nginx import nginx
 from tests.support.patience import wait_for
 
@@ -84,7 +84,7 @@ def only(*names):
 
 
 def clients(stack, server, *names):
-    return [stack.enter_context(closing(Client(server, name))) for name in names]
+    return [stack.enter_context(Client(server.port).connect(name=name)) for name in names]
 
 
 def connections(server):
@@ -115,7 +115,7 @@ def test_close_hits_the_row_under_the_pointer_and_names_it(page, server):
 
 @only("chromium", "firefox")
 def test_ten_streams_of_events_leave_room_for_an_action(page, server):
-    with closing(Client(server, "victim")):
+    with Client(server.port).connect(name="victim"):
         page.go("connections", search="victim")
         page.lists("tbody .first", ["victim"])
         page.browser.run(NINE_MORE)
