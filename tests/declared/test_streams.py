@@ -420,11 +420,11 @@ def test_a_user_needs_no_right_to_create_a_stream_and_gains_none(tmp_path):
         B { jetstream: enabled, users: [{ user: b, password: secret }] }
     }""")
     with serve(tmp_path / "f", jetstream=True) as server:
-        with closing(Nats(server.port, "a")) as limited:
+        with Nats(server.port, "a") as limited:
             limited.publish("$JS.API.STREAM.DELETE.S", b"")
             assert b"Permissions Violation" in limited.line()
             assert limited.request("S")["seq"] == 1
-        with closing(Nats(server.port, "b")) as stranger:
+        with Nats(server.port, "b") as stranger:
             assert stranger.request("$JS.API.STREAM.INFO.S")["error"]["code"] == 404
 
 
@@ -437,7 +437,7 @@ def test_the_advisories_of_a_namesake_do_not_cross_a_leaf_connection():
     with (
         serve(jetstream={"domain": "hub"}, leafnodes={"port": port}, **shared) as hub,
         serve(jetstream={"domain": "e"}, leafnodes={"remotes": remotes}, **shared),
-        closing(Nats(hub.port)) as client,
+        Nats(hub.port) as client,
     ):
         wait_for(lambda: "STREAM.DELETED.S" in page_text(hub, "leafz?subs=1"), "its interest")
         before = crossed()
@@ -454,7 +454,7 @@ def test_a_leaf_node_creates_its_streams_in_its_own_domain():
         serve(jetstream={"domain": "e"}, leafnodes={"remotes": remotes}, streams={"E": {}}) as edge,
     ):
         for server, name in (hub, "H"), (edge, "E"):
-            with closing(Nats(server.port)) as client:
+            with Nats(server.port) as client:
                 assert client.request("$JS.API.STREAM.NAMES")["streams"] == [name]
 
 

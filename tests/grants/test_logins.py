@@ -70,7 +70,7 @@ def test_users_of_a_callout(shop):
 
     def serve():
         for name in ("ann", "ann", ""):
-            _, reply, _, payload = service.receive()
+            _, reply, _, payload, _ = service.receive()
             request = read_token(payload.decode())["nats"]
             user = {"type": "user", "version": 2, "pub": {"allow": [GRANT]}}
             common = {"sub": request["user_nkey"], "name": name}

@@ -1,7 +1,6 @@
 """What a full queue refuses shows in the log, in a metric, and in ``/healthz``."""
 
 import sys
-from contextlib import closing
 
 import pytest
 from twisted.internet.task import Clock
@@ -62,7 +61,7 @@ def test_a_server_shows_its_refusals_and_stays_healthy(tmp_path, monkeypatch):
 
     with (
         serve(jetstream={"store_dir": str(tmp_path)}, http="127.0.0.1:-1") as server,
-        closing(Nats(server.port)) as client,
+        Nats(server.port) as client,
     ):
         client.request("$JS.API.STREAM.CREATE.S", {"name": "S", "allow_direct": True})
         assert "queue_overloaded" not in page_text(server, "healthz")
@@ -111,7 +110,7 @@ def test_a_refused_pull_names_its_client_and_no_watcher(tmp_path):
         found = page(server.child, "healthz").get("warnings", ())
         return "".join(each["warning"] for each in found if each.get("stream") == stream)
 
-    with running(tmp_path, config) as server, closing(Nats(server.child.port, "a")) as admin:
+    with running(tmp_path, config) as server, Nats(server.child.port, "a") as admin:
         server.client(0, **{"user": "a", "pass": "secret"}).run("SUB > 1", "SUB _INBOX.> 2")
         for stream, worker, user, api, inbox, end in [
             ("LOCAL", 0, "a", "$JS.API", "_INBOX.LOCAL.*", 'LOCAL" - "A/user:a"'),

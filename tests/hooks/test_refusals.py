@@ -158,7 +158,7 @@ def test_will_that_cannot_be_checked_is_not_dropped(site, verdict, codes):
 
 @pytest.mark.parametrize(("verdict", "reason"), [("final", "no"), ("broken", "hook Judge failed")])
 def test_request_to_a_service_gets_an_error_and_no_answer(site, verdict, reason):
-    with closing(Nats(site.server.port)) as client:
+    with Nats(site.server.port) as client:
         client.publish(subject := f"publishing.{verdict}", b"", f"_INBOX.{id(client)}")
         assert client.line() == MessageRefused(subject.encode(), reason).to_bytes()
         client.subscribe("marker")
@@ -190,7 +190,7 @@ def test_only_an_unmarked_refusal_of_a_connection_is_final(fault, answer):
 
 def test_hook_sees_the_final_subject_of_a_message_for_mqtt(site):
     site.hook.seen.clear()
-    with closing(Nats(site.server.port)) as client:
+    with Nats(site.server.port) as client:
         assert "error" not in client.request("$MQTT.pub.valve")
         assert client.request("$MQTT.pub.publishing.final")["error"]["code"] == 400
     assert site.hook.seen == [b"valve", b"publishing.final"]
@@ -207,13 +207,13 @@ def test_hook_sees_the_final_subject_of_a_message_for_mqtt(site):
     ],
 )
 def test_hook_sees_the_target_of_a_schedule(site, target, reason):
-    with closing(Nats(site.server.port)) as client:
+    with Nats(site.server.port) as client:
         answer = client.request("s.plan", 1, SCHEDULE + target)
     assert answer.get("error", {}).get("description") == reason
 
 
 def test_schedule_is_changed_once_as_its_target_requires(site):
-    with closing(Nats(site.server.port)) as client:
+    with Nats(site.server.port) as client:
         for subject in "s.plan", "s.plan.loud":
             seq = client.request(subject, 1, SCHEDULE + "s.loud")["seq"]
             stored = client.request("$JS.API.STREAM.MSG.GET.S", {"seq": seq})
@@ -236,12 +236,12 @@ def test_messages_of_a_leaf_node_reach_only_a_hook_that_asks(router, asks):
     address, sent = f"127.0.0.1:{ports.free_port()}", [b"good", b"bad", b"loud", b"broken", b"last"]
     with (
         serve(router=router, hooks=[limit, judge], leafnodes={"listen": address}) as hub,
-        closing(Nats(hub.port)) as reader,
+        Nats(hub.port) as reader,
     ):
         reader.subscribe("a")
         with (
             serve(leafnodes={"remotes": [{"url": f"nats://{address}"}]}) as leaf,
-            closing(Nats(leaf.port)) as writer,
+            Nats(leaf.port) as writer,
         ):
 
             def probe(server):
@@ -263,7 +263,7 @@ def test_setting_a_hook_removes_no_other(router):
     first, second, configured = Judge(), Judge(), Judge()
 
     def seen():
-        with closing(Nats(server.port)) as client:
+        with Nats(server.port) as client:
             client.publish("a", b"")
             client.subscribe("marker")
         return [len(each.seen) for each in (configured, first, second)]
@@ -282,7 +282,7 @@ def test_header_editor_that_fails_acknowledges_nothing(site):
 
     use(SimpleNamespace(subjects=[b"edited"], markers=[], edit=lambda *_: 1 / 0))
     assert [mqtt_code(site, version, "edited") for version in (4, 5)] == [None, 0x80]
-    with closing(Nats(site.server.port)) as client:
+    with Nats(site.server.port) as client:
         client.publish("edited", b"")
         assert client.line() == MessageRefused(b"edited", "a header editor failed").to_bytes()
     use(None)

@@ -34,7 +34,7 @@ class Lab:
         )
 
     def nats(self, user="", subject=""):
-        client = self.stack.enter_context(closing(Nats(self.server.port, user)))
+        client = self.stack.enter_context(Nats(self.server.port, user))
         if subject:
             client.subscribe(subject)
         return client

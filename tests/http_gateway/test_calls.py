@@ -129,7 +129,7 @@ def test_a_message_has_the_body_and_only_the_headers_that_are_meant_for_it(lab):
     body = b"\r\nPUB stamped 0\r\n\r\n\xff"
     headers = {"Nats_Header_Size": "L", "Nats_Header_Pubsub_User": "ann", "traceparent": "00"}
     assert caller("POST publish/stamped", body, Cookie="a=b", **headers).status == 204
-    _, reply, block, payload = reader.receive()
+    _, reply, block, payload, _ = reader.receive()
     assert (reply, payload) == ("", body)
     assert dict(parse_headers(block).fields) == {
         b"Size": b"L", b"traceparent": b"00", b"Pubsub-User": b"mute", b"Pubsub-Account": b"$G",
@@ -137,7 +137,7 @@ def test_a_message_has_the_body_and_only_the_headers_that_are_meant_for_it(lab):
     assert (
         caller("POST publish/stamped", iter([b"a", b"b"]), Authorization=basic("ann")).status == 204
     )
-    assert reader.receive()[2:] == (
+    assert reader.receive()[2:4] == (
         b"NATS/1.0\r\nPubsub-User: ann\r\nPubsub-Account: $G\r\n\r\n",
         b"ab",
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 import ssl
 import time
-from contextlib import closing, suppress
+from contextlib import suppress
 from math import inf
 from urllib.parse import urlsplit
 
@@ -376,5 +376,5 @@ def test_all_workers_take_calls_and_stamp_them(lab, tmp_path):
             assert lab.caller(server=server)("POST store/S").json()["seq"] == number
             for each in events:
                 assert next(each)["data"]["headers"] == {"Pubsub-Account": ["$G"]}
-        with closing(Nats(server.port)) as client:
+        with Nats(server.port) as client:
             assert client.request("$JS.API.STREAM.INFO.S")["state"]["consumer_count"] == 8

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, ExitStack, aclosing, closing
+from contextlib import AsyncExitStack, ExitStack, aclosing
 from pathlib import Path
 from subprocess import PIPE, STDOUT
 
@@ -210,14 +210,14 @@ def test_server_without_grants_carries_out_no_request(holder, release, request, 
         config = f'leafnodes {{ listen: "127.0.0.1:{port}" }}'
         config += "\njetstream { domain: hub }"
         hub = ChildServer(tmp_path_factory.mktemp("hub"), config, command=command, jetstream=True)
-        admin = stack.enter_context(closing(Nats(stack.enter_context(hub).port)))
+        admin = stack.enter_context(Nats(stack.enter_context(hub).port))
         bucket = {"name": "KV_carts", "subjects": ["$KV.carts.>"], "allow_direct": True}
         assert "error" not in admin.request("$JS.API.STREAM.CREATE.KV_carts", bucket)
         assert admin.request("$KV.carts.py.1", {"own": 1})["seq"] == 1
         config = f'leafnodes {{ remotes: [{{ url: "nats://127.0.0.1:{port}" }}] }}\n'
         config += 'default_js_domain { "$G": hub }\n'
         leaf = stack.enter_context(ChildServer(tmp_path_factory.mktemp("leaf"), config + USERS))
-        other, user = (stack.enter_context(closing(Nats(leaf.port, u))) for u in ("admin", "py"))
+        other, user = (stack.enter_context(Nats(leaf.port, u)) for u in ("admin", "py"))
 
         def state():
             return other.request("$JS.API.STREAM.INFO.KV_carts").get("state")
@@ -249,8 +249,8 @@ def test_cluster_of_an_old_release_carries_out_no_request(release, previous, tmp
         for name, (command, users) in members.items():
             server = site.start(name, command, users, site.cluster(name, members), jetstream=True)
         wait_for(lambda: "too old for a rolling upgrade" in server.log)
-        admin = site.enter_context(closing(Nats(site.servers["old"].port)))
-        user = site.enter_context(closing(Nats(server.port, "py")))
+        admin = site.enter_context(Nats(site.servers["old"].port))
+        user = site.enter_context(Nats(server.port, "py"))
         bucket = {"name": "KV_carts", "subjects": ["$KV.carts.>"], "allow_direct": True}
         wait_for(lambda: "config" in admin.request("$JS.API.STREAM.CREATE.KV_carts", bucket))
         wait_for(lambda: user.request("$KV.carts.py.1", {"own": 1}))

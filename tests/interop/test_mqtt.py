@@ -134,7 +134,7 @@ def _observe(site: Site) -> list[object]:
     (row,) = site.page("connz?mqtt_client=id")["connections"]
     device.close()
     varz = {**site.page("varz")["mqtt"], "port": 0}
-    return [varz, row["type"], row["mqtt_client"], *(nats.receive() for _ in range(4))]
+    return [varz, row["type"], row["mqtt_client"], *(nats.receive()[:4] for _ in range(4))]
 
 
 def test_nats_clients_and_pages_see_the_same_as_on_nats_server(

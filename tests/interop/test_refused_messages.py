@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from itertools import count
 from pathlib import Path
 
@@ -45,7 +45,7 @@ def port(kind, request, tmp_path_factory):
     elif kind == "native":
         native_backend()
     with ChildServer(directory, CONFIG % directory, command=command) as server:
-        with closing(Nats(server.port, "all")) as client:
+        with Nats(server.port, "all") as client:
             config = {"name": "S", "subjects": ["S.*"], "allow_direct": True}
             client.request("$JS.API.STREAM.CREATE.S", config)
             assert [client.request(each)["seq"] for each in SUBJECTS] == [1, 2, 3, 4]
@@ -55,7 +55,7 @@ def port(kind, request, tmp_path_factory):
 @pytest.fixture
 def login(port):
     with ExitStack() as stack:
-        yield lambda user: stack.enter_context(closing(Nats(port, user)))
+        yield lambda user: stack.enter_context(Nats(port, user))
 
 
 @pytest.mark.parametrize("other", ["S.first", "T.*", "S.*"])

@@ -91,15 +91,15 @@ def used_server(directory: Path, more: str = "") -> Iterator[tuple[ChildServer, 
         (directory / "hub").mkdir()
         listener = f'leafnodes {{ listen: "127.0.0.1:{ports["hub"]}" }}'
         hub = stack.enter_context(ChildServer(directory / "hub", listener))
-        stack.enter_context(closing(Nats(hub.port))).subscribe(f"remote.{SECRET}")
+        stack.enter_context(Nats(hub.port)).subscribe(f"remote.{SECRET}")
         config = _CONFIG % {"directory": directory, **ports} + more
         server = ChildServer(directory, config, ["--pid", str(directory / SECRET)])
         stack.enter_context(server)
         for _ in range(4):
             # with workers, each is likely to have some
-            stack.enter_context(closing(Nats(server.port, USER))).subscribe(f"inbox.{SECRET}")
+            stack.enter_context(Nats(server.port, USER)).subscribe(f"inbox.{SECRET}")
         Nats(server.port, USER).close()
-        _fill(stack.enter_context(closing(Nats(server.port, USER))))
+        _fill(stack.enter_context(Nats(server.port, USER)))
         device = stack.enter_context(closing(Device(server.mqtt_port)))
         device.connect(f"device-{SECRET}", clean=False, user=USER, password="secret")
         device.subscribe(f"topic/{SECRET}")

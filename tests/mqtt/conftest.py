@@ -53,7 +53,7 @@ class Site:
         device.leave()
 
     def nats(self, user: str = "") -> Nats:
-        return self._clients.enter_context(closing(Nats(self.server.port, user)))
+        return self._clients.enter_context(Nats(self.server.port, user))
 
     def page(self, path: str) -> Any:
         return page_text(self.server, path) if path == "metrics" else page(self.server, path)

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import json
-import socket
 import ssl
 import struct
 from typing import Any, NamedTuple
 
-from tests.support.patience import PATIENCE
+from tests.support.client import Client, dial
 
 CONNACK, PUBLISH, PUBACK, PUBREC, PUBREL, PUBCOMP = range(2, 8)
 SUBACK, UNSUBACK, PINGRESP, DISCONNECT, AUTH = 9, 11, 13, 14, 15
@@ -56,8 +55,7 @@ class Device:
     """A connection. Methods that read raise ConnectionError at its end."""
 
     def __init__(self, port: int, version: int = 4, tls: ssl.SSLContext | None = None) -> None:
-        self.socket = socket.create_connection(("127.0.0.1", port), PATIENCE)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.socket = dial(port)
         if tls is not None:
             self.socket = tls.wrap_socket(self.socket, server_hostname="localhost")
         self._file = self.socket.makefile("rb")
@@ -208,44 +206,15 @@ class Device:
         assert self.end() is None
 
 
-class Nats:
-    """A NATS client of the same kind."""
+class Nats(Client):
+    """A NATS client of a user with the password ``secret``, which has one inbox."""
 
     def __init__(self, port: int, user: str = "") -> None:
-        self.socket = socket.create_connection(("127.0.0.1", port), PATIENCE)
-        self._file = self.socket.makefile("rb")
-        login = {"user": user, "pass": "secret"} if user else {}
-        options = json.dumps({"verbose": False, "headers": True, "no_responders": True, **login})
-        self.socket.sendall(f"CONNECT {options}\r\n".encode())
+        super().__init__(port)
+        self.connect(**({"user": user, "pass": "secret"} if user else {}))
         self.subscribe(f"_INBOX.{id(self)}")
-
-    def close(self) -> None:
-        self._file.close()
-        self.socket.close()
-
-    def line(self) -> bytes:
-        while (line := self._file.readline()).startswith((b"INFO", b"PING")):
-            self.socket.sendall(b"PONG\r\n")
-        return line
-
-    def subscribe(self, subject: str) -> None:
-        self.socket.sendall(f"SUB {subject} {subject}\r\nPING\r\n".encode())
-        assert self.line() == b"PONG\r\n"
-
-    def publish(self, subject: str, payload: bytes, reply: str = "", headers: str = "") -> None:
-        block = f"NATS/1.0\r\n{headers}\r\n\r\n".encode() if headers else b""
-        verb, size = ("HPUB", len(block)) if block else ("PUB", "")
-        head = f"{verb} {subject} {reply} {size} {len(block + payload)}\r\n"
-        self.socket.sendall(head.encode() + block + payload + b"\r\n")
-
-    def receive(self) -> tuple[str, str, bytes, bytes]:
-        """Subject, reply subject, headers and payload."""
-        verb, subject, _, *rest = self.line().decode().split()
-        data = self._file.read(int(rest.pop()) + 2)[:-2]
-        size = int(rest.pop()) if verb == "HMSG" else 0
-        return subject, "".join(rest), data[:size], data[size:]
 
     def request(self, subject: str, body: object = None, headers: str = "") -> Any:
         payload = b"" if body is None else json.dumps(body).encode()
         self.publish(subject, payload, f"_INBOX.{id(self)}", headers)
-        return json.loads(self.receive()[3] or b"{}")
+        return json.loads(self.receive().payload or b"{}")

@@ -32,7 +32,7 @@ def test_devices_of_all_versions_and_nats_clients_exchange_messages(
         for qos in range(3):
             assert device.publish("up/a.b", b"hi", qos) == device.publish("down", b"own", qos) == 0
             headers = b"NATS/1.0\r\nNmqtt-Pub:%d\r\n\r\n" % qos
-            assert nats.receive() == ("up.a//b", "", headers, b"hi")
+            assert nats.receive()[:4] == ("up.a//b", "", headers, b"hi")
             assert device.receive()[:3] == ("down", b"own", qos)
         assert device.unsubscribe("down/#", "other") == ([0, 0x11] if version == 5 else [])
         device.publish("down")

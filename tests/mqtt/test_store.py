@@ -91,7 +91,7 @@ def test_records_of_each_version_are_read(tmp_path: Path, stored: Any) -> None:
         _listening(inside) as nats,
         inside.device(clean=False) as device,
     ):
-        assert nats.receive() == ("w", "", b"", b"gone")
+        assert nats.receive()[:4] == ("w", "", b"", b"gone")
         assert device.expect(PUBREL) == b"\x00\x06"
         assert device.receive()[:6] == ("t", b"in flight", 2, False, True, 5)
         assert device.payloads(3) == [b"queued", b"retained", b"returned"]
@@ -129,7 +129,7 @@ def test_nonsense_on_the_subjects_of_the_store_harms_no_session(tmp_path: Path) 
     with (
         _running(tmp_path) as inside,
         inside.device(clean=False) as device,
-        closing(Nats(inside.server.port)) as nats,
+        Nats(inside.server.port) as nats,
     ):
         device.subscribe("own")
         store, retained = (
@@ -253,7 +253,7 @@ def test_messages_of_nats_clients_that_wait_for_the_disk_are_bounded(
     with (
         _running(tmp_path) as inside,
         inside.device(clean=False) as device,
-        closing(Nats(inside.server.port)) as nats,
+        Nats(inside.server.port) as nats,
     ):
         device.subscribe("t")
         service, backlog = inside.stream().service, WriteBacklog()
@@ -346,7 +346,7 @@ def test_a_flood_of_messages_is_cut_short_and_can_be_resent(
     )
     with (
         serve(jetstream={"store_dir": str(tmp_path)}, mqtt=mqtt) as server,
-        closing(Nats(server.port)) as nats,
+        Nats(server.port) as nats,
     ):
         nats.request("$JS.API.STREAM.CREATE.S", {"name": "S"})
         nats.subscribe("will")

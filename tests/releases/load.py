@@ -62,9 +62,9 @@ class Caller:
             payload = body if isinstance(body, bytes) else json.dumps(body).encode()
             inbox = f"{self._inbox}.{next(_INBOXES)}" if once else self._inbox
             if once:
-                self._client.socket.sendall(f"SUB {inbox} {inbox}\r\nUNSUB {inbox} 1\r\n".encode())
+                self._client.send(f"SUB {inbox} {inbox}", f"UNSUB {inbox} 1")
             self._client.publish(subject, payload, inbox, headers)
-            _, reply, head, payload = self._client.receive()
+            _, reply, head, payload, _ = self._client.receive()
             if not head.startswith(b"NATS/1.0 "):
                 return reply, json.loads(payload or b"{}")
         self.close()
@@ -96,7 +96,7 @@ def plain_publishers(ports: Sequence[int]) -> Iterator[dict[str, int]]:
 
     def publish(port: int) -> None:
         subject = f"plain.{port}"
-        with closing(Nats(port)) as client:
+        with Nats(port) as client:
             # The first acknowledgement shows that this server knows the stream's subscription.
             client.request(subject, {})
             sent[subject] = 1

@@ -34,7 +34,7 @@ class SocketClient(Client):
         with closing(self._connect()) as client:
             client.subscribe("_INBOX.answer")
             client.publish(subject, payload, "_INBOX.answer", "\r\n".join(headers))
-            subject, reply, head, payload = client.receive()
+            subject, reply, head, payload, _ = client.receive()
         return [Received(subject, reply, head.decode().strip().splitlines(), payload)]
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from contextlib import closing
 
 from tests.mqtt.device import Nats
 
@@ -22,11 +21,11 @@ def create_consumers(port: int, stream: str, prefix: str) -> tuple[set[str], set
         subject = f"$JS.API.CONSUMER.CREATE.{stream}.{name}"
         requests += f"PUB {subject} surge.{name} {len(body)}\r\n{body}\r\n"
     created, refused = set(), set()
-    with closing(Nats(port)) as client:
+    with Nats(port) as client:
         client.subscribe("surge.*")
         client.socket.sendall(requests.encode())
         for _ in names:
-            subject, _, _, payload = client.receive()
+            subject, _, _, payload, _ = client.receive()
             error = json.loads(payload).get("error")
             assert error is None or error["err_code"] == 10167, error
             (refused if error else created).add(subject.removeprefix("surge."))

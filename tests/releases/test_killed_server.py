@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import json
 from collections.abc import Sequence
-from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -33,7 +32,7 @@ def kill_with_delayed_writes(server: ChildServer) -> int:
     """Return the last sequence. A second may end before the kill, and then this is repeated."""
     number = 0
     for _ in range(20):
-        with closing(Nats(server.start().port)) as client:
+        with Nats(server.start().port) as client:
             client.subscribe("in")
             for name in NAMES:
                 client.request(f"$JS.API.STREAM.CREATE.{name}", {"name": name})
@@ -56,7 +55,7 @@ def test_previous_release_replays_delayed_writes(
 ) -> None:
     config = f"jetstream {{ {option} }}"
     last = kill_with_delayed_writes(ChildServer(tmp_path, config))
-    with ChildServer(tmp_path, config, command=previous) as old, closing(Nats(old.port)) as client:
+    with ChildServer(tmp_path, config, command=previous) as old, Nats(old.port) as client:
         for name in NAMES:
             for seq in range(1, last + 1):
                 found = client.request(f"$JS.API.STREAM.MSG.GET.{name}", {"seq": seq})

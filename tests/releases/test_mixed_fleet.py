@@ -111,7 +111,7 @@ class MixedFleet:
             site.client.api("CONSUMER.CREATE.TASKS.worker", stream_name="TASKS", config=worker)
             site.client.ask("local.TASKS", "job")
             self.hub.client.ask(f"$JS.{site.name}.API.CONSUMER.INFO.TASKS.worker")
-            with closing(Nats(site.server.port)) as puller:
+            with Nats(site.server.port) as puller:
                 puller.publish(
                     "$JS.API.CONSUMER.MSG.NEXT.TASKS.worker", b"", f"_INBOX.{id(puller)}"
                 )

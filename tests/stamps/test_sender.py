@@ -132,7 +132,7 @@ def lab(request, tmp_path):
         return stack.enter_context(serve(path, router=request.param, **options))
 
     def client(server, user="", subject=""):
-        made = stack.enter_context(closing(Nats(server.port, user)))
+        made = stack.enter_context(Nats(server.port, user))
         if subject:
             made.subscribe(subject)
         return made
@@ -172,7 +172,7 @@ def test_each_way_to_a_subject_is_stamped_and_none_is_forged(lab):
     ]:
         for headers in ("", FORGED):
             sender.publish(subject, b"x", headers=headers)
-            found, _, block, payload = reader.receive()
+            found, _, block, payload, _ = reader.receive()
             assert (found, stamps(block), payload) == (arrives, names, b"x")
             assert (b"Note: kept" in block) == bool(headers)
     stored = bob.request("$JS.API.STREAM.MSG.GET.O", {"seq": 2})["message"]["hdrs"]
@@ -217,7 +217,7 @@ def test_devices_are_named_also_in_wills_and_retained_messages(lab):
         assert device.publish("orders/new", qos=qos, retain=qos == 2, properties=forged) == 0
     device.close()
     for subject in ("new", "new", "new", "gone"):
-        found, _, block, _ = reader.receive()
+        found, _, block, _, _ = reader.receive()
         assert (found, stamps(block)) == (f"orders.{subject}", ["bob", "A", "pump 7"])
         assert b"root" not in block
     late = lab.device(server, "late")

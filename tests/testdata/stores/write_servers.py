@@ -8,7 +8,6 @@ import json
 import sys
 import tarfile
 import tempfile
-from contextlib import closing
 from functools import partial
 from pathlib import Path
 
@@ -22,7 +21,7 @@ from tests.support.patience import wait_for
 
 def back_up(port, name, directory):
     directory.mkdir(exist_ok=True)
-    with closing(Nats(port)) as reader, (directory / f"{name}.s2").open("wb") as file:
+    with Nats(port) as reader, (directory / f"{name}.s2").open("wb") as file:
         reader.subscribe("chunks")
         body = {"deliver_subject": "chunks"}
         answer = SocketClient(port, "A").request(f"STREAM.SNAPSHOT.{name}", body)

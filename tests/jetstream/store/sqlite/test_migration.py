@@ -54,7 +54,7 @@ def test_the_first_write_of_a_member_raises_the_format(tmp_path: Path) -> None:
     path.write_bytes(gzip.decompress(OLD.with_name("sqlite-3.gz").read_bytes()))
     config = f'server_name: s, jetstream {{ store_dir: "{tmp_path}", backend: sqlite }}\n'
     config += "cluster { name: c, listen: 127.0.0.1:-1 }"
-    with ChildServer(tmp_path, config) as server, closing(Nats(server.port)) as client:
+    with ChildServer(tmp_path, config) as server, Nats(server.port) as client:
         assert "error" not in client.request("$JS.API.STREAM.CREATE.NEW", {"name": "NEW"})
         server.kill()
     with closing(sqlite3.connect(path)) as database:
