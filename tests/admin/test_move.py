@@ -62,13 +62,13 @@ def test_most_data_moves_before_the_clients_stop(site, move, kinds):
     )
     assert not target.api("STREAM.NAMES")["streams"]
 
-    source.send("SUB $JS.EVENT.ADVISORY.API audits")
+    source.sync("SUB $JS.EVENT.ADVISORY.API audits")
     assert move("old", "new", "--yes")[0] == 0
-    source.send("UNSUB audits")
+    source.sync("UNSUB audits")
     verbs = {
-        json.loads(each)["subject"].split(".")[3:4][0]
-        for to, each in source.messages
-        if b"$JS.API.INFO" not in each and to.endswith("API")
+        json.loads(each.payload)["subject"].split(".")[3:4][0]
+        for each in source.messages
+        if b"$JS.API.INFO" not in each.payload and each.subject.endswith("API")
     }
     assert verbs == {"NAMES", "INFO", "LIST", "SNAPSHOT"}
 
@@ -448,7 +448,7 @@ def test_a_later_run_reads_only_what_has_changed(site, move, monkeypatch):
     assert not source.create(republish={"src": "S", "dest": "again"})
     assert not source.create("ALL", sources=[{"name": "S"}])
     assert not source.consumer(ack_wait=3600 * 10**9) + source.consumer("gone")
-    target.send("SUB again again")
+    target.sync("SUB again again")
 
     def publish(*numbers):
         for number in numbers:

@@ -11,7 +11,7 @@ _KEYS = 400
 
 
 def put(client, keys, size=1):
-    client.send(*(f"PUB k.{key} {size}\r\n{'v' * size}" for key in keys))
+    client.sync(*(f"PUB k.{key} {size}\r\n{'v' * size}" for key in keys))
     assert client.request("k.0", "1")["seq"]
 
 

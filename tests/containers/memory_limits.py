@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 import json
-from contextlib import closing
 from typing import Any
 
 from tests.containers.manual import Terminal
@@ -34,10 +33,9 @@ class _Filler:
         """Publish new subjects, and return the errors."""
         numbers = itertools.islice(self._numbers, _BATCH)
         subjects = (f"{self._prefix}.{n % 2}.device-{n:012}" for n in numbers)
-        client.send(*(f"PUB {each} acks {len(_VALUE)}\r\n{_VALUE}" for each in subjects))
-        while len(client.messages) < _BATCH:
-            client.read()
-        answers = [json.loads(text) for _, text in client.messages]
+        client.sync(*(f"PUB {each} acks {len(_VALUE)}\r\n{_VALUE}" for each in subjects))
+        client.wait_until(lambda: len(client.messages) >= _BATCH)
+        answers = [json.loads(each.payload) for each in client.messages]
         client.messages.clear()
         errors = [each["error"] for each in answers if code(each)]
         self.count += _BATCH - len(errors)
@@ -45,8 +43,8 @@ class _Filler:
 
     def fill(self) -> None:
         """Publish until the server refuses for lack of memory, after it has accepted more."""
-        with closing(Client(4222)) as client:
-            client.send("SUB acks acks")
+        with Client(4222) as client:
+            client.sync("SUB acks acks")
             # A leader learns of its replicas' free memory a little later.
             wait_for(lambda: not self._batch(client), "room for new messages")
             for batches in itertools.count(1):
@@ -59,14 +57,14 @@ class _Filler:
         self.read()
 
     def read(self) -> None:
-        with closing(Client(4222)) as client:
+        with Client(4222) as client:
             state = client.insist(f"STREAM.INFO.{self._stream}")["state"]
             assert state["messages"] == self.count, state
             last = {"last_by_subj": f"{self._prefix}.0.>"}
             assert client.insist(f"STREAM.MSG.GET.{self._stream}", last)["message"]["data"]
 
     def purge(self, subjects: str = "") -> None:
-        with closing(Client(4222)) as client:
+        with Client(4222) as client:
             request = {"filter": f"{self._prefix}.{subjects}"} if subjects else None
             purged = client.api(f"STREAM.PURGE.{self._stream}", request)["purged"]
         say(f"  purged {purged} of {self.count}")
@@ -118,7 +116,7 @@ def full_memory_stream(terminal: Terminal) -> None:
     terminal.node.write("/tmp/limits.yaml", json.dumps({"services": services}))
     terminal.run("export COMPOSE_FILE=compose.yaml:/tmp/limits.yaml")
     start_compose(terminal)
-    with closing(Client(4222)) as client:
+    with Client(4222) as client:
         config = {"name": "M", "subjects": ["m.>"], "storage": "memory", "num_replicas": 3}
         client.insist("STREAM.CREATE.M", config)
         # The server with the lowest limit follows, so the leader has to refuse on its behalf.

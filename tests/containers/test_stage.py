@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -32,7 +31,7 @@ def test_stage_is_skipped_with_the_reason(
 
 @pytest.mark.slow
 def test_ledger_notices_a_duplicate_and_a_loss(tmp_path: Path) -> None:
-    with ChildServer(tmp_path, jetstream=True) as server, closing(Client(server.port)) as client:
+    with ChildServer(tmp_path, jetstream=True) as server, Client(server.port) as client:
         ledger = Ledger([f"nats://127.0.0.1:{server.port}"], replicas=1)
         ledger.work()
         client.request("orders")

@@ -41,15 +41,14 @@ def stall(publisher: Client, control: Control) -> None:
     for seq in range(1, HABIT + 1):
         assert publisher.request("S", "x")["seq"] == seq
     control.stalled = 1
-    publisher.send("SUB _INBOX.ack 1", "PUB S _INBOX.ack 1\r\nx")
+    publisher.sync("SUB _INBOX.ack 1", "PUB S _INBOX.ack 1\r\nx")
     wait_for(lambda: control.stalled == 2, "a sync")
-    publisher.send("PUB S _INBOX.ack 1\r\nx")
+    publisher.sync("PUB S _INBOX.ack 1\r\nx")
 
 
 def answers(publisher: Client) -> list[dict[str, int]]:
-    while len(publisher.messages) < 2:
-        publisher.read()
-    return [json.loads(payload) for _, payload in publisher.messages]
+    publisher.wait_until(lambda: len(publisher.messages) >= 2)
+    return [json.loads(each.payload) for each in publisher.messages]
 
 
 def test_other_clients_are_served(started: tuple[Site, Control]) -> None:
@@ -59,9 +58,9 @@ def test_other_clients_are_served(started: tuple[Site, Control]) -> None:
     stall(publisher, control)
 
     assert other.request("M", "x")["seq"] == 1
-    other.send("SUB news 1", "PUB news 2\r\nhi")
-    assert other.messages == [("news", b"hi")]
-    publisher.send()
+    other.sync("SUB news 1", "PUB news 2\r\nhi")
+    assert [(each.subject, each.payload) for each in other.messages] == [("news", b"hi")]
+    publisher.sync()
     assert not publisher.messages
 
     control.stalled = 0

@@ -124,17 +124,17 @@ class Publisher:
         self.client = Client(pod.port)
         self._inbox = f"acks.{pod.directory.name}"
         self._sent = 0
-        self.client.send(f"SUB {self._inbox}.* acks")
+        self.client.sync(f"SUB {self._inbox}.* acks")
 
     def publish(self) -> None:
         self._sent += 1
         text = f"{self._inbox}.{self._sent}"
-        self.client.send(f"PUB S {text} {len(text)}", text)
+        self.client.sync(f"PUB S {text} {len(text)}", text)
         # limits the rate, and so the CPU time of three grace periods
         time.sleep(0.02)
 
     def acknowledged(self) -> list[tuple[int, str]]:
-        acks = ((json.loads(ack), text) for text, ack in self.client.messages)
+        acks = ((json.loads(each.payload), each.subject) for each in self.client.messages)
         return [(ack["seq"], text) for ack, text in acks if "error" not in ack]
 
     def until(self, condition: Any, what: str) -> None:
@@ -170,12 +170,12 @@ def pods(tmp_path: Path) -> Iterator[list[Pod]]:
 def replace(pod: Pod, publisher: Publisher) -> None:
     """One step of a rolling restart."""
     publisher.until_acknowledged()
-    with closing(Client(pod.port)) as client:
+    with Client(pod.port) as client:
         pod.pre_stop()
         pod.signal_and_expect(signal.SIGTERM, 'Trapped "terminated"')
         publisher.until(lambda: pod.probes()[1:] == [500, 200], "not ready, but alive")
         # still served, in spite of SIGTERM
-        client.send()
+        client.sync()
         publisher.until(lambda: not pod.running, "the end of lame duck mode")
     assert "Closing existing clients" in pod.log
     publisher.until_acknowledged()
@@ -186,7 +186,7 @@ def replace(pod: Pod, publisher: Publisher) -> None:
 @needs_engine
 @pytest.mark.slow
 def test_rolling_restart_loses_no_acknowledged_message(pods: list[Pod]) -> None:
-    with closing(Client(pods[0].port)) as client:
+    with Client(pods[0].port) as client:
         client.insist("STREAM.CREATE.S", {"name": "S", "num_replicas": len(pods)})
     acknowledged = []
     for number in reversed(range(len(pods))):
@@ -194,7 +194,7 @@ def test_rolling_restart_loses_no_acknowledged_message(pods: list[Pod]) -> None:
         with closing(publisher.client):
             replace(pods[number], publisher)
         acknowledged += publisher.acknowledged()
-    with closing(Client(pods[0].port)) as client:
+    with Client(pods[0].port) as client:
         client.insist("STREAM.INFO.S")
         assert lost(client, acknowledged) == []
         # control
@@ -207,19 +207,19 @@ def test_rolling_restart_loses_no_acknowledged_message(pods: list[Pod]) -> None:
 @pytest.mark.slow
 def test_reload_applies_only_a_valid_configuration(pods: list[Pod]) -> None:
     pod = pods[0]
-    with closing(Client(pod.port)) as client:
+    with Client(pod.port) as client:
         pod.change_config("Failed to reload", max_connections=1, no_such_option=1)
         assert pod.probes()[1:] == [200, 200]
         pod.change_config("Reloaded server configuration", max_connections=1)
         assert pod.probes()[1:] == [503, 200]
-        client.send()
+        client.sync()
 
 
 @needs_engine
 @pytest.mark.slow
 def test_pod_with_an_alert_starts_but_would_fail_the_default_probe(pods: list[Pod]) -> None:
     pod = pods[0]
-    with closing(Client(pod.port)):
+    with Client(pod.port):
         pod.stop()
     # control: without the hook, SIGTERM gives clients no grace period
     assert "Closing existing clients" not in pod.log

@@ -8,14 +8,14 @@ compared.
 from __future__ import annotations
 
 import json
-import socket
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from pubsub.testing.child import ChildServer
+from tests.support.client import Client, pub
 from tests.support.json_differences import Names
 from tests.support.pages import response
 from tests.support.patience import PATIENCE, wait_for
@@ -131,29 +131,21 @@ def read_page(server: ChildServer, page: str) -> tuple[int, Any]:
         return code, body
 
 
-class PlainClient:
-    """A blocking client that sends lines and answers PINGs.
+class PlainClient(Client):
+    """A client of a user with the password ``p``, which monitoring can tell from others.
 
     :param connect: further fields of its CONNECT.
     """
 
     def __init__(self, port: int, user: str, **connect: Any) -> None:
-        self._socket = socket.create_connection(("127.0.0.1", port), PATIENCE)
-        self._received = b""
-        self.messages: list[tuple[str, bytes]] = []
-        #: the headers of each message
-        self.headers: list[bytes] = []
-        options = {
-            "verbose": False, "headers": True, "no_responders": True, "protocol": 1,
-            "user": user, "pass": "p", "name": user, "lang": "test", "version": "1.2", **connect,
-        }  # fmt: skip
-        self.send(f"CONNECT {json.dumps(options)}")
+        super().__init__(port)
+        self.log_in(**{"user": user, "pass": "p", "name": user, **connect})
 
-    def send(self, *lines: str) -> None:
-        """Send lines, and wait until the server has processed them."""
-        self._socket.sendall("".join(f"{line}\r\n" for line in (*lines, "PING")).encode())
-        while self._read() != "PONG":
-            pass
+    def log_in(self, **fields: Any) -> None:
+        self.connect(**{"protocol": 1, "lang": "test", "version": "1.2", **fields})
+
+    def error_received(self, line: bytes) -> None:
+        """Only messages are compared."""
 
     def request(self, requests: Iterable[tuple[str, str]]) -> list[list[Any]]:
         """Send requests, each a subject and a payload; return the JSON answers to each.
@@ -161,17 +153,17 @@ class PlainClient:
         Reading ends after some time without an answer, since some requests have no answer, and
         others have answers from several servers.
         """
-        self.send("SUB _INBOX.* 9")
+        self.sync("SUB _INBOX.* 9")
         due, answers = dict(enumerate(requests)), {}
         for attempt in range(_ATTEMPTS):
             inbox = f"_INBOX.{'r' * attempt}"
-            self.send(*(f"PUB {to} {inbox}{n} {len(it)}\r\n{it}" for n, (to, it) in due.items()))
+            self.sync(*(pub(to, it, f"{inbox}{n}") for n, (to, it) in due.items()))
             self._read_all()
             answers |= {n: self.received(f"{inbox}{n}") for n in due}
             due = {n: each for n, each in due.items() if _PREEMPTED in b"".join(answers[n])}
             if not due:
                 break
-        self.send("UNSUB 9")
+        self.sync("UNSUB 9")
         # the server itself sends an empty answer if there is no subscriber
         return [
             [json.loads(answer or '{"name": "nobody"}') for answer in each]
@@ -180,48 +172,16 @@ class PlainClient:
 
     def received(self, subject: str) -> list[bytes]:
         """Return the payloads received on a subject so far."""
-        return [payload for to, payload in self.messages if to == subject]
-
-    def read_until(self, condition: Callable[[], Any]) -> None:
-        """Read until a condition is true."""
-        while not condition():
-            self._read()
+        return [each.payload for each in self.messages if each.subject == subject]
 
     def _read_all(self) -> None:
         """Read until no more data arrives."""
-        self._socket.settimeout(_QUIET)
+        self.socket.settimeout(_QUIET)
         try:
             while True:
-                self._read()
+                self.collect()
         except TimeoutError:
-            self._socket.settimeout(PATIENCE)
-
-    def close(self) -> None:
-        """Disconnect."""
-        self._socket.close()
-
-    def _read_part(self, size: int = 0) -> bytes:
-        """Read ``size`` bytes and the end of the line, or a line if no size is given."""
-        while True:
-            end = size if size else self._received.find(b"\r\n")
-            if 0 <= end <= len(self._received) - 2:
-                taken, self._received = self._received[:end], self._received[end + 2 :]
-                return taken
-            more = self._socket.recv(65536)
-            assert more, "the server has closed the connection"
-            self._received += more
-
-    def _read(self) -> str:
-        """Process one operation, and return its verb."""
-        verb, *words = self._read_part().decode().split()
-        if verb == "PING":
-            self._socket.sendall(b"PONG\r\n")
-        elif verb in ("MSG", "HMSG"):
-            payload = self._read_part(int(words[-1])) if int(words[-1]) else self._read_part()
-            start = int(words[-2]) if verb == "HMSG" else 0
-            self.messages.append((words[0], payload[start:]))
-            self.headers.append(payload[:start])
-        return verb
+            self.socket.settimeout(PATIENCE)
 
 
 class System:
@@ -275,16 +235,16 @@ class System:
         """Connect clients that subscribe and publish."""
         wait_for(self._linked, "the links between the servers")
         shop = self.client("a1", "shop")
-        shop.send("SUB price.* 1", "SUB catalogue sellers 2", "UNSUB 2 5", "SUB own 3")
+        shop.sync("SUB price.* 1", "SUB catalogue sellers 2", "UNSUB 2 5", "SUB own 3")
         customer = self.client("a1", "customer")
-        customer.send("SUB shop.> 1", "SUB _INBOX.c 2")
-        self.client("a1", "guest").send("SUB shop.news.* 1")
-        self.client("a2", "clerk").send("SUB far.* 1", "SUB group.* workers 2")
-        self.client("b1", "customer").send("SUB distant 1")
-        self.client("l1", "shop").send("SUB leafy 1", "SUB leafy.* pickers 2")
-        shop.send("PUB news.one 5\r\nhello", "PUB own 3\r\nabc")
-        customer.send("PUB price.tea _INBOX.c 0\r\n")
-        shop.read_until(lambda: shop.received("price.tea"))
+        customer.sync("SUB shop.> 1", "SUB _INBOX.c 2")
+        self.client("a1", "guest").sync("SUB shop.news.* 1")
+        self.client("a2", "clerk").sync("SUB far.* 1", "SUB group.* workers 2")
+        self.client("b1", "customer").sync("SUB distant 1")
+        self.client("l1", "shop").sync("SUB leafy 1", "SUB leafy.* pickers 2")
+        shop.sync("PUB news.one 5\r\nhello", "PUB own 3\r\nabc")
+        customer.sync("PUB price.tea _INBOX.c 0\r\n")
+        shop.wait_until(lambda: shop.received("price.tea"))
         self.client("a1", "clerk").close()
         wait_for(lambda: self.page("a1", "connz?state=closed")[1]["total"] == 1, "its end")
         for name, page, subject in _INTEREST:

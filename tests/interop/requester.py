@@ -24,7 +24,7 @@ class Requester(PlainClient):
 
     def __init__(self, port: int) -> None:
         super().__init__(port, "")
-        self.send("SUB _INBOX.* 1")
+        self.sync("SUB _INBOX.* 1")
         self._number = 0
 
     def step(self, step: Step) -> Mapping[str, Any]:
@@ -39,18 +39,16 @@ class Requester(PlainClient):
         if not step.headers:
             head = ""
         size = len(head.encode())
-        self.send(
+        self.sync(
             f"HPUB {step.subject} {inbox} {size} {size + len(step.body)}\r\n{head}{step.body}"
         )
-        self.read_until(lambda: len(self.messages) >= step.answers)
+        self.wait_until(lambda: len(self.messages) >= step.answers)
         # messages of a stream have the subject on which they were published
-        received = zip(self.headers, self.messages, strict=True)
         answers = {
             f"{number} {subject.replace(inbox, 'reply')}": (headers, payload)
-            for number, (headers, (subject, payload)) in enumerate(received, 1)
+            for number, (subject, _, headers, payload, _) in enumerate(self.messages, 1)
         }
         self.messages.clear()
-        self.headers.clear()
         return answers
 
 

@@ -107,18 +107,13 @@ def streams(
 def fill(server: ChildServer) -> None:
     """Create a stream with a message and a consumer."""
     client = PlainClient(server.port, "a")
-    client.send("SUB _INBOX.1 1")
     consumer = {"durable_name": "c", "ack_policy": "explicit"}
     for subject, body in (
         ("$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s"]}),
         ("$JS.API.CONSUMER.CREATE.S.c", {"stream_name": "S", "config": consumer}),
         ("s", {}),
     ):
-        client.messages.clear()
-        text = json.dumps(body)
-        client.send(f"PUB {subject} _INBOX.1 {len(text)}\r\n{text}")
-        client.read_until(lambda: client.messages)
-        assert b'"error"' not in client.messages[0][1]
+        assert b'"error"' not in client.answer_to(subject, json.dumps(body)).payload
     client.close()
 
 

@@ -26,7 +26,7 @@ class _FastRequester(Requester):
 
     def __init__(self, port: int) -> None:
         super().__init__(port)
-        self.send("SUB fast.> 2")
+        self.sync("SUB fast.> 2")
         self._markers = 0
 
     def fast(self, step: Fast) -> str:
@@ -36,14 +36,13 @@ class _FastRequester(Requester):
         self._markers += 1
         # the answer to a later message shows that there are no more
         marker = f"fast.{self._markers}"
-        self.send(
+        self.sync(
             f"HPUB {step.subject} fast.{step.reply} {len(head)} {size}\r\n{head}{step.payload}",
             f"PUB S.marker {marker} 0\r\n",
         )
-        self.read_until(lambda: self.received(marker))
-        answers = [(subject, payload) for subject, payload in self.messages if subject != marker]
+        self.wait_until(lambda: self.received(marker))
+        answers = [(each.subject, each.payload) for each in self.messages if each.subject != marker]
         self.messages.clear()
-        self.headers.clear()
         return repr(answers)
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -24,15 +23,15 @@ SINGLE = [f"single{number}" for number in range(9)]
 def _consume(client: Client, name: str) -> None:
     """nats-server drops pulls until the other servers know of a consumer's new leader."""
     count, pull = len(client.replies), f"PUB $JS.API.CONSUMER.MSG.NEXT.S.{name} pulled 16"
-    wait_for(lambda: client.send(pull, '{"no_wait":true}') or len(client.replies) > count)
+    wait_for(lambda: client.sync(pull, '{"no_wait":true}') or len(client.replies) > count)
     client.request(client.replies[-1])
 
 
 def test_no_message_and_no_consumer_is_lost(tmp_path: Path, followed_server: str) -> None:
     with ChildCluster(tmp_path, command=[followed_server]) as cluster:
         stale, *others = cluster.servers
-        with closing(Client(others[0].port)) as client:
-            client.send("SUB pulled 1")
+        with Client(others[0].port) as client:
+            client.sync("SUB pulled 1")
             client.insist("STREAM.CREATE.S", {"name": "S", "num_replicas": 3})
             cluster.wait_until_ready()
             client.request("S")
@@ -50,7 +49,7 @@ def test_no_message_and_no_consumer_is_lost(tmp_path: Path, followed_server: str
             server.stop()
             assert main(["import", *[str(server.directory / "jetstream")] * 2]) == 0
         start_as(stale, OWN_COMMAND)
-        with closing(Client(stale.port)) as client:
+        with Client(stale.port) as client:
             assert code(client.request("S")) == NO_RESPONDERS
             for server in others:
                 start_as(server, OWN_COMMAND)

@@ -78,12 +78,7 @@ def _observed(directory: Path, command: Sequence[str]) -> Mapping[str, Any]:
             ("$JS.API.STREAM.INFO.nope", {}),
             ("s", {}),
         ):
-            client.messages.clear()
-            client.send("SUB _INBOX.1 1")
-            text = json.dumps(body)
-            client.send(f"PUB {subject} _INBOX.1 {len(text)}\r\n{text}")
-            client.read_until(lambda: client.messages)
-            client.send("UNSUB 1")
+            client.answer_to(subject, json.dumps(body))
         found = {page: _page(server, page) for page in _PAGES.split()}
         operator = PlainClient(server.port, "sys")
         answers = operator.request(_REQUESTS)

@@ -52,7 +52,7 @@ def answers(command: Sequence[str], directory: Path, config: dict[str, Any]) -> 
     found = {}
     with ChildServer(directory, args=["-js", "-sd", str(directory)], command=command) as server:
         client = Requester(server.port)
-        client.send("SUB reply.> 2")
+        client.sync("SUB reply.> 2")
         limits = {"allow_atomic": True, "allow_batched": True, "max_msg_size": 400}
         client.step(create(storage="memory", **limits, **config))
         counts = ("Nats-Incr: +1",) if "allow_msg_counter" in config else ()
@@ -64,9 +64,9 @@ def answers(command: Sequence[str], directory: Path, config: dict[str, Any]) -> 
         ):
             for headers in (*combinations(_HEADERS, 1), *combinations(_HEADERS, 2)):
                 head = "".join(f"{line}\r\n" for line in ("NATS/1.0", *headers, *own, ""))
-                client.send(f"HPUB S.a {reply} {len(head)} {len(head)}\r\n{head}")
-                client.read_until(lambda: bool(client.messages))
-                answer = json.loads(client.messages.pop()[1])
+                client.sync(f"HPUB S.a {reply} {len(head)} {len(head)}\r\n{head}")
+                client.wait_until(lambda: client.messages)
+                answer = json.loads(client.messages.pop().payload)
                 found[(kind, *headers)] = answer.get("error"), "duplicate" in answer
         client.close()
     return found

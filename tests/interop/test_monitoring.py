@@ -197,14 +197,14 @@ def _events(system: System) -> Iterator[tuple[str, Any]]:
         f"$SYS.SERVER.{own}.CLIENT.AUTH.ERR", f"$SYS.SERVER.{own}.STATSZ",
         f"$SYS.SERVER.{other}.SHUTDOWN",
     ]  # fmt: skip
-    operator.send(*(f"SUB {subject} {sid}" for sid, subject in enumerate(subjects, 10)))
+    operator.sync(*(f"SUB {subject} {sid}" for sid, subject in enumerate(subjects, 10)))
     system.client("a1", "guest").close()
-    with pytest.raises(AssertionError, match="closed"):
+    with pytest.raises(ConnectionError, match="closed"):
         system.client("a1", "nobody")
-    operator.send("PUB $SYS.REQ.SERVER.PING 0\r\n")
-    operator.read_until(lambda: all(map(operator.received, subjects[:-1])))
+    operator.sync("PUB $SYS.REQ.SERVER.PING 0\r\n")
+    operator.wait_until(lambda: all(map(operator.received, subjects[:-1])))
     system.servers["a2"].stop()
-    operator.read_until(lambda: operator.received(subjects[-1]))
+    operator.wait_until(lambda: operator.received(subjects[-1]))
     for subject in subjects:
         yield subject, [json.loads(payload) for payload in operator.received(subject)[:1]]
 

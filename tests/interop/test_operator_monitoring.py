@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import json
-import socket
 import ssl
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -14,9 +12,10 @@ import pytest
 from pubsub.testing.child import OWN_COMMAND, ChildServer
 from tests.interop.monitored_system import PlainClient, read_page
 from tests.support.certs import Authority
+from tests.support.client import Client
 from tests.support.credentials.nsc import Key, Operator, user_token
 from tests.support.json_differences import Allowed, Names, assert_alike
-from tests.support.patience import PATIENCE, wait_for
+from tests.support.patience import wait_for
 from tests.support.ports import free_port
 
 pytestmark = pytest.mark.interop
@@ -64,21 +63,11 @@ class _Client(PlainClient):
     """A client with a JWT."""
 
     def __init__(self, port: int, authority: Authority, name: str, account: Key) -> None:
-        plain = socket.create_connection(("127.0.0.1", port), PATIENCE)
-        with plain.makefile("rb") as lines:
-            info = json.loads(lines.readline()[5:])
-        context = ssl.create_default_context(cafile=authority.cert_file)
-        context.check_hostname = False
-        self._socket = context.wrap_socket(plain)
-        self._received = b""
-        self.messages, self.headers = [], []
+        Client.__init__(self, port)
+        self.secure(ssl.create_default_context(cafile=authority.cert_file))
         user = Key("U")
-        options = {
-            "jwt": user_token(user, account, tags=["t"]), "sig": user.sign_nonce(info["nonce"]),
-            "verbose": False, "headers": True, "no_responders": True, "protocol": 1, "name": name,
-            "lang": "test", "version": "1.2",
-        }  # fmt: skip
-        self.send(f"CONNECT {json.dumps(options)}")
+        jwt, sig = user_token(user, account, tags=["t"]), user.sign_nonce(self.info["nonce"])
+        self.log_in(jwt=jwt, sig=sig, name=name)
 
 
 class _Scene:
@@ -110,11 +99,11 @@ class _Scene:
         config = f"{self._accounts}{_CONFIG % {**self._values, **ports}}"
         with ChildServer(directory, config, command=command) as server:
             clients = [_Client(server.port, self.authority, "a", self.account)]
-            clients[0].send("SUB news.> 1")
+            clients[0].sync("SUB news.> 1")
             with pytest.raises((AssertionError, OSError)):
                 _Client(server.port, self.authority, "refused", self.other)
             closed = _Client(server.port, self.authority, "closed", self.account)
-            closed.send("SUB news.> 1")
+            closed.sync("SUB news.> 1")
             closed.close()
             wait_for(lambda: _page(server, "connz?state=closed")["total"] == 2, "its end")
             key = self.account.public

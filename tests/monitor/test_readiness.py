@@ -7,7 +7,7 @@ import os
 import signal
 import socket
 import sys
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -72,7 +72,7 @@ def test_without_file_descriptors(tmp_path: Path) -> None:
             wait_for(lambda: "Temporary Accept Error" in server.log, "the pause")
             assert failing(server) == unready("not_accepting")
         wait_for(lambda: not failing(server), "free descriptors")
-        with closing(Client(server.port)) as client:
+        with Client(server.port) as client:
             client.connect()
 
 

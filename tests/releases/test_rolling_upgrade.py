@@ -300,7 +300,7 @@ def test_no_change_from_elsewhere_runs_twice(tmp_path, previous, level):
                 for way, client in clients.items():
                     name = f"c{(number := next(numbers))}"
                     api = f"CONSUMER.DELETE.S.{name}" if number % 4 > 1 else f"STREAM.DELETE.{name}"
-                    client.send(f"PUB {WAYS[way][2]}.{api} {way[0]}.{name} 0", "")
+                    client.sync(f"PUB {WAYS[way][2]}.{api} {way[0]}.{name} 0", "")
                     sent.append((api, f"{way[0]}.{name}"))
 
         def restart(servers):
@@ -322,8 +322,8 @@ def test_no_change_from_elsewhere_runs_twice(tmp_path, previous, level):
 
             def have_last_answers():
                 for client in clients.values():
-                    client.send()
-                answers.update(to for each in clients.values() for to, _ in each.messages)
+                    client.sync()
+                answers.update(it.subject for each in clients.values() for it in each.messages)
                 for client in clients.values():
                     client.messages.clear()
                 runs.update(edge.runs())
@@ -334,7 +334,7 @@ def test_no_change_from_elsewhere_runs_twice(tmp_path, previous, level):
 
         runs, answers = Counter(), Counter()
         for way, client in clients.items():
-            client.send(f"SUB {way[0]}.* 1")
+            client.sync(f"SUB {way[0]}.* 1")
         assert restart(edge.members) == {("p", 1, 1), ("s", 1, 1)}
 
 

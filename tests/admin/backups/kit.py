@@ -98,5 +98,5 @@ def publish(client, subjects, payload="x"):
     """Store many messages."""
     *first, last = subjects
     for start in range(0, len(first), 1000):
-        client.send(*(f"PUB {it} {len(payload)}\r\n{payload}" for it in first[start:][:1000]))
+        client.sync(*(f"PUB {it} {len(payload)}\r\n{payload}" for it in first[start:][:1000]))
     assert not code(client.request(last, payload))

@@ -384,7 +384,10 @@ def _many(source, monkeypatch):
         (_a_day_later, "the last one is a day old"),
         (_many, "many messages are new"),
         (lambda source, _: source.api("STREAM.MSG.DELETE.S", {"seq": 2}), "messages were removed"),
-        (lambda source, _: source.send("PUB S.\xff 0\r\n") or source.request("S"), "only a snap"),
+        (
+            lambda source, _: source.sync(b"PUB S.\xff 0\r\n\r\n") or source.request("S"),
+            "only a snap",
+        ),
     ],
 )
 def test_a_new_chain_begins(source, target, commands, monkeypatch, change, reason):

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import itertools
 import json
-import socket
 from collections.abc import Sequence
 from typing import Any
 
+from tests.support.client import Client as BaseClient
+from tests.support.client import Message, pub
 from tests.support.credentials.nsc import ACCOUNT_LIMITS, Key, Operator, token, user_token
-from tests.support.patience import PATIENCE, wait_for
+from tests.support.patience import wait_for
 from tests.support.servers import Cluster
 
 __all__ = ["NO_RESPONDERS", "Client", "Site", "account_jwt", "code"]
@@ -31,69 +32,33 @@ def account_jwt(operator: Operator, account: Key, expires: int = 0, **limits: An
     return token(claims | ({"exp": expires} if expires else {}), operator.key)
 
 
-class Client:
+class Client(BaseClient):
     """A client of a user with the password ``p``, or of a new user of an account.
 
-    :ivar messages: subjects and payloads that were not asked for yet.
     :ivar replies: the reply subjects of all messages.
     """
 
     def __init__(self, port: int, user: str | Key = "") -> None:
-        self._socket = socket.create_connection(("127.0.0.1", port), PATIENCE)
-        self._file = self._socket.makefile("rb")
-        self._inboxes = (f"_INBOX.{self._socket.getsockname()[1]}.{n}" for n in itertools.count())
-        self.messages: list[tuple[str, bytes]] = []
+        super().__init__(port)
         self.replies: list[str] = []
-        info = json.loads(self._file.readline()[5:])
-        self._is_nats_server = info.get("go", "").startswith("go")
-        connect: dict[str, Any] = {"verbose": False, "headers": True, "no_responders": True}
+        self._is_nats_server = self.info.get("go", "").startswith("go")
         if isinstance(user, Key):
             key = Key("U")
-            connect |= {"jwt": user_token(key, user), "sig": key.sign_nonce(info["nonce"])}
-        elif user:
-            connect |= {"user": user, "pass": "p"}
-        self.send(f"CONNECT {json.dumps(connect)}")
+            self.connect(jwt=user_token(key, user), sig=key.sign_nonce(self.info["nonce"]))
+        else:
+            self.connect(**({"user": user, "pass": "p"} if user else {}))
 
-    def close(self) -> None:
-        self._file.close()
-        self._socket.close()
+    def read_message(self, line: bytes) -> Message:
+        """A status becomes an error with that code."""
+        message = super().read_message(line)
+        self.replies += filter(None, [message.reply])
+        if message.headers.startswith(b"NATS/1.0 ") and not message.payload:
+            return message._replace(payload=b'{"error":{"err_code":%b}}' % message.headers[9:12])
+        return message
 
-    def send(self, *lines: str) -> None:
-        """Send lines, and wait until the server has processed them."""
-        self._socket.sendall("".join(f"{line}\r\n" for line in (*lines, "PING")).encode("latin-1"))
-        while self.read() != "PONG":
-            pass
-
-    def read(self) -> str:
-        """Process one operation, and return its verb."""
-        line = self._file.readline().decode()
-        assert line, "the server has closed the connection"
-        verb, *words = line.split()
-        assert verb != "-ERR", line
-        if verb == "PING":
-            self._socket.sendall(b"PONG\r\n")
-        elif verb in ("MSG", "HMSG"):
-            data = self._file.read(int(words[-1]) + 2)[:-2]
-            payload = data[int(words[-2]) :] if verb == "HMSG" else data
-            if data.startswith(b"NATS/1.0 ") and not payload:
-                payload = b'{"error":{"err_code":%b}}' % data[9:12]
-            # a message of a stream answers a request, but keeps its subject
-            self.messages.append((words[words[1].startswith("_INBOX")], payload))
-            self.replies += words[2 : -2 if verb == "HMSG" else -1]
-        return verb
-
-    def request(self, subject: str, payload: str = "", headers: Sequence[str] = ()) -> Any:
-        """Return the first answer; later ones stay in ``messages``. A status is an error code."""
-        inbox = next(self._inboxes)
-        head = "".join(f"{line}\r\n" for line in ("NATS/1.0", *headers, ""))
-        line = f"PUB {subject} {inbox} {len(payload)}\r\n{payload}"
-        if headers:
-            line = f"HPUB {subject} {inbox} {len(head)} {len(head + payload)}\r\n{head}{payload}"
-        self.send(f"SUB {inbox} {inbox}", line)
-        while not (found := [each for each in self.messages if each[0] == inbox]):
-            self.read()
-        self.messages.remove(found[0])
-        return json.loads(found[0][1] or b"{}")
+    def request(self, subject: str, payload: str | bytes = "", headers: Sequence[str] = ()) -> Any:
+        """Return the JSON of the first answer; later ones stay in ``messages``."""
+        return json.loads(self.answer_to(subject, payload, headers).payload or b"{}")
 
     def store(self, subject: str, payload: str = "") -> Any:
         """Publish to a new stream, and return the answer. A cluster of nats-server can confirm the
@@ -113,15 +78,15 @@ class Client:
     def insist(self, subject: str, body: Any = None, prefix: str = "$JS.API") -> Any:
         """Repeat a request to the API until it succeeds: while a shard moves, or the route to a
         leader is new, it may get an error, or no answer."""
-        inbox, payload = next(self._inboxes), "" if body is None else json.dumps(body)
-        self.send(f"SUB {inbox} {inbox}")
+        inbox, payload = self.new_inbox(), "" if body is None else json.dumps(body)
+        self.sync(f"SUB {inbox} {inbox}")
 
         def successes() -> list[Any]:
-            answers = (json.loads(text) for to, text in self.messages if to == inbox)
+            answers = (json.loads(each.payload) for each in self.messages if each.sid == inbox)
             return [answer for answer in answers if not code(answer)]
 
-        request = f"PUB {prefix}.{subject} {inbox} {len(payload)}\r\n{payload}"
-        wait_for(lambda: self.send(request) or successes(), f"an answer to {subject}")
+        request = pub(f"{prefix}.{subject}", payload, inbox)
+        wait_for(lambda: self.sync(request) or successes(), f"an answer to {subject}")
         return successes()[0]
 
     def create(self, name: str = "S", **config: Any) -> int:

@@ -63,7 +63,7 @@ class Edge(Site):
         self.members = [self.servers[name] for name in names[:3]]
         self.settle()
         self._watcher = self.client("a", "plain")
-        self._watcher.send("SUB $JS.EVENT.ADVISORY.API 1")
+        self._watcher.sync("SUB $JS.EVENT.ADVISORY.API 1")
 
     def settle(self):
         """Wait until the members are healthy, and have all their links."""
@@ -78,6 +78,7 @@ class Edge(Site):
 
     def runs(self):
         """By API subject, how often a server has answered since the last call."""
-        self._watcher.send()
+        self._watcher.sync()
         messages, self._watcher.messages = self._watcher.messages, []
-        return Counter(json.loads(each)["subject"].removeprefix("$JS.API.") for _, each in messages)
+        subjects = (json.loads(each.payload)["subject"] for each in messages)
+        return Counter(subject.removeprefix("$JS.API.") for subject in subjects)

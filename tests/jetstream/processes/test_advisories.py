@@ -28,10 +28,10 @@ _OF_DELETION = re.compile(
 
 def events(client: Client, last: str) -> list[str]:
     """All events up to the audit of a request, in an order that does not depend on threads."""
-    while not any(f'"$JS.API.{last}"'.encode() in payload for _, payload in client.messages):
-        client.read()
+    audit = f'"$JS.API.{last}"'.encode()
+    client.wait_until(lambda: any(audit in each.payload for each in client.messages))
     found = []
-    for subject, payload in client.messages:
+    for subject, _, _, payload, _ in client.messages:
         # the number of these requests depends on time
         if subject.startswith("$JS.EVENT") and b"STREAM.INFO.M" not in payload:
             event = json.loads(_RANDOM.sub("", payload.decode()))
@@ -43,14 +43,13 @@ def events(client: Client, last: str) -> list[str]:
 
 
 def wait_for_event(client: Client, part: str) -> None:
-    while not any(part in subject for subject, _ in client.messages):
-        client.read()
+    client.wait_until(lambda: any(part in each.subject for each in client.messages))
 
 
 def play(site: Site, name: str) -> list[str]:
     """Cause each kind of event, and return them."""
     client, guest = site.client("a", name), site.client("b", name)
-    client.send("SUB $JS.EVENT.> events")
+    client.sync("SUB $JS.EVENT.> events")
 
     def answer(text: str) -> None:
         client.api("CONSUMER.MSG.NEXT.S.c")
@@ -95,14 +94,13 @@ def play(site: Site, name: str) -> list[str]:
     client.api("CONSUMER.MSG.NEXT.S.g", {"group": "g", "batch": 1})
     client.api("CONSUMER.UNPIN.S.g", {"group": "g"})
     client.consumer(stream="B")
-    client.send("SUB chunks chunks")
+    client.sync("SUB chunks chunks")
     backup = client.api("STREAM.SNAPSHOT.B", {"deliver_subject": "chunks"})
     wait_for_event(client, "SNAPSHOT_COMPLETE")
-    while len(chunks := [data for subject, data in client.messages if subject == "chunks"]) < 2:
-        client.read()
+    chunks = [client.take("chunks").payload for _ in range(2)]
     client.api("STREAM.DELETE.B")
     target = client.api("STREAM.RESTORE.B", {"config": backup["config"]})["deliver_subject"]
-    for chunk in (chunks[0].decode("latin-1"), ""):
+    for chunk in (chunks[0], ""):
         assert "error" not in client.request(target, chunk)
     wait_for_event(client, "RESTORE_COMPLETE")
     client.api("STREAM.PURGE.S")
@@ -131,7 +129,7 @@ def test_reading_a_message_is_neither_audited_nor_counted(site: Site, kind: str)
     client.create()
     client.request("S")
     before = client.api("INFO")["api"]["total"]
-    client.send("SUB $JS.EVENT.> events")
+    client.sync("SUB $JS.EVENT.> events")
     assert client.api("STREAM.MSG.GET.S", {"seq": 1})["message"]["seq"] == 1
     assert client.api("INFO")["api"]["total"] == before + 1
     client.api("STREAM.NAMES")
@@ -143,7 +141,7 @@ def test_an_audit_does_not_contain_the_jwt_of_the_client(site: Site, kind: str) 
     jwt = account_jwt(operator, key, disk_storage=-1)
     site.start("a", kind, site.jetstream() + operator.config(jwt))
     client = site.client(key)
-    client.send("SUB $JS.EVENT.> events")
+    client.sync("SUB $JS.EVENT.> events")
     client.api("INFO")
     (audit,) = events(client, "INFO")
     assert '"user"' in audit

@@ -27,9 +27,9 @@ def _batch(client: Client, name: str, number: int, stream: str = "S") -> int:
 
 
 def _abandoned(client: Client) -> int:
-    client.send("SUB $JS.EVENT.ADVISORY.STREAM.BATCH_ABANDONED.S 1")
+    client.sync("SUB $JS.EVENT.ADVISORY.STREAM.BATCH_ABANDONED.S 1")
     _batch(client, "a", 1)
-    wait_for(lambda: client.send() or client.messages, "the advisory")
+    wait_for(lambda: client.sync() or client.messages, "the advisory")
     return _batch(client, "a", 2)
 
 

@@ -105,7 +105,7 @@ def test_one_server_has_jetstream_for_those_without(site: Site, kind: str, how: 
     uses_stream(site.client("a", "b"))
     # nats-server passes this request to the system account, too
     other = site.client("b", "b")
-    other.send("PUB $JS.API.ACCOUNT.PURGE.A x 0\r\n")
+    other.sync("PUB $JS.API.ACCOUNT.PURGE.A x 0\r\n")
     admin = site.client("sys", "b")
     wait_for(lambda: admin.api("ACCOUNT.PURGE.B").get("initiated"), "the answer")
     assert (site.client("a").stored(), site.health()) == (2, "")
@@ -132,20 +132,20 @@ def test_servers_of_different_domains_answer_only_their_own_clients(site: Site, 
     link(site, how, "a", "native", site.jetstream("a", "domain: one") + ACCOUNTS)
     link(site, how, "b", "native", site.jetstream("b", "domain: two") + ACCOUNTS, "a")
     first, second, early = site.client("a"), site.client("a", "b"), site.client("a", "b")
-    early.send("SUB info 1")
+    early.sync("SUB info 1")
     # a new server first waits for the announcements from behind its gateway
     wait_for(
-        lambda: early.send("PUB $JS.API.INFO info 0\r\n") or not site.health("b"),
+        lambda: early.sync("PUB $JS.API.INFO info 0\r\n") or not site.health("b"),
         "health",
         eager=True,
     )
     assert second.create("T") == 0
-    assert not [answer for _, answer in early.messages if b'"domain":"one"' in answer]
+    assert not [each for each in early.messages if b'"domain":"one"' in each.payload]
     wait_for(lambda: not site.health(), "health")
     assert first.create("S") == 0
     # the requests have reached the other server when this message has
-    second.send("SUB done 1")
-    wait_for(lambda: first.send("PUB done 0\r\n") or second.send() or second.messages, "a message")
+    second.sync("SUB done 1")
+    wait_for(lambda: first.sync("PUB done 0\r\n") or second.sync() or second.messages, "a message")
     assert [each.api("STREAM.NAMES")["streams"] for each in (first, second)] == [["S"], ["T"]]
     assert site.health() == site.health("b") == ""
 
@@ -156,11 +156,10 @@ def test_a_leaf_node_with_the_same_domain_and_system_account_is_no_rival(site: S
         "a", "native", top=f'{site.jetstream()}{ACCOUNTS}leafnodes {{ listen: "127.0.0.1:{port}" }}'
     )
     admin = site.client("sys")
-    admin.send("SUB $SYS.SERVER.*.STATSZ 1")
+    admin.sync("SUB $SYS.SERVER.*.STATSZ 1")
     remote = f'leafnodes {{ remotes: [{{url: "nats://sys:p@127.0.0.1:{port}", account: SYS}}] }}'
     site.start("b", "native", site.jetstream("b") + ACCOUNTS + remote)
-    while len({subject for subject, _ in admin.messages}) < 2:
-        admin.read()
+    admin.wait_until(lambda: len({each.subject for each in admin.messages}) >= 2)
     assert (site.health(), site.client("a").create()) == ("", 0)
 
 

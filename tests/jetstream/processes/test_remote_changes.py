@@ -60,5 +60,5 @@ def test_each_way_also_beside_a_frozen_member(tmp_path, kind):
         for way, client in clients.items():
             # A read goes the way of the purge's copies, or to the frozen member itself.
             assert ask(way, "STREAM.INFO.S")["state"]["messages"] == 1
-            assert [each for each in client.messages if b"account_info" not in each[1]] == []
+            assert [each for each in client.messages if b"account_info" not in each.payload] == []
         assert changes()["STREAM.PURGE.S"] == len(WAYS)

@@ -233,7 +233,7 @@ def test_the_streams_of_an_expired_account_store_imports_and_the_server_stays_he
     push(shop.key, expiry, imports=[subject | {"account": supplier.public}])
     with pytest.raises(AssertionError, match="Account Authentication Expired"):
         wait_for(client.send, "the expiry")
-    publisher.send("PUB S 0", "")
+    publisher.sync("PUB S 0", "")
     served(site)
     assert ("run until this server restarts" in server.log) == (kind == "native")
     wait_for(lambda: time.time() > expiry["exp"] + 1, "the end of the JWT's last second")
