@@ -71,7 +71,7 @@ class User:
         self.nats = stack.enter_context(
             closing(Connection(server.port, {"auth_token": self.token}))
         )
-        self.nats.write("SUB _INBOX.> inbox")
+        self.nats.send("SUB _INBOX.> inbox")
         self.device = stack.enter_context(closing(self.connect()))
 
     def connect(self, client_id="", **fields):
@@ -83,7 +83,7 @@ class User:
 
     def request(self, subject, body=b"", headers=(), reply="_INBOX.r"):
         """Return the first answer. Batches and pull requests have further ones."""
-        self.nats.publish(subject, reply, body, headers)
+        self.nats.publish(subject, body, reply, headers)
         while (answer := self.nats.take("inbox")).subject != reply:
             pass
         return json.loads(answer.payload or "{}")
@@ -154,7 +154,7 @@ def hoard(user):
     for number in range(30):
         pull = json.dumps({"batch": 1000, "expires": 600 * 10**9}).encode()
         user.nats.publish(
-            f"$JS.API.CONSUMER.MSG.NEXT.ORDERS.{name}", f"_INBOX.pulls.{number}", pull
+            f"$JS.API.CONSUMER.MSG.NEXT.ORDERS.{name}", pull, f"_INBOX.pulls.{number}"
         )
     wait_for(lambda: user.request(f"$JS.API.CONSUMER.INFO.ORDERS.{name}")["num_waiting"] >= 10)
     return {

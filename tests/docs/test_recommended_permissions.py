@@ -168,22 +168,22 @@ class User(Connection):
     def __init__(self, server: Server, name: str, inbox: str = "") -> None:
         super().__init__(server.port, {"user": name, "pass": "p"})
         self.inbox = inbox or f"_INBOX.{self.info['client_id']}"
-        self.ping()
+        self.sync()
 
     def may(self, action: str) -> bool:
         verb, *words = action.split()
         if verb == "PUB":
-            self.publish(words[0], "", b"")
+            self.publish(words[0])
         else:
-            self.write(f"SUB {' '.join(words)} tried\r\nUNSUB tried")
-        self.ping()
-        errors, self.received = [it for it in self.received if it.sid == "errors"], []
+            self.send(f"SUB {' '.join(words)} tried\r\nUNSUB tried")
+        self.sync()
+        errors, self.messages = [it for it in self.messages if it.sid == "errors"], []
         assert all(b"Permissions Violation" in each.payload for each in errors)
         return not errors
 
     def request(self, subject: str, body: Any = None) -> Any:
-        self.write(f"SUB {self.inbox} inbox")
-        self.publish(subject, self.inbox, b"" if body is None else json.dumps(body).encode())
+        self.send(f"SUB {self.inbox} inbox")
+        self.publish(subject, b"" if body is None else json.dumps(body).encode(), self.inbox)
         return self.take("inbox")
 
     def ask(self, subject: str, body: Any = None) -> Any:
@@ -252,7 +252,7 @@ def test_reader_gets_only_its_part_of_the_stream(server: Server) -> None:
         assert user.ask("$JS.API.CONSUMER.INFO.ORDERS.eu")["num_ack_pending"] == 0
 
         admin.ask("$JS.API.STREAM.CREATE.KV_b", {"name": "KV_b", "subjects": ["$KV.b.>"]})
-        user.publish("$JS.API.CONSUMER.INFO.ORDERS.eu", "$KV.b.key", b"")
+        user.publish("$JS.API.CONSUMER.INFO.ORDERS.eu", b"", "$KV.b.key")
         assert b"Publish with Reply" in user.take("errors").payload
         assert admin.ask("$JS.API.STREAM.INFO.KV_b")["state"]["messages"] == 0
 

@@ -19,7 +19,6 @@ from typing import Any, NamedTuple
 from pubsub.testing.child import OWN_COMMAND, ServerFailed
 from tests.oracle.avoided import is_avoided
 from tests.oracle.clustered import CLUSTERED
-from tests.oracle.connection import ConnectionFailed
 from tests.oracle.incomparable import INCOMPARABLE
 from tests.oracle.intended import INTENDED
 from tests.oracle.rows import Row
@@ -91,7 +90,7 @@ class Run:
             getattr(self._theirs, step.action)(step)
         except Unresolved:
             return None
-        except (ConnectionFailed, ServerFailed) as error:
+        except (ConnectionError, TimeoutError, ServerFailed) as error:
             self.view.begin(step)
             return Mismatch(step, [Difference("nats-server failed", MISSING, str(error))])
         self.view.begin(step)
@@ -99,7 +98,7 @@ class Run:
         try:
             getattr(self._ours, step.action)(step)
             found = self._settle(situation)
-        except (ConnectionFailed, ServerFailed, Unresolved) as error:
+        except (ConnectionError, TimeoutError, ServerFailed, Unresolved) as error:
             found = [Difference("failure", f"{error}\n{self._ours.servers.log}", MISSING)]
         self.effects[step.number] = {
             f"{account}.{name}"

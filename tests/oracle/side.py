@@ -8,11 +8,12 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from tests.oracle.connection import Connection, Received, await_interest
+from tests.oracle.connection import Connection, await_interest
 from tests.oracle.servers import Servers
 from tests.oracle.setups import Site
 from tests.oracle.steps import API, Message, Step
 from tests.oracle.symbols import Symbols, Timeline
+from tests.support.client import Message as Received
 
 #: By account and name, the answer to ``STREAM.INFO``, with those to ``CONSUMER.INFO`` by name in
 #: the member ``consumers``.
@@ -68,11 +69,11 @@ class Side:
             sid, reply = f"answers-{step.number}-{place}", ""
             if message.reply is not None:
                 reply = f"_INBOX.{step.number}.{place}{message.reply}"
-                client.write(f"SUB {reply} {sid}")
+                client.send(f"SUB {reply} {sid}")
                 awaited |= {sid} if message.answered and not silent else set()
-            client.publish(message.subject, reply, message.body.encode(), message.headers)
-        client.read_until(lambda: awaited <= {each.sid for each in client.received})
-        for message, answer in ((m, a) for m in filled[:1] for a in client.received):
+            client.publish(message.subject, message.body.encode(), reply, message.headers)
+        client.wait_until(lambda: awaited <= {each.sid for each in client.messages})
+        for message, answer in ((m, a) for m in filled[:1] for a in client.messages):
             if answer.sid in awaited and b"consumer_create_response" in answer.payload:
                 name = json.loads(answer.payload).get("name", "")
                 if name not in message.subject + message.body:
@@ -82,20 +83,20 @@ class Side:
         """Subscribe to the argument: a subject, and optionally a queue group."""
         if (step.account, step.argument) not in self.subscriptions:
             self.subscriptions.add((step.account, step.argument))
-            self._client(step.account).write(f"SUB {step.argument} {_sid(step.argument)}")
+            self._client(step.account).send(f"SUB {step.argument} {_sid(step.argument)}")
 
     def unsubscribe(self, step: Step) -> None:
         self.subscriptions.discard((step.account, step.argument))
-        self._client(step.account).write(f"UNSUB {_sid(step.argument)}")
+        self._client(step.account).send(f"UNSUB {_sid(step.argument)}")
 
     def leave(self, step: Step) -> None:
         """Stop listening for the answers to the step whose number is the argument."""
-        self._client(step.account).write(f"UNSUB answers-{step.argument}-0")
+        self._client(step.account).send(f"UNSUB answers-{step.argument}-0")
 
     def back_up(self, step: Step) -> None:
         """Send a snapshot request for the subject ``backup``, and keep the chunks."""
         client = self._client(step.account)
-        client.write("SUB backup chunks")
+        client.send("SUB backup chunks")
         (message,) = step.messages
         answer = json.loads(self._ask(step, message.subject, message.body.encode()).payload)
         self._settle(step.account)
@@ -103,8 +104,8 @@ class Side:
         while "error" not in answer and (chunk := client.take("chunks")).payload:
             chunks.append(chunk.payload)
             if chunk.reply:
-                client.publish(chunk.reply, "", b"")
-        client.write("UNSUB chunks")
+                client.publish(chunk.reply)
+        client.send("UNSUB chunks")
         if chunks:
             self.backups[step.account, message.subject.rpartition(".")[2]] = answer, chunks
 
@@ -147,10 +148,10 @@ class Side:
     def _replace_leader(self, account: str, kind: str, name: str) -> None:
         """Ask a leader to step down, and wait until the next one is announced."""
         observer = self._observer(account)
-        observer.write(f"SUB $JS.EVENT.ADVISORY.{kind}.LEADER_ELECTED.{name} elected")
+        observer.send(f"SUB $JS.EVENT.ADVISORY.{kind}.LEADER_ELECTED.{name} elected")
         if self._request(account, f"{kind}.LEADER.STEPDOWN.{name}").get("success"):
             observer.take("elected")
-        observer.write("UNSUB elected")
+        observer.send("UNSUB elected")
 
     def grant(self, step: Step) -> None:
         """Give the servers the limits that the site has now: push the JWT, or reload."""
@@ -159,7 +160,7 @@ class Side:
             return
         system = self._observer("SYS")
         token = self._site.tokens[step.account].encode()
-        system.publish("$SYS.REQ.CLAIMS.UPDATE", "_OBSERVED.update", token)
+        system.publish("$SYS.REQ.CLAIMS.UPDATE", token, "_OBSERVED.update")
         system.take("observed")
 
     # observation
@@ -176,15 +177,15 @@ class Side:
         }
         for account, client in self._clients.items():
             self._settle(account)
-            for message in client.received:
+            for message in client.messages:
                 self._collect(account, message)
-            client.received.clear()
+            client.messages.clear()
         return state
 
     def _settle(self, account: str) -> None:
         """Wait for the messages and subscriptions that are under way, from and to a client."""
         client = self._clients[account]
-        client.ping()
+        client.sync()
         if self._site.setup.way == "direct" or account == "SYS":
             return
         for number, home in enumerate(self.servers.homes):
@@ -192,19 +193,19 @@ class Side:
                 self._ends[account, number] = home.connect(self._site.credentials(account))
             await_interest(client, self._ends[account, number], _MARKER)
             await_interest(self._ends[account, number], client, _MARKER)
-        client.received[:] = [each for each in client.received if not each.sid.startswith(_MARKER)]
+        client.messages[:] = [each for each in client.messages if not each.sid.startswith(_MARKER)]
 
     def _observe(self, account: str) -> dict[str, Any]:
         observer, names = self._observer(account), self._streams[account]
-        observer.publish(f"{API}STREAM.NAMES", "_OBSERVED.names", b"")
+        observer.publish(f"{API}STREAM.NAMES", b"", "_OBSERVED.names")
         for name in names:
-            observer.publish(f"{API}STREAM.INFO.{name}", f"_OBSERVED.info.{name}", _DETAILS)
-            observer.publish(f"{API}CONSUMER.LIST.{name}", f"_OBSERVED.list.{name}", b"")
-        observer.read_until(lambda: len(observer.received) > 2 * len(names))
+            observer.publish(f"{API}STREAM.INFO.{name}", _DETAILS, f"_OBSERVED.info.{name}")
+            observer.publish(f"{API}CONSUMER.LIST.{name}", b"", f"_OBSERVED.list.{name}")
+        observer.wait_until(lambda: len(observer.messages) > 2 * len(names))
         answers = {
-            each.subject: self.symbols.read(each.payload) or {} for each in observer.received
+            each.subject: self.symbols.read(each.payload) or {} for each in observer.messages
         }
-        observer.received.clear()
+        observer.messages.clear()
         self._streams[account] = answers["_OBSERVED.names"].get("streams") or []
         if self._streams[account] != names:
             return self._observe(account)
@@ -226,7 +227,7 @@ class Side:
     def _request(self, account: str, subject: str, body: bytes = b"") -> dict[str, Any]:
         """The answer to a request that is not compared."""
         observer = self._observer(account)
-        observer.publish(API + subject, "_OBSERVED.answer", body)
+        observer.publish(API + subject, body, "_OBSERVED.answer")
         return json.loads(observer.take("observed").payload)
 
     def _collect(self, account: str, message: Received) -> None:
@@ -248,15 +249,15 @@ class Side:
                 self._streams.setdefault(account, [])
                 audit = ["ADVISORY.API"] if self._site.setup.audited else []
                 for place, subject in enumerate([*_EVENTS, *audit]):
-                    client.write(f"SUB $JS.EVENT.{subject} events:{place}")
-                client.write("SUB again.> republished")
+                    client.send(f"SUB $JS.EVENT.{subject} events:{place}")
+                client.send("SUB again.> republished")
                 self._settle(account)
         return self._clients[account]
 
     def _observer(self, account: str) -> Connection:
         if account not in self._observers:
             self._observers[account] = self._connect(account, "observer")
-            self._observers[account].write("SUB _OBSERVED.> observed")
+            self._observers[account].send("SUB _OBSERVED.> observed")
         return self._observers[account]
 
     def _connect(self, account: str, name: str) -> Connection:
@@ -277,10 +278,10 @@ class Side:
 
     def _ask(self, step: Step, subject: str, body: bytes) -> Received:
         client, sid = self._client(step.account), f"answers-{step.number}-0"
-        client.write(f"SUB _INBOX.{step.number} {sid}")
-        client.publish(subject, f"_INBOX.{step.number}", body)
+        client.send(f"SUB _INBOX.{step.number} {sid}")
+        client.publish(subject, body, f"_INBOX.{step.number}")
         answer = client.take(sid)
-        client.write(f"UNSUB {sid}")
+        client.send(f"UNSUB {sid}")
         # chunks are confirmed with empty messages; their number depends on the compression
         if answer.payload:
             self._collect(step.account, answer)

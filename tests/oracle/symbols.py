@@ -15,9 +15,9 @@ from functools import lru_cache
 from typing import Any
 
 from pubsub.jetstream.fields import parse_moment, render_moment
-from tests.oracle.connection import Received
 from tests.oracle.setups import Site
 from tests.oracle.steps import HOUR
+from tests.support.client import Message
 
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?Z")
 _PLACEHOLDER = re.compile(r"<(time|ack|name|pin|identity|account)(?: ([^<>]*))?>")
@@ -115,7 +115,7 @@ class Symbols:
         # the placeholder of an acknowledgement may contain that of a name
         return _PLACEHOLDER.sub(value, _PLACEHOLDER.sub(value, text))
 
-    def learn(self, account: str, message: Received) -> str | None:
+    def learn(self, account: str, message: Message) -> str | None:
         """Note the values in a message; return the placeholder for its acknowledgement, if any."""
         headers = message.headers.decode(errors="replace")
         if found := _PIN.search(headers):
@@ -132,7 +132,7 @@ class Symbols:
         self._values[account, f"<name {number}>"] = name
         self._names[name] = f"<name {number}>"
 
-    def describe(self, message: Received) -> dict[str, Any]:
+    def describe(self, message: Message) -> dict[str, Any]:
         """A message in the form in which it is compared."""
         described = {"subject": self._text(message.subject), "body": self.read(message.payload)}
         if message.reply:

@@ -37,7 +37,7 @@ def acknowledgements(v: Visit) -> None:
     one, two, three = (v.take(inbox) for _ in range(3))
     assert (one.subject, one.payload, one.headers) == (f"{v.data}.a", b"1", b""), one
     assert one.reply.startswith("$JS.ACK."), one
-    v.client.publish(one.reply, "", b"+ACK")
+    v.client.publish(one.reply, b"+ACK")
     v.ask(two.reply, b"+WPI")
     v.ask(two.reply, b"+TERM")
     v.ask(three.reply, b"-NAK")
@@ -149,7 +149,7 @@ def flow_control_mirrors_and_sources(v: Visit) -> None:
     while len(received) < len(_LARGE):
         if status(message := v.take(v.to)):
             requests += 1
-            v.client.publish(message.reply, "", b"")
+            v.client.publish(message.reply)
         else:
             received.append(message.payload)
     assert requests
@@ -177,7 +177,7 @@ def batches(v: Visit) -> None:
     assert json.loads(last.payload)["count"] == 2, last
     inbox = v.subscribe(f"_INBOX.{v.name}.f.>")
     for number, operation in enumerate([0, 1, 2], 1):
-        v.client.publish(subject, f"{inbox[:-1]}10.fail.{number}.{operation}.$FI", b"fast")
+        v.client.publish(subject, b"fast", f"{inbox[:-1]}10.fail.{number}.{operation}.$FI")
     while (answer := json.loads(v.take(inbox).payload)).get("type") == "ack":
         pass
     assert (answer.get("batch"), answer.get("count"), answer["seq"]) == ("f", 3, 5), answer
@@ -217,7 +217,7 @@ def backup_and_restore(v: Visit) -> None:
     while (chunk := v.take(v.to)).payload:
         chunks.append(chunk.payload)
         if chunk.reply:
-            v.client.publish(chunk.reply, "", b"")
+            v.client.publish(chunk.reply)
     assert status(chunk) in (0, 204), chunk
     v.api(f"STREAM.DELETE.{v.name}")
     body = {"config": snapshot["config"], "state": snapshot["state"]}

@@ -91,15 +91,15 @@ class User(Connection):
     def __init__(self, server: Server, name: str) -> None:
         super().__init__(server.port, {"user": name, "pass": "p"})
         self.inbox = f"_INBOX.{next(_NUMBERS)}"
-        self.write(f"SUB {self.inbox} inbox")
-        self.ping()
+        self.send(f"SUB {self.inbox} inbox")
+        self.sync()
 
-    def send(self, subject: str, reply: str, body: Any = None, *headers: str) -> None:
-        self.publish(subject, reply, json.dumps(body or {}).encode(), headers)
-        self.ping()
+    def tell(self, subject: str, reply: str, body: Any = None, *headers: str) -> None:
+        self.publish(subject, json.dumps(body or {}).encode(), reply, headers)
+        self.sync()
 
     def ask(self, subject: str, body: Any = None) -> dict[str, Any]:
-        self.send(subject, self.inbox, body)
+        self.tell(subject, self.inbox, body)
         return dict(json.loads(self.take("inbox").payload))
 
     def create(self, name: str, **config: Any) -> None:
@@ -116,7 +116,7 @@ class Attempt:
     def __init__(self, connect: Callable[[str], User], target: str) -> None:
         self._connect, self._target, self._user = connect, target, connect("reader")
         self._name = name = f"N{next(_NUMBERS)}"
-        self._user.write(f"SUB {target} target")
+        self._user.send(f"SUB {target} target")
         republish = {"src": f"notes.{name}.again", "dest": target}
         subjects = [f"notes.{name}.*"]
         self._user.create(
@@ -129,18 +129,18 @@ class Attempt:
         return "error" not in self._user.ask(f"$JS.API.CONSUMER.CREATE.{self._name}.C", body)
 
     def _request(self, subject: str, body: Any = None) -> bool:
-        self._user.send(subject, self._target, body)
-        return all(each.sid != "errors" for each in self._user.received)
+        self._user.tell(subject, self._target, body)
+        return all(each.sid != "errors" for each in self._user.messages)
 
     def _respond(self, user: str, subject: str, reply: str = "") -> bool:
         responder = self._connect(user)
-        responder.write(f"SUB {subject} help")
-        responder.ping()
+        responder.send(f"SUB {subject} help")
+        responder.sync()
         if is_sent := self._request(subject):
-            responder.send(responder.take("help").reply, reply)
-        responder.write("UNSUB help")
-        responder.ping()
-        return is_sent and not responder.received
+            responder.tell(responder.take("help").reply, reply)
+        responder.send("UNSUB help")
+        responder.sync()
+        return is_sent and not responder.messages
 
     def api_answer(self) -> bool:
         return self._request("$JS.API.INFO")
@@ -190,13 +190,13 @@ class Attempt:
     def dead_letter(self) -> bool:
         if not self._consumer(metadata={"pubsub.dead_letter_subject": self._target}):
             return False
-        self._user.send(f"$JS.API.CONSUMER.MSG.NEXT.{self._name}.C", self._user.inbox)
-        self._user.publish(self._user.take("inbox").reply, "", b"+TERM")
+        self._user.tell(f"$JS.API.CONSUMER.MSG.NEXT.{self._name}.C", self._user.inbox)
+        self._user.publish(self._user.take("inbox").reply, b"+TERM")
         return True
 
     def trace(self) -> bool:
-        self._user.send("marker.traced", "", None, f"Nats-Trace-Dest: {self._target}")
-        return all(each.sid != "errors" for each in self._user.received)
+        self._user.tell("marker.traced", "", None, f"Nats-Trace-Dest: {self._target}")
+        return all(each.sid != "errors" for each in self._user.messages)
 
     def imported_service(self) -> bool:
         return self._respond("HELP", "help.far")

@@ -10,13 +10,14 @@ from itertools import count
 from typing import Any
 
 from tests.jetstream.ways.topology import API, EAST, Way
-from tests.oracle.connection import ANSWER_TIMEOUT, Connection, Received, await_interest
+from tests.oracle.connection import ANSWER_TIMEOUT, Connection, await_interest
 from tests.oracle.servers import Server
+from tests.support.client import Message
 
 _NUMBERS = count()
 
 
-def status(message: Received) -> int:
+def status(message: Message) -> int:
     """The status code of a message, 0 without one."""
     return int(message.headers.partition(b"\r")[0][9:12] or 0)
 
@@ -51,14 +52,14 @@ class Visit(ExitStack):
 
     def subscribe(self, subject: str, queue: str = "") -> str:
         """The subject is the id of its subscription."""
-        self.client.write(f"SUB {subject} {queue} {subject}")
+        self.client.send(f"SUB {subject} {queue} {subject}")
         return subject
 
     def unsubscribe(self, subject: str) -> None:
-        self.client.write(f"UNSUB {subject}")
+        self.client.send(f"UNSUB {subject}")
         self.client.flush()
 
-    def take(self, subject: str) -> Received:
+    def take(self, subject: str) -> Message:
         return self.client.take(subject)
 
     def payloads(self, subject: str, number: int) -> list[bytes]:
@@ -68,10 +69,10 @@ class Visit(ExitStack):
         """Send a request, and return its reply subject, which no other server knows yet."""
         inbox = self.subscribe(f"_INBOX.{next(_NUMBERS)}")
         body = body if isinstance(body, bytes) else json.dumps(body).encode()
-        self.client.publish(subject, inbox, body, headers)
+        self.client.publish(subject, body, inbox, headers)
         return inbox
 
-    def ask(self, subject: str, body: Any = b"", headers: Sequence[str] = ()) -> Received:
+    def ask(self, subject: str, body: Any = b"", headers: Sequence[str] = ()) -> Message:
         answer = self.take(inbox := self.send(subject, body, headers))
         self.unsubscribe(inbox)
         assert status(answer) != 503, f"no responders on {subject}"
