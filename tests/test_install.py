@@ -8,7 +8,6 @@ from __future__ import annotations
 import os
 import re
 import shutil
-import socket
 import subprocess
 import sys
 import sysconfig
@@ -23,6 +22,7 @@ from websockets.sync.client import connect
 import twisted
 from pubsub.testing.child import ChildServer
 from tests.docs.pages import PAGES
+from tests.support.client import Client
 from tests.support.distributions import copy_tree, run
 from tests.support.paths import ROOT
 from tests.support.patience import PATIENCE, wait_for
@@ -69,13 +69,9 @@ def environment(path: Path) -> Path:
 
 
 def store_a_message(port: int) -> None:
-    with socket.create_connection(("127.0.0.1", port), PATIENCE) as client:
-        client.sendall(b'CONNECT {"verbose":false}\r\nSUB r 1\r\n')
-        client.sendall(b'PUB $JS.API.STREAM.CREATE.S r 12\r\n{"name":"S"}\r\n')
-        with client.makefile("rb") as lines:
-            assert any(b"did_create" in line for line in lines)
-            client.sendall(b"PUB S r 5\r\nhello\r\n")
-            assert any(b'"seq":1' in line for line in lines)
+    with Client(port).connect() as client:
+        assert b"did_create" in client.answer_to("$JS.API.STREAM.CREATE.S", '{"name":"S"}').payload
+        assert b'"seq":1' in client.answer_to("S", "hello").payload
 
 
 def test_no_page_installs_the_bare_name() -> None:

@@ -17,6 +17,7 @@ import pytest
 
 from pubsub.consensus import library
 from pubsub.testing.child import OWN_COMMAND, ChildServer
+from tests.support.client import Client
 from tests.support.patience import PATIENCE, wait_for
 from tests.support.ports import free_port
 
@@ -180,10 +181,7 @@ def test_plugin_that_replaces_the_reactor_works(
     monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
     launcher.start(f"{config}\nauthorization {{ plugin: replacing, timeout: 60 }}", "-l own.log")
     launcher.ready()
-    with socket.create_connection(("127.0.0.1", launcher.port), PATIENCE) as client:
-        client.sendall(b'CONNECT {"verbose":false}\r\nPING\r\n')
-        with client.makefile("rb") as lines:
-            assert b"PONG\r\n" in lines
+    Client(launcher.port).connect().close()
     launcher.expect("own.log", "replaced Twisted's reactor by PollReactor")
     launcher.end()
 

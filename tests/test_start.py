@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import signal
-import socket
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -12,6 +11,8 @@ from pathlib import Path
 from typing import IO
 
 import pytest
+
+from tests.support.client import Client
 
 #: The console script, preceded by other code: `program` is inserted into it.
 SCRIPT = """
@@ -76,11 +77,7 @@ def lines_until(stream: IO[str] | None, text: str) -> list[str]:
 
 def greet(port: int) -> None:
     """Connect a client: CONNECT, PING, PONG."""
-    with socket.create_connection(("127.0.0.1", port)) as client, client.makefile("rwb") as file:
-        assert file.readline().startswith(b"INFO ")
-        file.write(b"CONNECT {}\r\nPING\r\n")
-        file.flush()
-        assert b"PONG\r\n" in (file.readline(), file.readline())
+    Client(port).connect().close()
 
 
 #: Modules that a server without TLS, accounts, links or monitoring port does not need.

@@ -6,22 +6,20 @@ depend on the version, so versions before 2.12 are not tested.
 
 from __future__ import annotations
 
-import json
-import socket
 import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import pytest
 
 from pubsub.testing.child import ChildServer
 from tests.auth.jwt.cases import CASES, Case, Scene
 from tests.auth.jwt.world import World
+from tests.support.client import Client, connect_line
 from tests.support.needs.programs import program, version_of
-from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.interop
 
@@ -98,11 +96,6 @@ def test_verdict_of_nats_server_is_the_recorded_one(trial: Trial, case: Case) ->
 
 
 def _accepted(server: ChildServer, scene: Scene) -> bool:
-    with socket.create_connection((server.host, server.port), PATIENCE) as connection:
-        stream = connection.makefile("rwb")
-        info: dict[str, Any] = json.loads(stream.readline()[5:])
-        options = scene.connect(info["nonce"].encode())
-        stream.write(b"CONNECT " + json.dumps({"verbose": False, **options}).encode() + b"\r\n")
-        stream.write(b"PING\r\n")
-        stream.flush()
-        return stream.readline().startswith(b"PONG")
+    with Client(server.port) as client:
+        client.send(connect_line(**scene.connect(client.info["nonce"].encode())), "PING")
+        return client.line() == b"PONG\r\n"

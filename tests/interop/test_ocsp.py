@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
-import socket
-import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -16,10 +13,11 @@ from cryptography.x509.ocsp import load_der_ocsp_response
 
 from pubsub.testing.child import OWN_COMMAND, ChildServer, ServerFailed
 from tests.support.certs import Authority, Issued
+from tests.support.client import Client
 from tests.support.json_differences import differences
 from tests.support.ocsp_responder import OcspResponder
 from tests.support.pages import page
-from tests.support.patience import PATIENCE, wait_for
+from tests.support.patience import wait_for
 from tests.support.ports import free_port
 from tests.support.status_client import visit
 from tests.support.tls_peer import client_context
@@ -134,47 +132,25 @@ def response_of(data: bytes) -> tuple[int, object]:
     return response.serial_number, response.certificate_status
 
 
-class Listener:
+class Listener(Client):
     """Receives events of the system account over TLS."""
 
     def __init__(self, server: ChildServer, ca: Authority, certificate: Issued) -> None:
         context = client_context(
             ca.cert_file, certificate=(certificate.cert_file, certificate.key_file)
         )
-        plain = socket.create_connection(("127.0.0.1", server.port), PATIENCE)
-        while plain.recv(1) != b"\n":
-            pass
-        self._socket = context.wrap_socket(plain, server_hostname="localhost")
-        self._socket.sendall(
-            b'CONNECT {"verbose":false,"user":"sys","pass":"sys"}\r\n'
-            b"SUB $SYS.SERVER.*.OCSP.> 1\r\nSUB end 2\r\nPING\r\n"
-        )
-        self._until(b"PONG\r\n")
-
-    def _until(self, text: bytes) -> bytes:
-        received = b""
-        while text not in received:
-            data = self._socket.recv(65536)
-            assert data, received
-            received += data
-        return received
+        super().__init__(server.port)
+        self.secure(context)
+        self.connect(**{"user": "sys", "pass": "sys"}).subscribe("$SYS.SERVER.*.OCSP.>")
 
     def events(self, count: int) -> list[tuple[str, Any]]:
         """Return the subject, without the server's id, and content of each event.
 
         :param count: of events to wait for, since nats-server publishes them later.
         """
-        received, found = b"", []
-        deadline = time.monotonic() + PATIENCE
-        while not received or len(found) < count:
-            assert time.monotonic() < deadline, received
-            self._socket.sendall(b"PUB end 0\r\n\r\n")
-            received += self._until(b"MSG end 2 0\r\n\r\n")
-            found = re.findall(rb"MSG \S+\.OCSP\.(\S+) 1 +\d+\r\n(.*)\r\n", received)
-        return [(subject.decode(), json.loads(payload)) for subject, payload in found]
-
-    def close(self) -> None:
-        self._socket.close()
+        self.sync()
+        self.wait_until(lambda: len(self.messages) >= count)
+        return [(it.subject.partition(".OCSP.")[2], json.loads(it.payload)) for it in self.messages]
 
 
 @pytest.mark.parametrize(

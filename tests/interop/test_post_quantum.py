@@ -6,8 +6,6 @@ This needs nats-server 2.15.4 or later in the environment variable NATS_SERVER o
 from __future__ import annotations
 
 import base64
-import json
-import socket
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -15,9 +13,9 @@ import pytest
 
 from pubsub.credentials.signatures import CLIENT_NONCE
 from pubsub.testing.child import OWN_COMMAND, ChildServer
+from tests.support.client import Client, connect_line
 from tests.support.credentials.post_quantum import key_pair, made_id, token
 from tests.support.needs.programs import program, version_of
-from tests.support.patience import PATIENCE
 
 pytestmark = pytest.mark.interop
 
@@ -44,17 +42,14 @@ def commands() -> list[Sequence[str]]:
 
 def answer(server: ChildServer, jwt: str, user: str) -> str:
     """Return the answer to the CONNECT of a client with this JWT and key."""
-    with (
-        socket.create_connection((server.host, server.port), PATIENCE) as connection,
-        connection.makefile("rb") as lines,
-    ):
+    with Client(server.port) as client:
         fields = {"verbose": True, "jwt": token(jwt)}
-        nonce = json.loads(lines.readline()[len("INFO ") :])["nonce"].encode("ascii")
+        nonce = client.info["nonce"].encode("ascii")
         if user:
             signature = key_pair(user).sign(nonce, CLIENT_NONCE)
             fields["sig"] = base64.urlsafe_b64encode(signature).decode("ascii").rstrip("=")
-        connection.sendall(b"CONNECT " + json.dumps(fields).encode("ascii") + b"\r\n")
-        return lines.readline().decode("ascii").strip()
+        client.send(connect_line(**fields))
+        return client.line().decode("ascii").strip()
 
 
 @pytest.mark.parametrize("migrated", [False, True])

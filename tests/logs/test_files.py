@@ -5,7 +5,6 @@ from __future__ import annotations
 import errno
 import io
 import os
-import socket
 import sys
 import time
 from pathlib import Path
@@ -15,7 +14,8 @@ import pytest
 from pubsub.logs.files import FileDestination, StreamDestination
 from pubsub.logs.levels import Level
 from pubsub.testing.child import ChildServer
-from tests.support.patience import PATIENCE, wait_for
+from tests.support.client import Client
+from tests.support.patience import wait_for
 
 
 class Lines:
@@ -262,13 +262,7 @@ def test_server_goes_on_while_the_disk_is_full(tmp_path: Path) -> None:
 
         def connect() -> None:
             """Cause some lines in the log."""
-            with socket.create_connection((server.host, server.port), PATIENCE) as client:
-                client.sendall(b"CONNECT {}\r\nPING\r\n")
-                answer = b""
-                while not answer.endswith(b"PONG\r\n"):
-                    received = client.recv(4096)
-                    assert received
-                    answer += received
+            Client(server.port).connect().close()
 
         limit = path.stat().st_size + 30
         resource.prlimit(server.pid, resource.RLIMIT_FSIZE, (limit, resource.RLIM_INFINITY))

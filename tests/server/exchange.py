@@ -7,6 +7,7 @@ import ssl
 from typing import Any
 
 from tests.support.certs import Authority
+from tests.support.client import Wire, pub
 from tests.support.patience import PATIENCE
 
 CONNECT = b'CONNECT {"verbose":false,"echo":true}\r\nPING\r\n'
@@ -32,29 +33,23 @@ def blocking(address: Any, client: ssl.SSLContext | None = None, hello: bytes = 
 
 
 def converse(connection: Any, client: ssl.SSLContext | None, hello: bytes) -> bytes:
-    if hello:
-        connection.sendall(hello)
-    info = b""
-    while not info.endswith(b"\n"):
-        byte = connection.recv(1)
-        assert byte, f"closed after {info!r}"
-        info += byte
-    if client is not None:
-        connection = client.wrap_socket(connection, server_hostname="localhost")
-    with connection, connection.makefile("rb") as reader:
-        connection.sendall(CONNECT + b"SUB a 1\r\n")
-        assert reader.readline() == b"PONG\r\n"
+    with Wire(connection) as wire:
+        if hello:
+            wire.send(hello)
+        info = wire.readline()
+        assert info.endswith(b"\n"), f"closed after {info!r}"
+        if client is not None:
+            wire.secure(client)
+        wire.send(CONNECT, "SUB a 1")
+        assert wire.readline() == b"PONG\r\n"
         for number in range(100):
-            connection.sendall(b"PUB a 20003\r\n%03d" % number + bytes(20_000) + b"\r\n")
-        numbers = []
-        for _ in range(100):
-            assert reader.readline() == b"MSG a 1 20003\r\n"
-            payload = reader.read(20_005)
-            numbers.append(int(payload[:3]))
-        assert numbers == list(range(100))
+            wire.send(pub("a", b"%03d" % number + bytes(20_000)))
+        for number in range(100):
+            assert wire.readline() == b"MSG a 1 20003\r\n"
+            assert int(wire.read(20_005)[:3]) == number
         if client is not None:
             # sends close_notify, and waits for the answer
-            connection.unwrap().close()
+            wire.socket.unwrap().close()
     return info
 
 

@@ -7,7 +7,6 @@ option that can refuse them. Further tests of accounts and operators are in
 
 from __future__ import annotations
 
-import socket
 import ssl
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -28,9 +27,11 @@ from pubsub.monitor.healthz import HealthzOptions, healthz
 from tests.server.auth_visitor import accepted, join
 from tests.server.revocations import KINDS, Changing, Kind, reactor
 from tests.support.certs import Authority, Issued
+from tests.support.client import Client, dial
 from tests.support.credentials.nsc import Key, Operator, creds_file, user_token
 from tests.support.finished import finished
-from tests.support.patience import PATIENCE, until
+from tests.support.frames import Frames
+from tests.support.patience import until
 from tests.support.reactor_peer import Peer
 
 #: The options of the reloaded server before and after, and whether the link stays open. OWN is its
@@ -93,10 +94,6 @@ PLUGINS = {
     "one more before it": (PLUGIN, "authorization { plugins: [ v, u ] }", False),
     "a plugin for the first time": ("", "authorization { plugin: v }", False),
 }
-UPGRADE = (
-    b"GET / HTTP/1.1\r\nHost: here\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
-    b"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Version: 13\r\n\r\n"
-)
 
 
 class Certificates(NamedTuple):
@@ -396,34 +393,18 @@ async def test_changed_tls_options_close_unverified_clients(
     await check_client(one, client, filled_in(f"tls {{ {after}, verify: true }}", words), stays)
 
 
-def visit(port: int, certificate: Issued, over_websocket: bool) -> socket.socket:
+def visit(port: int, certificate: Issued, over_websocket: bool) -> Client:
     """Connect a client with TLS 1.2, and wait for its PONG. This blocks."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     context.maximum_version = ssl.TLSVersion.TLSv1_2
     context.load_cert_chain(certificate.cert_file, certificate.key_file)
-
-    def read_until(connection: socket.socket, end: bytes) -> None:
-        received = b""
-        while not received.endswith(end):
-            byte = connection.recv(1)
-            assert byte, received
-            received += byte
-
-    plain = socket.create_connection(("127.0.0.1", port), PATIENCE)
-    lines = b'CONNECT {"verbose":false}\r\nPING\r\n'
-    if not over_websocket:
-        read_until(plain, b"\r\n")
-    client = context.wrap_socket(plain)
     if over_websocket:
-        client.sendall(UPGRADE)
-        read_until(client, b"\r\n\r\n")
-        # a binary frame whose mask is zero
-        lines = bytes([0x82, 0x80 | len(lines), 0, 0, 0, 0]) + lines
-    client.sendall(lines)
-    read_until(client, b"PONG\r\n")
-    return client
+        return Client(Frames(context.wrap_socket(dial(port)))).connect()
+    client = Client(port)
+    client.secure(context)
+    return client.connect()
 
 
 @pytest.mark.parametrize("change", LISTENERS)

@@ -26,9 +26,9 @@ from pubsub.errors import InvalidOption
 from pubsub.monitor.healthz import HealthzOptions, healthz
 from pubsub.server import PubSubServer
 from tests.support.certs import Authority
+from tests.support.client import Wire, dial
 from tests.support.credentials import minted
 from tests.support.finished import finished
-from tests.support.patience import PATIENCE
 from tests.support.ports import free_port
 
 ELSEWHERE = "127.0.0.2"
@@ -157,18 +157,13 @@ class Stranger(ExitStack):
 
     def enters(self, kind: str) -> bool:
         with suppress(ConnectionError, ssl.SSLError, WebSocketException):
-            target = "127.0.0.1", self._port
-            self._use(socket.create_connection(target, PATIENCE, (ELSEWHERE, 0)))
+            self._wire = self.enter_context(Wire(dial(self._port, source=ELSEWHERE)))
             return bool(getattr(self, kind)())
         return False
 
-    def _use(self, connection: socket.socket) -> None:
-        self._socket = self.enter_context(connection)
-        self._input = self.enter_context(connection.makefile("rb"))
-
     def _secure(self) -> None:
         if self._context is not None:
-            self._use(self._context.wrap_socket(self._socket))
+            self._wire.secure(self._context)
 
     def _lines(self, info: dict[str, Any] | None = None, **fields: Any) -> bytes:
         lines = [f"CONNECT {json.dumps({'verbose': False, **fields, **self._login})}"]
@@ -176,11 +171,11 @@ class Stranger(ExitStack):
         return "\r\n".join([*lines, "PING", ""]).encode()
 
     def gets_pong(self, lines: bytes) -> bool:
-        self._socket.sendall(lines)
-        return b"PONG\r\n" in self._input
+        self._wire.send(lines)
+        return b"PONG\r\n" in self._wire
 
     def client(self, **fields: Any) -> bool:
-        assert self._input.readline().startswith(b"INFO")
+        assert self._wire.readline().startswith(b"INFO")
         self._secure()
         return self.gets_pong(self._lines(**fields))
 
@@ -198,7 +193,9 @@ class Stranger(ExitStack):
         return self.gets_pong(self._lines(info, name="NX", gateway="other"))
 
     def websocket(self) -> bool:
-        with connect_websocket(f"ws://127.0.0.1:{self._port}", sock=self._socket) as connection:
+        with connect_websocket(
+            f"ws://127.0.0.1:{self._port}", sock=self._wire.socket
+        ) as connection:
             connection.send(self._lines())
             return any(b"PONG" in frame for frame in connection)
 
@@ -206,21 +203,21 @@ class Stranger(ExitStack):
         user = self._login.get("user", "").encode()
         body = b"\0\4MQTT\4" + (b"\x82" if user else b"\2") + b"\0\0\0\1x"
         body += bytes([0, len(user)]) + user if user else b""
-        self._socket.sendall(bytes([0x10, len(body)]) + body)
-        return self._input.read(4) == b"\x20\2\0\0"
+        self._wire.send(bytes([0x10, len(body)]) + body)
+        return self._wire.read(4) == b"\x20\2\0\0"
 
     def monitoring(self) -> bool:
         """Figures are for everybody, so this asks for more. All of 127.0.0.0/8 is local here,
         so it comes as a page whose name leads to the server."""
-        self._socket.sendall(b"GET /stacksz HTTP/1.0\r\nHost: stranger.example\r\n\r\n")
-        return b"test_strangers.py" in self._input.read()
+        self._wire.send(b"GET /stacksz HTTP/1.0\r\nHost: stranger.example\r\n\r\n")
+        return b"test_strangers.py" in self._wire.read()
 
     def http(self) -> bool:
         lines = ["POST /v1/publish/orders HTTP/1.0", "Host: 127.0.0.1", "Content-Length: 0"]
         if self._login:
             lines.append("Authorization: Basic Q049YXBwOg==")
-        self._socket.sendall("\r\n".join([*lines, "", ""]).encode())
-        status = int(self._input.readline().split()[1])
+        self._wire.send("\r\n".join([*lines, "", ""]).encode())
+        status = int(self._wire.readline().split()[1])
         # A callout that does not answer is a 503.
         assert status in (204, 401, 503)
         return status == 204

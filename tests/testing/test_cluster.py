@@ -8,7 +8,6 @@ import os
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import threading
@@ -20,6 +19,7 @@ import pytest
 from pubsub.consensus import library
 from pubsub.testing.child import ServerFailed
 from pubsub.testing.cluster import ChildCluster
+from tests.support.client import Client
 from tests.support.patience import PATIENCE, wait_for
 
 pytestmark = pytest.mark.skipif(library.missing() is not None, reason="needs the Raft library")
@@ -109,13 +109,10 @@ def test_only_the_majority_of_a_partition_stores(cluster):
 
 def test_lame_duck_warns_its_clients_and_hands_over(cluster):
     old = cluster.leader("S")
-    with socket.create_connection((old.host, old.port), PATIENCE) as client:
-        client.sendall(b'CONNECT {"protocol":1,"verbose":false}\r\nPING\r\n')
-        with client.makefile("rb") as lines:
-            assert b"PONG\r\n" in lines
-            old.lame_duck()
-            new = cluster.leader("S")
-            assert b'"ldm":true' in lines.read()
+    with Client(old.port).connect(protocol=1) as client:
+        old.lame_duck()
+        new = cluster.leader("S")
+        assert b'"ldm":true' in client.read()
     assert new is not old
     old.wait()
     assert store(new) == 2

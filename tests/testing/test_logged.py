@@ -1,11 +1,10 @@
 """A real exception in a real server fails the test that uses it, with the default log settings."""
 
-import socket
-
 import pytest
 
 from pubsub.testing.child import ChildServer, ServerFailed
 from pubsub.testing.logged import logged_exception
+from tests.support.client import Client, pub
 from tests.support.patience import wait_for
 
 PLUGIN = """
@@ -59,10 +58,8 @@ def publish(plugins, tmp_path, monkeypatch):
         server = ChildServer(tmp_path, f"hooks: [buggy]\n{config}")
         servers.append(server)
         server.start()
-        with socket.create_connection((server.host, server.port)) as client:
-            client.sendall(b"CONNECT {}\r\nPUB %s 0\r\n\r\nPING\r\n" % subject.encode())
-            with client.makefile("rb") as lines:
-                assert any(line.startswith(b"PONG") for line in lines)
+        with Client(server.port).connect() as client:
+            client.run(pub(subject))
         return server
 
     yield publish

@@ -4,7 +4,6 @@ import asyncio
 import json
 import os
 import signal
-import socket
 import sys
 from contextlib import closing
 from dataclasses import replace
@@ -25,6 +24,7 @@ from pubsub.testing.cluster import ChildCluster
 from pubsub.testing.inprocess import InProcessServer
 from pubsub.testing.stores import CannotReset, stored_state
 from tests.mqtt.device import Device
+from tests.support.client import Client
 from tests.support.patience import PATIENCE, wait_for
 
 posix = pytest.mark.skipif(sys.platform == "win32", reason="needs links, workers or clusters")
@@ -74,21 +74,9 @@ def has_session(server):
         return device.connect("sensor", clean=False).present
 
 
-def connect(server):
-    client = socket.create_connection((server.host, server.port), PATIENCE)
-    client.sendall(b'CONNECT {"verbose":false}\r\nPING\r\n')
-    with client.makefile("rb") as lines:
-        assert [lines.readline()[:4] for _ in range(2)] == [b"INFO", b"PONG"]
-    return client
-
-
 def read_until_closed(client):
     with client:
-        try:
-            while client.recv(4096):
-                pass
-        except (ConnectionResetError, ConnectionAbortedError):
-            pass
+        client.wait_for_close()
 
 
 @pytest.fixture(scope="module")
@@ -111,7 +99,7 @@ def test_only_what_is_declared_remains_and_is_empty(server):
     assert [key for key in FRESH if kept[key] == FRESH[key]] == []
     assert has_session(server)
     urls += (server.http_url,)
-    client = connect(server)
+    client = Client(server.port).connect()
     server.reload(f"{DECLARED}max_payload: 4096")
     server.reset()
     read_until_closed(client)
@@ -290,7 +278,7 @@ def test_cluster_revives_its_killed_paused_and_separated_servers(tmp_path):
         assert use(two.url)["order"] == (1, True)
         with pytest.raises(ServerFailed, match="n1 alone"):
             one.reset()
-        client = connect(three)
+        client = Client(three.port).connect()
         cluster.partition(three)
         one.kill()
         two.pause()
@@ -316,7 +304,7 @@ async def test_server_in_the_process(tmp_path):
     try:
         ports = server.port, server.server.monitoring_port
         for _ in range(2):
-            client = await deferToThread(connect, server)
+            client = await deferToThread(lambda: Client(server.port).connect())
             await server.reset()
             await deferToThread(read_until_closed, client)
             assert await deferToThread(use, server.url) == FRESH

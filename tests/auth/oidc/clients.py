@@ -2,47 +2,32 @@
 
 from __future__ import annotations
 
-import json
-import socket
-from collections.abc import Iterator
-from contextlib import contextmanager
-from typing import Any
-
 from pubsub.testing.child import ChildServer
+from tests.support.client import Wire, connect_line
 from tests.support.paths import ROOT
-from tests.support.patience import PATIENCE
 
 EXAMPLE = ROOT / "examples" / "shop"
 
 
-class Client:
-    def __init__(self, stream: Any, fields: dict[str, str]) -> None:
-        self.stream = stream
-        stream.readline()
-        self.refusal = self.send(f"CONNECT {json.dumps({'verbose': False, **fields})}")
+class Visitor(Wire):
+    def __init__(self, server: ChildServer, token: str = "", user: str = "") -> None:
+        super().__init__(server.port)
+        self.readline()
+        fields = {"user": user, "pass": "p"} if user else {"auth_token": token}
+        self.refusal = self.say(connect_line(**fields))
 
-    def send(self, line: str = "PONG") -> str:
+    def say(self, line: str | bytes = "PONG") -> str:
         """Return what arrives before the next PONG."""
-        self.stream.write(f"{line}\r\nPING\r\n".encode())
-        self.stream.flush()
+        self.send(line, "PING")
         return self.read_until("PONG\r\n").removesuffix("PONG\r\n")
 
     def read_until(self, text: str) -> str:
         received = ""
-        while text not in received and (line := self.stream.readline().decode()):
+        while text not in received and (line := self.readline().decode()):
             received += "" if line.startswith(("PING", "INFO")) else line
         return received or "closed"
 
 
-@contextmanager
-def client(server: ChildServer, token: str = "", user: str = "") -> Iterator[Client]:
-    with (
-        socket.create_connection(("127.0.0.1", server.port), PATIENCE) as connection,
-        connection.makefile("rwb") as stream,
-    ):
-        yield Client(stream, {"user": user, "pass": "p"} if user else {"auth_token": token})
-
-
 def refusal(server: ChildServer, token: str) -> str:
-    with client(server, token) as tried:
+    with Visitor(server, token) as tried:
         return tried.refusal

@@ -19,7 +19,7 @@ from websockets.sync.client import connect as open_websocket
 from pubsub.embed import serve
 from pubsub.interfaces import Identity
 from pubsub.testing.child import ChildServer
-from tests.auth.oidc.clients import client, refusal
+from tests.auth.oidc.clients import Visitor, refusal
 from tests.support.certs import Authority
 from tests.support.oidc_provider import Provider, running
 from tests.support.pages import page_text
@@ -76,15 +76,15 @@ def post(server: Any, headers: dict[str, str]) -> int:
 
 def test_issuers_have_their_accounts_beside_listed_users(server, provider, secure) -> None:
     with (
-        client(server, provider.token()) as ann,
-        client(server, secure.token(uid="sam")),
-        client(server, user="till"),
+        Visitor(server, provider.token()) as ann,
+        Visitor(server, secure.token(uid="sam")),
+        Visitor(server, user="till"),
     ):
         listed = json.loads(page_text(server, "connz?auth=1"))["connections"]
         found = {(each["account"], each["authorized_user"]) for each in listed}
         assert found == {("SHOP", "ann"), ("STAFF", "sam"), ("SHOP", "till")}
-        assert ann.send("SUB to.ann 1") == ""
-        assert "Permissions Violation" in ann.send("SUB to.bob 2")
+        assert ann.say("SUB to.ann 1") == ""
+        assert "Permissions Violation" in ann.say("SUB to.bob 2")
     for token in "", "opaque", provider.token(audience="mail"), secure.token():
         assert "Authorization Violation" in refusal(server, token)
     wait_for(lambda: "OIDC login failed: the claim uid is missing" in server.log)
@@ -94,9 +94,9 @@ def test_each_protocol_takes_a_long_token_and_none_reveals_it(server, provider) 
     token, wrong = provider.token(padding="x" * 11_750), provider.token(audience="mail")
     assert 16_200 < len(token) <= 16_384
     cookie = {"Cookie": f"theme=dark; login={token}"}
-    with client(server, user="sys") as system, client(server, token) as ann:
-        assert system.send("SUB $SYS.ACCOUNT.*.* 1\r\nSUB $SYS.SERVER.> 2") != "closed"
-        assert ann.send("SUB to.ann 1") == ""
+    with Visitor(server, user="sys") as system, Visitor(server, token) as ann:
+        assert system.say("SUB $SYS.ACCOUNT.*.* 1\r\nSUB $SYS.SERVER.> 2") != "closed"
+        assert ann.say("SUB to.ann 1") == ""
         login = {"username": "till", "password": token}
         publish.single("to/ann", "by MQTT", 1, False, server.host, server.mqtt_port, auth=login)
         assert "by MQTT" in ann.read_until("by MQTT")
@@ -106,7 +106,7 @@ def test_each_protocol_takes_a_long_token_and_none_reveals_it(server, provider) 
         assert post(server, {"Authorization": f"Bearer {token}"}) == 204
         assert post(server, {"Origin": PAGE, **cookie}) == 204
         assert post(server, {"Authorization": f"Bearer {wrong}"}) == 401
-        events = system.read_until("AUTH.ERR") + system.send()
+        events = system.read_until("AUTH.ERR") + system.say()
         assert '"client_type":"mqtt"' in events
         pages = [page_text(server, each) for each in ("connz?auth=1&state=all", "varz", "metrics")]
     for shown in events, server.log, *pages:
@@ -162,8 +162,8 @@ def test_keys_rotate_and_outlast_an_outage_and_a_reload(provider, tmp_path, requ
         assert refusal(server, old := provider.token()) == ""
         provider.use_key("second")
         new = provider.token(groups=["support"])
-        with client(server, new) as ann:
-            assert ann.send("SUB all 1") == ""
+        with Visitor(server, new) as ann:
+            assert ann.say("SUB all 1") == ""
             assert "issuer_unavailable" not in page_text(server, "healthz")
             provider.use_key(None)
 
@@ -175,8 +175,8 @@ def test_keys_rotate_and_outlast_an_outage_and_a_reload(provider, tmp_path, requ
 
             wait_for(warns)
             server.reload(config(block(provider)))
-            assert 'Violation for Subscription to "all"' in ann.send()
-            assert (ann.send(), refusal(server, new)) == ("", "")
+            assert 'Violation for Subscription to "all"' in ann.say()
+            assert (ann.say(), refusal(server, new)) == ("", "")
             server.reload('http: "127.0.0.1:-1", authorization { token: other }')
             assert "Authorization Violation" in ann.read_until("-ERR")
             assert "issuer_unavailable" not in page_text(server, "healthz")
@@ -185,7 +185,7 @@ def test_keys_rotate_and_outlast_an_outage_and_a_reload(provider, tmp_path, requ
 def test_reload_adds_issuers_to_all_workers(provider, secure, tmp_path) -> None:
     """The second issuer lacks its ``ca_file``."""
     with ChildServer(tmp_path, 'workers: 2, http: "127.0.0.1:-1"') as server:
-        with client(server) as anonymous:
+        with Visitor(server) as anonymous:
             second = block(secure).replace('"to.', '"staff.')
             server.reload("workers: 2\n" + config(block(provider), second))
             assert "Authorization Violation" in anonymous.read_until("-ERR")

@@ -19,7 +19,7 @@ from nats.js.errors import APIError
 from pubsub.consensus.library import missing
 from pubsub.testing.child import ChildServer
 from pubsub.testing.cluster import ChildCluster
-from tests.auth.oidc.clients import EXAMPLE, client, refusal
+from tests.auth.oidc.clients import EXAMPLE, Visitor, refusal
 from tests.auth.oidc.logins import public, token
 from tests.support.pages import page_text
 from tests.support.patience import PATIENCE
@@ -95,7 +95,7 @@ async def run_away(tab, numbers, sockets, times):
 
     def connect():
         with suppress(ConnectionError):
-            sockets.enter_context(client(tab.server, token_of(tab.name)))
+            sockets.enter_context(Visitor(tab.server, token_of(tab.name)))
 
     await asyncio.gather(
         repeat(lambda: tab.add(next(numbers)), times),

@@ -12,7 +12,7 @@ from pubsub.interfaces import Identity
 from pubsub.launch.workers import user_connections
 from pubsub.launch.workers.user_connections import SharedUserCounts, WorkerUserConnections
 from pubsub.testing.child import ChildServer
-from tests.auth.oidc.clients import client
+from tests.auth.oidc.clients import Visitor
 from tests.mqtt.device import Device
 from tests.support.pages import page_text
 
@@ -46,7 +46,7 @@ def test_processes_share_the_limit_and_a_device_can_replace_itself(tmp_path):
             return device.connect(client_id, user="ann", password="p").code
 
         assert connack("phone") == 0
-        refusals = [stack.enter_context(client(server, user="ann")).refusal for _ in range(12)]
+        refusals = [stack.enter_context(Visitor(server, user="ann")).refusal for _ in range(12)]
         assert ["for this user" in each for each in refusals] == [False] + [True] * 11
         assert [connack(each) for each in ("tablet", "phone", "tablet")] == [0x97, 0, 0x97]
         assert re.search(r'limit="max_connections_per_user".*} 13\n', page_text(server, "metrics"))
