@@ -409,6 +409,9 @@ class RaftLog:
         for _, stored in entries:
             stored.body = None
         self._durable, self._head = file.last, head
+        if not (self._free or self._is_making or self._is_short):
+            # the log was opened without a spare file, perhaps on a full disk
+            self._make_file()
         if self._timer is None:
             delay = max(_HEAD_DELAY, _HEAD_SYNCS * min(self._duration, _HEAD_DELAY))
             self._timer = self._clock.callLater(delay, self._sync_head)
@@ -489,6 +492,10 @@ class RaftLog:
             removed.addErrback(self._report)
         if not self._free and not self._is_making:
             self._make_file()
+        self._review_size()
+
+    def _review_size(self) -> None:
+        """Ask the groups to release the entries of the oldest files, beyond half of the limit."""
         limit = min(self.size, self._sizes.total) if self._is_short else self._sizes.total
         used = sum(map(self._sizes.weight, self._used))
         self._is_pressed = 4 * used >= 3 * limit
@@ -522,6 +529,8 @@ class RaftLog:
         if not self._is_syncing and (self._waiting or self._erasing):
             reason = getattr(failure.value, "strerror", None) or failure.value
             self._fail(f"cannot add a file to {self._directory}: {reason}")
+        # Releases are records too, so they have to be written before the active file is full.
+        self._review_size()
         self._run()
 
     def _collect_fetched(self) -> None:

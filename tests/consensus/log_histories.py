@@ -29,12 +29,17 @@ class Modelled(NamedTuple):
 Model = dict[int, Modelled]
 
 
-def open_log(disk: TestDisk, sizes: LogSizes = SIZES, clock: Clock | None = None) -> RaftLog:
-    """Open a log whose threads end at once."""
+def open_log(
+    disk: TestDisk,
+    sizes: LogSizes = SIZES,
+    clock: Clock | None = None,
+    in_thread: Callable[..., Deferred[Any]] = execute,
+) -> RaftLog:
+    """Open a log whose writes and syncs end at once."""
     clock = clock or Clock()
     threads = DiskThreads(disk, clock, execute)
     threads.run = lambda steps, ended: ended(*perform(disk, steps))
-    return RaftLog(disk, "/store", clock, execute, threads, Random(disk.calls), sizes)
+    return RaftLog(disk, "/store", clock, in_thread, threads, Random(disk.calls), sizes)
 
 
 def contents(log: RaftLog) -> Model:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from functools import partial
 from random import Random
 
 import pytest
-from twisted.internet.task import Clock
+from twisted.internet.task import Clock, deferLater
 from zope.interface.verify import verifyObject
 
 from pubsub.consensus.interfaces import IRaftLog, LogFailed, LoggedEntry, LoggedGroup
@@ -171,6 +172,28 @@ def test_on_a_full_disk_its_files_keep_working(has_cache: bool) -> None:
         assert append(log, 1, index) == "done"
     disk.crash(Random(0))
     assert open_log(disk, LogSizes(8192, 2**19)).body(2, 1, 1) == b"slow"
+
+
+@pytest.mark.parametrize("restart", [False, True])
+def test_entries_are_released_before_the_last_file_is_full(restart: bool) -> None:
+    """Afterwards no release could be written. As in a server, a thread reports the full disk when
+    the last file has begun."""
+    disk, clock, sizes = SmallDisk(2**20), Clock(), LogSizes(8192, 2**19)
+    log = open_log(disk, sizes, clock, partial(deferLater, clock, 0))
+    log.add(1, 7, 0, 0)
+    disk.fill()
+    first = 1
+    while len(log._used) < 2:
+        assert append(log, 1, first) == "done"
+        first += 1
+    if restart:
+        disk.kill()
+        clock = Clock()
+        log = open_log(disk, sizes, clock, partial(deferLater, clock, 0))
+    log.crowded = lambda groups: log.release(1, groups[1], 1)
+    for index in range(first, 200):
+        clock.advance(0)
+        assert append(log, 1, index) == "done"
 
 
 def test_if_they_are_not_released_syncs_fail_until_there_is_space() -> None:
