@@ -47,3 +47,21 @@ def test_a_page_does_not_read_much_more_than_its_messages(between: int) -> None:
     assert disk.bytes_read < 8 * _COUNT * _SIZE
     if not between:
         assert disk.calls < 5
+
+
+def test_the_chunks_of_an_object_are_read_once() -> None:
+    """Two of them do not fit into one read, and a part of the second would be read again."""
+    disk, count, size = _CountingDisk(), 8, 128 * 1024
+    world = World(
+        files=lambda clock: file_store(clock, disk),
+        router=native_backend().create(RouterSettings(seed=1)),
+    )
+    world.stream(allow_direct=True)
+    for _ in range(count):
+        world.client().publish(b"S.a", bytes(size))
+        world.advance()
+    disk.bytes_read = 0
+    request = {"next_by_subj": "S.a", "batch": count}
+    *answers, _ = world.send("$JS.API.DIRECT.GET.S", json.dumps(request).encode())
+    assert [len(each.payload) for each in answers] == [size] * count
+    assert count * size < disk.bytes_read < count * (size + 100)
