@@ -28,7 +28,7 @@ __all__ = ["PlainClient", "System", "read_page", "running"]
 _QUIET = 3.0
 #: The health check of nats-server has a deadline of 1 ms. If it is preempted for that long, it
 #: fails without looking at any listener, and so names none. Such a request is retried.
-_PREEMPTED = '"failed to be ready for connections after 1ms: "'
+_PREEMPTED = b'"failed to be ready for connections after 1ms: "'
 _ATTEMPTS = 3
 
 _ACCOUNTS = """
