@@ -17,6 +17,7 @@ from tests.crash.cluster.workloads import Bucket, Log, OrderedQueue, Queue, Work
 from tests.crash.lab import Broken
 from tests.crash.model import Found
 from tests.crash.requests import Refused, read_stream
+from tests.support.pages import health
 
 __all__ = ["Fault", "Scenario"]
 
@@ -195,5 +196,5 @@ class Scenario:
         return await eventually(f"reading {workload.name} from {machine.name}", read)
 
     async def _is_healthy(self, machine: Machine) -> None:
-        if (health := await asyncio.to_thread(machine.page, "healthz"))["status"] != "ok":
-            raise Refused(0, str(health))
+        if error := await asyncio.to_thread(health, machine.server):
+            raise Refused(0, error)
