@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from pubsub.mqtt import names
 from pubsub.mqtt.clients.copies import PendingCopies
+from pubsub.mqtt.clients.replacements import Replacements
 from pubsub.mqtt.clients.retained import RetainedProbe
 from pubsub.mqtt.clients.statistics import Statistics
 from pubsub.mqtt.clients.store_channel import StoreChannel
@@ -67,6 +68,7 @@ class MqttAccount:
             context.faults,
             lambda: context.options.max_payload,
         )
+        self.replacements = Replacements(router, name, context.clock)
         self.tickets: ITickets = router.mqtt_tickets(name, self.publisher.prefix + b".t")
         self.tickets.sessions, self.tickets.retained = names.MESSAGES, names.RETAINED
         # until the streams are known, any message may be for one
@@ -115,6 +117,7 @@ class MqttAccount:
     def close(self) -> None:
         """Stop, after the last client was closed."""
         self.probe.close()
+        self.replacements.close()
         self.channel.close()
         self.tickets.close()
         self.publisher.close()

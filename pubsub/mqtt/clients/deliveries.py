@@ -82,11 +82,14 @@ class Deliveries:
         if self.tokens is not None:
             self.tokens.update(map(_TOKEN, run))
         is_persistent, has_identifiers = bool(session.name), session.has_identifiers
-        if COMPILED and not self._ack_wait and not session.withheld:
+        if COMPILED and not (self._ack_wait or session.withheld or session.watch):
             allows = None if session.client.permissions() is None else self._is_allowed
             send_new(mqtt, waiting, done, is_persistent, has_identifiers, allows)
         while waiting and mqtt.room > 0:
             token, flags, identifier, subject, headers, payload = delivery = waiting.popleft()
+            if session.watch is not None and not session.watch.admits(delivery):
+                done.append(token)
+                continue
             is_selected = identifier == BY_FILTERS and not (flags & DUP or session.withheld)
             if subject and (is_selected or self._is_allowed(subject)):
                 identifiers = self._identifiers(subject, identifier) if has_identifiers else ()

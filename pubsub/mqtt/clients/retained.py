@@ -10,7 +10,9 @@ from typing import TYPE_CHECKING
 
 from twisted.logger import LogLevel
 
+from pubsub.jetstream.streams.headers import SOURCE
 from pubsub.mqtt.channel import FROM_RETAINED, MOST_BYTES, NOTHING_RETAINED
+from pubsub.mqtt.clients.replacements import RetainedWatch
 from pubsub.mqtt.encoding import decode, encode, pack_texts, unpack_texts
 from pubsub.mqtt.names import LONGEST_QUEUED
 from pubsub.runtime.end_of_turn import EndOfTurnCall
@@ -35,6 +37,7 @@ _FEW = 4
 #: Seconds between two looks at a client that has not taken the last page, or two requests without
 #: an answer: at first, and at most.
 _FIRST_PAUSE, _LONGEST_PAUSE = 0.001, 1.0
+_SOURCED = b"\r\n%b:" % SOURCE
 
 
 class RetainedReader:
@@ -52,6 +55,8 @@ class RetainedReader:
         #: with their entries in ``session.filters``
         self._filters: deque[tuple[Filter, tuple[int, int]]] = deque()
         self._seq = self._last = 0
+        #: the moment of its latest request, unless that is the first
+        self._asked = 0
         self._suback = b""
         #: the subjects below ``$SYS.broker.`` that follow SUBACK
         self.statistics: list[bytes] = []
@@ -64,15 +69,25 @@ class RetainedReader:
         """Add a filter that was just subscribed to."""
         self._filters.append((wanted, self._session.filters[wanted]))
         self._needs_reading |= bool(self._session.name and self._filters[-1][1][0] & 3)
+        self._watch(wanted)
+
+    def _watch(self, wanted: Filter) -> None:
+        session = self._session
+        if wanted in session.filters and not session.is_closed:
+            session.watch = session.watch or RetainedWatch(session)
+            session.watch.add(self, wanted)
 
     def resume(self, number: int, filters: Sequence[bytes], position: Sequence[int]) -> Steps[None]:
         """Go on with the reading of an earlier connection."""
         self._number, (left, self._seq, self._last) = number, position
         subjects, present = unpack_texts(*filters), self._session.filters
-        wanted = (Filter(each, b"") for each in subjects[len(subjects) - left :])
-        yield from for_each(
-            wanted, lambda each: self._filters.append((each, present.get(each, (0, 0))))
-        )
+
+        def add(subject: bytes) -> None:
+            wanted = Filter(subject, b"")
+            self._filters.append((wanted, present.get(wanted, (0, 0))))
+            self._watch(wanted)
+
+        yield from for_each(subjects[len(subjects) - left :], add)
         self._request()
 
     def _begin_reading(self) -> None:
@@ -130,6 +145,7 @@ class RetainedReader:
         subjects = [
             each[0].subject for each in takewhile(self._is_current, islice(filters, _FILTERS))
         ]
+        self._asked = session.account.replacements.moment() if self._last else 0
         self._ask(subjects).addCallback(self._send)
 
     def _ask(self, subjects: list[bytes]) -> Deferred[bytes]:
@@ -147,20 +163,33 @@ class RetainedReader:
         if self._filters:
             self._session.client.context.deadlines.add(self._pause, RetainedReader._request, self)
             self._pause = min(self._pause * 2, _LONGEST_PAUSE)
+        elif self._session.watch is not None:
+            self._session.watch.finish(self)
         if self._answer():
             self._session.go_on()
 
-    def _write(self, page: list[bytes], options: int, identifier: int) -> list[bytes]:
+    def _write(
+        self, page: list[bytes], wanted: Filter, options: int, identifier: int
+    ) -> list[bytes]:
         """Send the messages of a page, but return those that go through the session store."""
         session, texts = self._session, iter(page)
         stored: list[bytes] = []
         qos, identifiers = options & 3, (identifier,) if identifier else ()
+        if (watch := session.watch) is None:
+            # SUBACK has closed the connection
+            return stored
+        subscribed = watch.since[wanted]
         for subject, headers, payload in zip(texts, texts, texts, strict=False):
+            # a source may have brought it since the first request, and after a live message
+            since = max(subscribed, self._asked) if _SOURCED in headers else subscribed
+            if watch.is_outdated(subject, payload, since):
+                continue
             flags = min(qos, qos_of(headers)) << 1 | RETAIN if qos else RETAIN
             if session.name and len(subject) > LONGEST_QUEUED:
                 flags = RETAIN
             if session.name and flags != RETAIN:
                 stored += subject, headers, payload
+                watch.expect(subject, headers, payload, since)
             else:
                 session.mqtt.send(subject, headers, payload, flags, identifiers)
         return stored
@@ -204,7 +233,7 @@ class RetainedReader:
             if subscription[0] & 3 == 2 and session.client.context.options.mqtt.reject_qos2_publish:
                 # they may be from before that option, or from another server
                 subscription = 1, subscription[1]
-            stored = self._write(unpack_texts(*page), *subscription)
+            stored = self._write(unpack_texts(*page), filters[position][0], *subscription)
         for _ in range(min(done, len(filters))):
             filters.popleft()
 

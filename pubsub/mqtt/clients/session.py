@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from pubsub.mqtt.channel import Operation, WillMessage
     from pubsub.mqtt.clients.account import MqttAccount
     from pubsub.mqtt.clients.protocol import MqttProtocol
+    from pubsub.mqtt.clients.replacements import RetainedWatch
     from pubsub.wire.mqtt.packets import Connect
     from pubsub.wire.mqtt.topics import Filter
 
@@ -62,6 +63,7 @@ class ClientSession:
     :ivar filters: the options and the subscription id of each filter; a new tuple for each
         SUBSCRIBE.
     :ivar deliveries: ``None`` unless the client receives from the store.
+    :ivar watch: ``None`` unless retained messages are under way.
     :ivar withheld: the stored filters that this user may not have. They stay for one who may.
     """
 
@@ -90,6 +92,7 @@ class ClientSession:
         "is_closed",
         "mqtt",
         "name",
+        "watch",
         "will",
         "window",
         "withheld",
@@ -108,6 +111,7 @@ class ClientSession:
         self.filters: dict[Filter, tuple[int, int]] = {}
         self.filter_bytes = 0
         self.deliveries: Deliveries | None = None
+        self.watch: RetainedWatch | None = None
         self.withheld: frozenset[Filter] = _NONE
         self.is_closed = self.has_identifiers = self._is_start_withheld = False
         self._is_clean = request.clean or not request.client_id
@@ -506,4 +510,6 @@ class ClientSession:
         if self.deliveries is not None:
             self.deliveries.stop()
         self.deliveries = None
+        if self.watch is not None:
+            self.watch.close()
         self._syncs.clear()

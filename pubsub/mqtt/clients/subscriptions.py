@@ -228,6 +228,8 @@ def unsubscribe(session: ClientSession, request: packets.Unsubscribe) -> None:
                 continue
             reasons.append(Reason.SUCCESS)
             session.mqtt.unsubscribe(wanted)
+            if session.watch is not None:
+                session.watch.remove(wanted)
             session.filter_bytes -= len(wanted.subject) + len(wanted.queue)
             if _is_stored(session, wanted):
                 stored.append(wanted)
