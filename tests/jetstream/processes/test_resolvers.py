@@ -232,7 +232,7 @@ def test_the_streams_of_an_expired_account_store_imports_and_the_server_stays_he
     expiry = {"iat": 2, "exp": int(time.time()) + 3}
     push(shop.key, expiry, imports=[subject | {"account": supplier.public}])
     with pytest.raises(AssertionError, match="Account Authentication Expired"):
-        wait_for(client.send, "the expiry")
+        wait_for(client.sync, "the expiry")
     publisher.sync("PUB S 0", "")
     served(site)
     assert ("run until this server restarts" in server.log) == (kind == "native")
