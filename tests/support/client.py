@@ -45,7 +45,7 @@ def pub(
     subject: str, payload: str | bytes = b"", reply: str = "", headers: str | Sequence[str] = ()
 ) -> bytes:
     """Return a PUB, or an HPUB with one or several lines of headers."""
-    address = f"{subject} {reply}".rstrip().encode()
+    address = f"{subject} {reply}".rstrip(" ").encode()
     body = payload.encode() if isinstance(payload, str) else payload
     if not headers:
         return b"PUB %b %d\r\n%b\r\n" % (address, len(body), body)
