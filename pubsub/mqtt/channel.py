@@ -70,6 +70,7 @@ __all__ = [
     "WILL",
     "WILL_GRACE",
     "WILL_WAIT",
+    "AfterRoutes",
     "Attach",
     "Nearby",
     "Operation",
@@ -77,6 +78,8 @@ __all__ = [
 ]
 
 Operation = tuple[Any, ...]
+#: Calls a function after a round trip on the routes of an account, or after a short timeout.
+AfterRoutes = Callable[[str, Callable[[], object]], None]
 
 #: the Session Expiry Interval of a session that never expires
 FOREVER = 0xFFFF_FFFF

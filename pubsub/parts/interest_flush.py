@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, cast
 from weakref import WeakSet
 
 from twisted.internet.defer import Deferred, DeferredList, DeferredSemaphore, ensureDeferred
 
+from pubsub.connection.deadlines import Deadlines
 from pubsub.interfaces import PeerKind
+from pubsub.runtime.end_of_turn import EndOfTurnCall
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
@@ -20,7 +22,7 @@ if TYPE_CHECKING:
     from pubsub.cluster.routes.members import ClusterMembers
     from pubsub.state.interfaces import IServerState
 
-__all__ = ["InterestFlush"]
+__all__ = ["InterestFlush", "after_routes"]
 
 #: Seconds to wait for a server. One that is slower is left out until it has answered.
 _PATIENCE = 0.5
@@ -124,3 +126,34 @@ class InterestFlush:
         return connection.synchronize().addTimeout(
             _PATIENCE, self._clock, lambda *_: self._slow.add(connection)
         )
+
+
+def after_routes(state: IServerState) -> Callable[[str, Callable[[], object]], None] | None:
+    """Return :meth:`_RoundTrips.after`; ``None`` if this process can have no routes."""
+    return _RoundTrips(state).after if state.cluster.enabled else None
+
+
+class _RoundTrips:
+    """Shares one :meth:`InterestFlush.routes` among all that ask for an account in one turn."""
+
+    def __init__(self, state: IServerState) -> None:
+        self._flush = InterestFlush(state, state.clock)
+        self._waiting: dict[str, list[Callable[[], object]]] = {}
+        self._soon = EndOfTurnCall(state.clock, self._begin)
+        self._deadlines = Deadlines(state.clock)
+
+    def after(self, account: str, then: Callable[[], object]) -> None:
+        """Call a function when the other servers of the cluster have the present interest of an
+        account, and all that they have sent before they had it has arrived; or are too slow."""
+        self._waiting.setdefault(account, []).append(then)
+        self._soon.plan()
+
+    def _begin(self) -> None:
+        while self._waiting:
+            account, calls = self._waiting.popitem()
+            self._flush.routes(account).addCallback(self._end, calls)
+
+    def _end(self, _: object, calls: list[Callable[[], object]]) -> None:
+        # not within the router, and not all at once
+        for each in calls:
+            self._deadlines.add(0.0, lambda then: then(), each)

@@ -330,9 +330,11 @@ class Streams(_JetStreamPart):
         if not hosted.stream.name.startswith("$MQTT_"):
             return None
         from pubsub.mqtt.store.choose import create_service
+        from pubsub.parts.interest_flush import after_routes
 
         router, accounts = self._access.router, self._access.accounts
-        return create_service(account, hosted, router, accounts, lambda: self._options)
+        after = None if self._state is None else after_routes(self._state)
+        return create_service(account, hosted, router, accounts, lambda: self._options, after)
 
     def _share(self, options: Options) -> SharedStreams | SharedShards | None:
         """Prepare for streams that other servers have, too; ``None`` if the store has none.

@@ -15,6 +15,7 @@ from pubsub.errors import ClosedState
 from pubsub.mqtt.clients.context import Broker, MqttContext, mqtt_options
 from pubsub.mqtt.clients.protocol import MqttProtocol, MqttWebSocketProtocol
 from pubsub.mqtt.names import STATE_STREAM
+from pubsub.parts.interest_flush import after_routes
 from pubsub.parts.link_tls import LinkTls, details_of
 from pubsub.parts.part import ServerPart
 from pubsub.parts.websocket import Prepared, prepare_listener
@@ -32,9 +33,9 @@ if TYPE_CHECKING:
     from pubsub.config.options import Options
     from pubsub.connection.handshake_settings import TlsDetails
     from pubsub.interfaces import IMessageHook
-    from pubsub.jetstream.service import JetStream
     from pubsub.part_interfaces import Reload
     from pubsub.parts.security import Security
+    from pubsub.state.interfaces import IServerState
     from pubsub.transport.tls import ServerTls
 
 __all__ = ["Mqtt"]
@@ -78,7 +79,6 @@ class Mqtt(ServerPart):
 
     :param clients: the context of the server's clients.
     :param hook: returns the current message hook.
-    :param jetstream: returns that of this process.
     :ivar farewell: a second part, which has to stop before the links to other servers. This one has
         to apply a reload before the clients do.
     :raises pubsub.errors.PubSubError: TLS or a password is invalid, or the router has no MQTT.
@@ -93,15 +93,15 @@ class Mqtt(ServerPart):
         security: Security,
         clients: ClientContext,
         hook: Callable[[], IMessageHook | None],
-        jetstream: Callable[[], JetStream | None],
+        state: IServerState,
     ) -> None:
         options = clients.options
         self._reactor = reactor
         self._security = security
-        self._jetstream = jetstream
+        self._state = state
         self._clients = clients
         self._listeners: Listeners | None = None
-        self.broker = Broker(clients, hook)
+        self.broker = Broker(clients, hook, after_routes(state))
         self.farewell = _Farewell(self, clients)
         self._tcp = context = MqttContext(clients, self.broker)
         self._websocket = MqttContext(clients, self.broker, websocket=True)
@@ -184,7 +184,7 @@ class Mqtt(ServerPart):
         return self._listeners.open().addCallback(lambda _: self._log_address())
 
     def _stand_in(self) -> None:
-        service = self._jetstream()
+        service = self._state.jetstream
         accounts = service.accounts.items() if service is not None else ()
         self.broker.stand_in(
             {name: None for name, each in accounts if not each.has_stream(STATE_STREAM)}

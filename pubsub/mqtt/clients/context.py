@@ -16,6 +16,7 @@ from pubsub.runtime.end_of_turn import EndOfTurnCall
 if TYPE_CHECKING:
     from pubsub.config.options import Options
     from pubsub.interfaces import IAuthenticator, IMessageHook
+    from pubsub.mqtt.channel import AfterRoutes
 
 __all__ = ["Broker", "MqttContext", "mqtt_options"]
 
@@ -41,10 +42,15 @@ class Broker:
     :ivar is_leaving: the server is in lame duck mode.
     """
 
-    def __init__(self, clients: ClientContext, hook: Callable[[], IMessageHook | None]) -> None:
+    def __init__(
+        self,
+        clients: ClientContext,
+        hook: Callable[[], IMessageHook | None],
+        after_routes: AfterRoutes | None,
+    ) -> None:
         self._clients = clients
         self._started = clients.clock.seconds()
-        self.hook = hook
+        self.hook, self.after_routes = hook, after_routes
         self.router = clients.router
         #: one flush for the answers to many clients
         self.flush = EndOfTurnCall(clients.clock, clients.router.flush)

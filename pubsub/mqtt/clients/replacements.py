@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
     from pubsub.connection.deadlines import Deadline
-    from pubsub.interfaces import IRouter
+    from pubsub.interfaces import ILink, IRouter
     from pubsub.mqtt.clients.session import ClientSession
     from pubsub.wire.mqtt.topics import Filter
 
@@ -41,11 +41,20 @@ _Note = tuple[int, int, int]
 _NO_NOTE = -1, 0, 0
 
 
+def _lacks_dollar(subject: bytes, queue: bytes) -> bool:
+    return not subject.startswith(b"$")
+
+
 class Replacements(InternalClient):
     """Notes the messages with RETAIN on the watched filters of one account in this process."""
 
     def __init__(self, router: IRouter, account: str, clock: IReactorTime) -> None:
         super().__init__(router, account, clock)
+        #: For the filters that begin with a wildcard. On a subject with ``$``, it would count as a
+        #: responder, or as the keeper of a copy for a stream.
+        self._wide: ILink = router.attach(self, self._kind, 0, account)
+        self._wide.options = self.link.options
+        self._wide.set_permissions(None, None, _lacks_dollar)
         self._moment = 0
         #: the sid and the number of watches, by subject
         self._watched: dict[bytes, tuple[bytes, int]] = {}
@@ -58,6 +67,9 @@ class Replacements(InternalClient):
         self._moment += 1
         return self._moment
 
+    def _link_for(self, wanted: Filter) -> ILink:
+        return self._wide if wanted.skips_dollar else self.link
+
     def watch(self, wanted: Filter) -> None:
         """Begin to note the messages of a filter."""
         for subject in wanted.subjects:
@@ -65,7 +77,7 @@ class Replacements(InternalClient):
             self._watched[subject] = sid, count + 1
             # this link would get the copies for the streams, and count as their keeper
             if not count and not subject.startswith(RESERVED):
-                self.link.subscribe(subject, b"", sid)
+                self._link_for(wanted).subscribe(subject, b"", sid)
 
     def release(self, wanted: Filter) -> None:
         """Undo one :meth:`watch`."""
@@ -74,9 +86,14 @@ class Replacements(InternalClient):
             if count > 1:
                 self._watched[subject] = sid, count - 1
             else:
-                self.link.unsubscribe(sid)
+                self._link_for(wanted).unsubscribe(sid)
         if not self._watched:
             self._notes, self._older = {}, {}
+
+    def close(self) -> None:
+        """Stop receiving."""
+        self._wide.close()
+        super().close()
 
     def message_received(
         self, sid: bytes, subject: bytes, reply: bytes, headers: bytes, payload: bytes

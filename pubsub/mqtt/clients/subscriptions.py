@@ -203,9 +203,13 @@ def subscribe(session: ClientSession, request: packets.Subscribe) -> None:
             session.send("subscribe", stored)
 
     def answer() -> None:
-        reader.start(packets.suback(client.version, request.packet_id, reasons))
+        if not session.is_closed:
+            reader.start(packets.suback(client.version, request.packet_id, reasons))
 
-    _each_part(session, request.filters, add, partial(_when_effective, session, answer))
+    # Until the other servers know a filter, they replace retained messages without sending them.
+    after_routes, name = client.broker.after_routes, session.account.publisher.link.account
+    then = answer if after_routes is None else partial(after_routes, name, answer)
+    _each_part(session, request.filters, add, partial(_when_effective, session, then))
 
 
 def unsubscribe(session: ClientSession, request: packets.Unsubscribe) -> None:

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from pubsub.jetstream.interfaces import IStreamService
     from pubsub.jetstream.lifecycle.account import JetStreamAccount
     from pubsub.jetstream.lifecycle.host import HostedStream
+    from pubsub.mqtt.channel import AfterRoutes
 
 __all__ = ["create_service"]
 
@@ -28,6 +29,7 @@ def create_service(
     router: IRouter,
     accounts: Accounts,
     options: Callable[[], Options],
+    after_routes: AfterRoutes | None,
 ) -> IStreamService | None:
     """Return the service of a stream, if it has one."""
     config = hosted.stream.config
@@ -44,5 +46,5 @@ def create_service(
     if config.name in OLD_STREAMS:
         return OldStreamService(hosted, publisher)
     if config.name == names.RETAINED_STREAM:
-        return RetainedService(hosted, publisher, options().mqtt.js_api_timeout)
+        return RetainedService(hosted, publisher, options().mqtt.js_api_timeout, after_routes)
     return SessionService(hosted, account, router, publisher, options)

@@ -4,6 +4,10 @@ They are in an ordinary stream, in the layout of nats-server. A subscriber reque
 so the service keeps nothing for it. It gets no message that was stored after its first request:
 the subscription has received that one. The exception is a message from a source of the stream,
 which replaces its predecessor without reaching any subscription.
+
+In a cluster, that takes two round trips on the routes. The subscriber's server makes one before the
+first request, so that later messages reach the subscription. The service makes one before it
+answers, so that earlier ones have reached the stream.
 """
 
 from __future__ import annotations
@@ -12,6 +16,7 @@ import base64
 import json
 from bisect import bisect
 from collections.abc import Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 from twisted.internet.task import deferLater
@@ -38,6 +43,7 @@ from pubsub.wire.mqtt.topics import Filter
 if TYPE_CHECKING:
     from pubsub.interfaces import InternalMessage
     from pubsub.jetstream.lifecycle.host import HostedStream
+    from pubsub.mqtt.channel import AfterRoutes
     from pubsub.mqtt.publisher import Publisher
     from pubsub.steps import Steps
     from pubsub.store_interfaces import StoredMessage
@@ -88,10 +94,17 @@ class RetainedService(StreamService):
 
     problem = ""
 
-    def __init__(self, hosted: HostedStream, client: Publisher, timeout: float) -> None:
+    def __init__(
+        self,
+        hosted: HostedStream,
+        client: Publisher,
+        timeout: float,
+        after_routes: AfterRoutes | None = None,
+    ) -> None:
         super().__init__(hosted, _expiry)
         self._hosted = hosted
         self._client = client
+        self._after_routes = after_routes
         self._queue = WorkQueue(self.stream.account.slices, _MAX_RUNNING, timeout * _MAX_WAIT_SHARE)
 
     def start(self) -> None:
@@ -122,8 +135,14 @@ class RetainedService(StreamService):
     def _requested(self, request: InternalMessage) -> None:
         try:
             if request.reply and (data := self._client.pieces.join(request.payload)) is not None:
-                answer = self._answer(request.reply, *decode(data, TO_RETAINED))
-                self._queue.add(self.guarded(answer, self.epoch), len(data), self._drop)
+                filters, seq, last = decode(data, TO_RETAINED)
+                answer = self.guarded(self._answer(request.reply, filters, seq, last), self.epoch)
+                add = partial(self._queue.add, answer, len(data), self._drop)
+                if last or self._after_routes is None:
+                    add()
+                else:
+                    # outside of the queue, or a distant server would limit the rate of answers
+                    self._after_routes(self.stream.account.name, add)
         except ValueError as error:
             self.report_invalid(error)
 

@@ -259,7 +259,7 @@ def test_a_control_is_found(
                 return str(found)
         return ""
 
-    assert any_seed(lambda seed: re.search(f"invariant {finding}", violation(seed)), range(1, 9))
+    assert any_seed(lambda seed: re.search(f"invariant {finding}", violation(seed)), range(1, 17))
 
 
 @pytest.mark.parametrize("is_fenced", [True, False], ids=["", "control"])

@@ -1,4 +1,4 @@
-"""A retained message does not follow its replacement, whichever way is slow."""
+"""A new subscription ends up with the current retained message, whichever way is slow."""
 
 from __future__ import annotations
 
@@ -7,9 +7,10 @@ from itertools import permutations
 
 import pytest
 
+from pubsub.cluster.round_trips import SynchronizedConnection
 from pubsub.mqtt.channel import NEARBY
 from pubsub.mqtt.clients import replacements
-from pubsub.mqtt.names import RETAINED_STREAM
+from pubsub.mqtt.names import RETAINED_STREAM, STATE_STREAM
 from tests.mqtt.device import PUBACK, PUBCOMP, PUBLISH, PUBREC, PUBREL, text
 from tests.simulation.cluster import Cluster
 from tests.simulation.machine import Machine
@@ -63,10 +64,11 @@ class Client:
 
 
 @pytest.fixture
-def cluster() -> Iterator[Cluster]:
+def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     others = {*NEARBY}
-    block = f"mqtt {{ port: {PORT}, stream_replicas: 3, max_ack_pending: 4 }}"
-    with Cluster(more=block) as cluster:
+    seed, replicas = getattr(request, "param", (1, 3))
+    block = f"mqtt {{ port: {PORT}, stream_replicas: {replicas}, max_ack_pending: 4 }}"
+    with Cluster(seed=seed, more=block) as cluster:
         cluster.settle()
         for machine in cluster:
             Client(cluster, machine, machine.name, clean=False).publish("first", b"x", 1)
@@ -82,7 +84,12 @@ def _notes(machine: Machine) -> int:
 
 
 def _is_watching(machine: Machine) -> bool:
-    return bool(machine.server.mqtt.broker.account("A").replacements.link.subscriptions())
+    found = machine.server.mqtt.broker.account("A").replacements
+    return bool(found.link.subscriptions() or found._wide.subscriptions())
+
+
+def _delay(cluster: Cluster, source: Machine, target: Machine, seconds: float) -> None:
+    cluster.network.shape(source.address, target.address, seconds, 0.0)
 
 
 @pytest.mark.parametrize("clean", [True, False])
@@ -110,6 +117,106 @@ def test_the_last_message_is_the_current_one(cluster: Cluster, clean: bool) -> N
             assert got in ([b"new"], [b"old", b"new"], [b"new", b"new"]), (number, device.got)
         assert not _is_watching(target)
         assert not _notes(target)
+
+
+@pytest.mark.parametrize("cluster", [(1, 3), (2, 1)], indirect=True)
+@pytest.mark.parametrize("slow", ["interest", "copy"])
+def test_no_replacement_is_missed(cluster: Cluster, slow: str) -> None:
+    """The publisher's server learns of the subscription late, or its copy for the stream is late.
+    Half of the topics have had no retained message."""
+    leader, topics = cluster.leader_of(RETAINED_STREAM), range(24)
+    for number, (source, target) in enumerate(permutations(cluster, 2)):
+        sender = Client(cluster, source, "sender")
+        kinds = [(True, 0), (True, 1), (False, 0), (False, 1)]
+        devices = [
+            (Client(cluster, target, f"device{number}-{clean}-{qos}", clean), qos)
+            for clean, qos in kinds
+        ]
+        for topic in topics[::2]:
+            sender.publish(f"{number}/{topic}", b"old", 0)
+        cluster.advance(0.2)
+        _delay(cluster, *((target, source) if slow == "interest" else (source, leader)), 0.1)
+        for topic in topics:
+            sender.publish(f"{number}/{topic}", b"new", topic // 2 % 2)
+            cluster.advance(0.008)
+            if topic == 3:
+                for device, qos in devices:
+                    device.subscribe(f"{number}/+", qos)
+        cluster.advance(1.5)
+        cluster.links()
+        for device, _ in devices:
+            last = [device.got.get(f"{number}/{topic}", [b""])[-1] for topic in topics]
+            assert last == [b"new"] * len(topics), (source, target, leader)
+
+
+def test_a_message_after_suback_arrives_once(cluster: Cluster) -> None:
+    source, target = cluster.others(cluster.leader_of(RETAINED_STREAM))
+    sender, device = Client(cluster, source, "sender"), Client(cluster, target, "device")
+    _delay(cluster, target, source, 0.1)
+    device.subscribe("t/+", 0)
+    cluster.until(lambda: device.packets == 2)
+    sender.publish("t/a", b"passing", 0, retain=False)
+    sender.publish("t/b", b"kept", 0)
+    cluster.advance(1)
+    assert device.got == {"t/a": [b"passing"], "t/b": [b"kept"]}
+
+
+@pytest.mark.parametrize("fault", ["pause", "power_cut", "crash"])
+def test_a_silent_member_is_waited_for_once(cluster: Cluster, fault: str) -> None:
+    leaders = cluster.leader_of(RETAINED_STREAM), cluster.leader_of(STATE_STREAM)
+    silent = cluster.others(*leaders)[0]
+    (machine,) = cluster.others(leaders[0], silent)
+    first, second = Client(cluster, machine, "first"), Client(cluster, machine, "second")
+    getattr(silent, fault)()
+    # half a second at the subscriber's server, and at the leader
+    for device, seconds in (first, 1.1), (second, 0.1):
+        device.subscribe("first", 0)
+        cluster.advance(seconds)
+        assert device.got == {"first": [b"x"]}
+
+
+def test_a_fleet_shares_its_round_trips(cluster: Cluster) -> None:
+    """Nor does a distant member limit the number of answers in a second."""
+    cluster.patch.setattr("pubsub.mqtt.clients.retained._FEW", 0)
+    far, near = cluster.others(cluster.leader_of(RETAINED_STREAM))
+    devices = [Client(cluster, near, f"device{number}") for number in range(200)]
+    pings, synchronize = [], SynchronizedConnection.synchronize
+    cluster.patch.setattr(
+        SynchronizedConnection, "synchronize", lambda self: pings.append(1) or synchronize(self)
+    )
+    cluster.links(far, delay=0.1)
+    near.pause()
+    for device in devices:
+        device.subscribe("first", 0)
+    cluster.advance(0.01)
+    near.pause(False)
+    cluster.advance(0.5)
+    assert all(device.got == {"first": [b"x"]} for device in devices)
+    assert 4 <= len(pings) <= 20
+
+
+@pytest.mark.parametrize("wanted", ["#", "+/+"])
+def test_the_watch_is_no_responder(cluster: Cluster, wanted: str) -> None:
+    machine = cluster["n2"]
+    sender, device = Client(cluster, machine, "sender"), Client(cluster, machine, "device", False)
+    for topic in range(8):
+        sender.publish(f"t/{topic}", b"old", 1)
+    sender.publish("$own/a", b"old", 1)
+    cluster.advance(0.1)
+    device.stall()
+    device.subscribe(wanted, 1)
+    device.subscribe("$own/+", 1)
+    cluster.advance(0.1)
+    assert _is_watching(machine)
+    (answer,) = cluster.client(machine).send("$nobody.here")
+    assert answer.headers[0] == "NATS/1.0 503"
+    # a filter that names such a topic is still watched
+    sender.publish("$own/a", b"new", 0)
+    cluster.advance(0.1)
+    device.go_on()
+    cluster.advance(1)
+    assert device.got["$own/a"] == [b"new"]
+    assert not _is_watching(machine)
 
 
 @pytest.mark.parametrize("qos", [1, 2])
