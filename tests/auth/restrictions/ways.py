@@ -163,7 +163,7 @@ def connect(way: Way, port: int, credentials: Credentials, stack: ExitStack) -> 
             credentials.tls.wrap_socket(stream, server_hostname="localhost")
         )
     if way.path:
-        stream = Frames(stream, way.path)
+        stream = stack.enter_context(Frames(stream, way.path))
     if way.block == "mqtt":
         return MqttPeer(stream, stack.enter_context(stream.makefile("rb")), credentials)
     return NatsPeer(stream, credentials, way.is_leaf)
