@@ -23,6 +23,8 @@ ROOT = Path(__file__).parents[2]
 _IMPORT = (
     f"import sys; del sys.path[0]; sys.path.append({str(ROOT)!r}); from tests.crash import server"
 )
+#: Parents live as long as the tests, so these variables must not give each test its own.
+_OF_ONE_TEST = ("PYTEST_CURRENT_TEST", "TMPDIR")
 
 
 @cache
@@ -63,13 +65,14 @@ class CrashServer(ChildServer):
         if sys.platform != "linux":
             return super()._launch(log)
         environment = self._environment()
-        environment.pop("PYTEST_CURRENT_TEST", None)
         if library := self._variables.get("LD_PRELOAD"):
             environment["LD_PRELOAD"] = library
         self._starts += 1
-        parent = _parent(frozenset(environment.items()), self._starts % 2)
+        shared = frozenset(item for item in environment.items() if item[0] not in _OF_ONE_TEST)
+        parent = _parent(shared, self._starts % 2)
         flags = ["-a", self.host, "--ports_file_dir", str(self.directory), "-p", str(self._port)]
         arguments = [json.dumps(self._variables), self._fault, *flags, *self._args]
-        pid = parent.request({"arguments": arguments, "directory": str(Path.cwd())}, log.fileno())
+        request = {"arguments": arguments, "directory": str(Path.cwd()), "environment": environment}
+        pid = parent.request(request, log.fileno())
         assert pid is not None
         return ForkedServer(parent, pid)
