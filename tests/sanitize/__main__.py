@@ -55,6 +55,8 @@ TESTS = (
 CLUSTER_TESTS = tuple(
     f"tests/jetstream/{name}" for name in ("clustered", "operations", "replicas", "shards", "ways")
 )
+#: It bounds the memory of servers, of which AddressSanitizer takes several times as much.
+MEMORY_TEST = "tests/jetstream/processes/test_small_memory.py"
 
 
 def build() -> Path:
@@ -113,7 +115,8 @@ def main(arguments: list[str]) -> int:
         pytest[:1] = [sys.executable, "tests/soak/sample.py"]
         arguments = [*arguments, *CLUSTER_TESTS]
     elif not any(Path(argument.partition("::")[0]).exists() for argument in arguments):
-        arguments = [*arguments, *TESTS, *(f"--ignore={each}" for each in CLUSTER_TESTS)]
+        ignored = (f"--ignore={each}" for each in (*CLUSTER_TESTS, MEMORY_TEST))
+        arguments = [*arguments, *TESTS, *ignored]
     status = subprocess.run([*pytest, *arguments], cwd=ROOT, env=environment).returncode
     reports = sorted(REPORTS.iterdir())
     for report in reports:
