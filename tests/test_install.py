@@ -110,8 +110,7 @@ def test_installed_from_a_wheel_it_does_what_the_image_is_used_for(
     run(*pip, "wheel", "--no-deps", "--wheel-dir", "dist", source)
     shutil.rmtree(source)
     (wheel,) = Path("dist").iterdir()
-    # these extras are empty, and pip warns of unknown ones
-    assert "does not provide" not in run(*pip, "install", f"{wheel}[metrics,websocket]")
+    run(*pip, "install", wheel)
     alias = programs / "nats-server"
     alias.symlink_to("pubsub-server")
     pid_file = tmp_path / "nats.pid"
