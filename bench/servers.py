@@ -206,17 +206,21 @@ def configuration(port: int, tls: tuple[Path, Path] | None, more: str = "") -> s
     return "\n".join([*lines, more])
 
 
+def _candidates(count: int) -> list[int]:
+    try:
+        highest = int(_PORT_RANGE.read_text().split()[0])
+    except (OSError, ValueError):
+        highest = 32_768
+    return random.sample(range(_LOWEST_PORT, max(highest, _LOWEST_PORT + 9999)), count)
+
+
 def free_ports(count: int) -> list[int]:
     """Return different free ports that the system does not assign to outgoing connections.
 
     :raises ServerFailed: there are too few.
     """
-    try:
-        highest = int(_PORT_RANGE.read_text().split()[0])
-    except (OSError, ValueError):
-        highest = 32_768
     ports: list[int] = []
-    for port in random.sample(range(_LOWEST_PORT, max(highest, _LOWEST_PORT + 9999)), _ATTEMPTS):
+    for port in _candidates(_ATTEMPTS):
         with socket.socket() as probe, contextlib.suppress(OSError):
             probe.bind(("127.0.0.1", port))
             ports.append(port)

@@ -9,6 +9,7 @@ import pytest
 
 from bench.results import Results
 from tests.bench.made_up import made_up
+from tests.support.ports import free_port
 
 #: A fake server that only reports that it is ready; its configuration is `-c FILE`.
 FAKE = """
@@ -25,6 +26,12 @@ with socket.create_server(("127.0.0.1", port)) as server:
         peer.sendall(b"INFO {}\\r\\n")
         peer.close()
 """
+
+
+@pytest.fixture(autouse=True)
+def _ports_of_this_worker(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Another worker of xdist could take a random port before its server listens."""
+    monkeypatch.setattr("bench.servers._candidates", lambda n: (free_port() for _ in range(n)))
 
 
 @pytest.fixture
