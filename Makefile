@@ -7,7 +7,7 @@
 # make install       only what they begin with: the environment .venv, and all that is compiled
 # make dist          a wheel in dist/ that installs without Go or a compiler
 #
-# EXTRAS=dev adds extras, PYTHON=python3.13 selects the Python of a new environment, and
+# EXTRAS=dev adds extras, PYTHON=python3.15 selects the Python of a new environment, and
 # PUBSUB_EXTENSIONS=no skips compiling; PUBSUB_RAFT=no only the Raft library, which needs Go.
 # docs/howto/install.rst has more.
 
@@ -63,8 +63,8 @@ compile: $(INSTALLED)
 	@touch $@ .venv/with-compile $(if $(filter test dev,$*),.venv/with-quick)
 
 .venv/bin/pip:
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 10))' || { \
-	    echo "pubsub needs Python 3.10 or newer: install it, or name it with PYTHON=..." >&2; exit 1; }
+	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 14))' || { \
+	    echo "pubsub needs Python 3.14 or newer: install it, or name it with PYTHON=..." >&2; exit 1; }
 	@$(PYTHON) -m venv .venv || { \
 	    echo "$(PYTHON) cannot create .venv; on Debian and Ubuntu: apt-get install python3-venv" >&2; \
 	    exit 1; }

@@ -597,7 +597,7 @@ QUICK = [
     # with WebSocket
     "nats-py[aiohttp]>=2.17",
     # a second opinion about our MQTT packets
-    "mqtt5>=0.8; python_version >= '3.11' and implementation_name == 'cpython'",
+    "mqtt5>=0.8",
     # clients with keys, and a second opinion about ours
     "nkeys>=0.2",
     # the authenticator of examples/oidc_authenticator
@@ -655,7 +655,7 @@ setup(
     long_description_content_type="text/markdown",
     license_expression="Apache-2.0",
     license_files=["LICENSE", f"{ENGINE}/LICENSES.txt"],
-    python_requires=">=3.10",
+    python_requires=">=3.14",
     classifiers=[
         "Development Status :: 3 - Alpha",
         "Framework :: Twisted",

@@ -12,7 +12,7 @@ import tempfile
 import time
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
@@ -117,7 +117,7 @@ def _measure(bucket: _Bucket, tool: str) -> dict[str, float]:
         runs = {"backup": _run(*backup)}
         size, full, found, peak = asyncio.run(bucket.stored()), _written(place), {}, 0.0
         if tool != "nats":
-            keys, at = range(bucket.row.keys), datetime.now(timezone.utc).isoformat()
+            keys, at = range(bucket.row.keys), datetime.now(UTC).isoformat()
             asyncio.run(bucket.put(random.Random(0).sample(keys, len(keys) // 100)))
             _, peak = _run(*backup)
             found["increment"] = 100 * (_written(place) - full) / full

@@ -75,7 +75,7 @@ class Relay:
         try:
             while line := await reader.readline():
                 await self._operation(line.split(), reader, writer)
-        except (ConnectionError, asyncio.IncompleteReadError):
+        except ConnectionError, asyncio.IncompleteReadError:
             pass  # treated as the end of the input
         finally:
             self._subscriptions = [one for one in self._subscriptions if one.writer is not writer]

@@ -91,7 +91,7 @@ def _stats(proc: Path) -> dict[int, ProcessStat]:
         if entry.name.isdigit():
             try:
                 stat = parse_stat((entry / "stat").read_text())
-            except (OSError, ValueError, IndexError):
+            except OSError, ValueError, IndexError:
                 continue  # the process has ended in the meantime
             stats[stat.pid] = stat
     return stats

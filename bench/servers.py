@@ -209,7 +209,7 @@ def configuration(port: int, tls: tuple[Path, Path] | None, more: str = "") -> s
 def _candidates(count: int) -> list[int]:
     try:
         highest = int(_PORT_RANGE.read_text().split()[0])
-    except (OSError, ValueError):
+    except OSError, ValueError:
         highest = 32_768
     return random.sample(range(_LOWEST_PORT, max(highest, _LOWEST_PORT + 9999)), count)
 

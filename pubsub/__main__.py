@@ -44,7 +44,7 @@ def end_process(code: int) -> int:
     for stream in (sys.stdout, sys.stderr):
         try:
             stream.flush()
-        except (AttributeError, OSError, ValueError):
+        except AttributeError, OSError, ValueError:
             # the stream is missing or closed, or its reader has ended
             code = code or (1 if stream is sys.stdout else 0)
     os._exit(code)

@@ -517,7 +517,7 @@ class NamedPlugins:
         try:
             options = options_for(plugin, entry.options, "options")
             return plugin.create(options, access_for(server, entry.name))
-        except (BackendUnavailable, ConfigError):
+        except BackendUnavailable, ConfigError:
             raise
         except Exception as error:
             raise BackendUnavailable(

@@ -2,8 +2,9 @@
 
     python -m tests.arm64 [pytest's options and files]
 
-It needs Debian with qemu-user-static, Go, and the C files of ``make install``, but neither root nor
-binfmt_misc. Debian's Python for arm64, a cross compiler and the package go into build/arm64.
+It needs Debian with qemu-user-static, micromamba, Go, and the C files of ``make install``, but
+neither root nor binfmt_misc. Debian's C library and conda-forge's Python for arm64, a cross
+compiler and the package go into build/arm64.
 
 Emulation finds code that assumes x86, such as intrinsics or a signed ``char``. It keeps the host's
 memory ordering, so it does not find a missing barrier.
@@ -17,14 +18,15 @@ import shutil
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from pathlib import Path
 
+from tests.support.conda import VERSION, python_command
 from tests.support.processors import usable_processors
 
 ROOT = Path(__file__).parents[1]
 BUILD = ROOT / "build" / "arm64"
 SYSROOT = BUILD / "sysroot"
+PYTHON = BUILD / "python"
 VENV = BUILD / "venv"
 MODULES = BUILD / "modules"
 ZIG = BUILD / "compiler" / "ziglang" / "zig"
@@ -61,8 +63,8 @@ def _pip_install(target: Path, *arguments: str) -> None:
     _run(sys.executable, "-m", "pip", "install", *options, *arguments, PUBSUB_EXTENSIONS="no")
 
 
-def unpack_python() -> str:
-    """Unpack Debian's packages, apart from the state of the host's apt; return Python's version."""
+def unpack_python() -> None:
+    """Unpack Python, and Debian's packages apart from the state of the host's apt."""
     if not SYSROOT.exists():
         state = BUILD / "apt"
         for name in ("lists", "archives"):
@@ -72,26 +74,28 @@ def unpack_python() -> str:
         apt += [f"-oDir::{name}={state}" for name in ("State", "Cache")]
         apt.append(f"-oDir::State::status={state}/status")
         _run(*apt, "update")
-        packages = ["python3", "libpython3-dev", "libstdc++6"]
+        packages = ["libc6-dev", "libstdc++6"]
         _run(*apt, "install", "--download-only", "--no-install-recommends", *packages)
         for package in state.glob("archives/*.deb"):
             _run("dpkg", "--extract", package, state / "unpacked")
         (state / "unpacked").rename(SYSROOT)
-    return (SYSROOT / "usr/bin/python3").resolve().name.removeprefix("python")
+    if not (PYTHON / f"bin/python{VERSION}").exists():
+        shutil.rmtree(PYTHON, ignore_errors=True)
+        _run(*python_command(PYTHON, "--platform=linux-aarch64", "--no-pyc"))
 
 
-def compile_module(version: str, source: Path) -> Path:
+def compile_module(source: Path) -> Path:
     """Cross-compile the C that Cython has made of a .pyx file, unless the module is current."""
     name = source.relative_to(ROOT)
     translated = ROOT / "build" / "cython" / name.with_suffix(".c")
     if not translated.exists() or translated.stat().st_mtime < source.stat().st_mtime:
         raise SystemExit(f"{name} is not translated: run python setup.py build_ext -i --force")
-    module = MODULES / name.with_suffix(f".cpython-{version.replace('.', '')}-{TARGET}.so")
+    module = MODULES / name.with_suffix(f".cpython-{VERSION.replace('.', '')}-{TARGET}.so")
     headers = sorted(ROOT.glob("pubsub/*/native/*.h"))
     changed = max(each.stat().st_mtime for each in (translated, *headers))
     if not module.exists() or module.stat().st_mtime < changed:
         module.parent.mkdir(parents=True, exist_ok=True)
-        folders = [SYSROOT / f"usr/include/python{version}", *(each.parent for each in headers)]
+        folders = [PYTHON / f"include/python{VERSION}", *(each.parent for each in headers)]
         options = [f"--target={TARGET}", f"--sysroot={SYSROOT}", "-fPIC", "-fwrapv", "-DNDEBUG"]
         options += [f"-isystem{ZIG.parent}/lib/include", *(f"-I{each}" for each in folders)]
         compiled = module.with_suffix(".o")
@@ -101,18 +105,18 @@ def compile_module(version: str, source: Path) -> Path:
     return module
 
 
-def install(version: str) -> None:
+def install() -> None:
     """Install the package, all that is compiled, and the libraries for arm64."""
-    site = VENV / f"lib/python{version}/site-packages"
+    site = VENV / f"lib/python{VERSION}/site-packages"
     wheels = [f"--platform=manylinux{each}_aarch64" for each in ("_2_34", "_2_28", "2014")]
-    wheels += [f"--python-version={version}", "--only-binary=:all:", f"--find-links={BUILD}"]
+    wheels += [f"--python-version={VERSION}", "--only-binary=:all:", f"--find-links={BUILD}"]
     # For another platform, pip takes only wheels. This library is pure Python, but publishes none.
     _run(sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "-w", BUILD, "nkeys")
     _pip_install(site, *wheels, ".", "pytest-twisted", "pytest-xdist", "hypothesis")
     if not ZIG.exists():
         _pip_install(ZIG.parents[1], "ziglang")
     with ThreadPoolExecutor(usable_processors()) as pool:
-        for module in pool.map(partial(compile_module, version), ROOT.glob("pubsub/**/*.pyx")):
+        for module in pool.map(compile_module, ROOT.glob("pubsub/**/*.pyx")):
             shutil.copy(module, site / module.relative_to(MODULES))
     options = ["-buildmode=c-shared", "-buildvcs=false", "-trimpath"]
     cross = {"CGO_ENABLED": "1", "GOARCH": "arm64", "CC": f"'{ZIG}' cc -target {TARGET}"}
@@ -124,8 +128,8 @@ def write_launcher() -> Path:
     """Return a script that is its own ``sys.executable``, so that children are emulated, too."""
     python = VENV / "bin" / "python"
     python.parent.mkdir(exist_ok=True)
-    (VENV / "pyvenv.cfg").write_text(f"home = {SYSROOT}/usr/bin\n")
-    command = [shutil.which(QEMU), "-L", SYSROOT, "-0", python, SYSROOT / "usr/bin/python3"]
+    (VENV / "pyvenv.cfg").write_text(f"home = {PYTHON}/bin\n")
+    command = [shutil.which(QEMU), "-L", SYSROOT, "-0", python, PYTHON / "bin/python3"]
     python.write_text(f'#!/bin/sh\nexec {shlex.join(map(str, command))} "$@"\n')
     python.chmod(0o755)
     return python
@@ -149,9 +153,12 @@ def run_tests(arguments: list[str]) -> int:
 
 
 def main(arguments: list[str]) -> int:
-    if missing := [each for each in ("apt-get", QEMU, "go") if not shutil.which(each)]:
-        raise SystemExit(f"missing: {', '.join(missing)}; use Debian with qemu-user-static and Go")
-    install(unpack_python())
+    if missing := [
+        each for each in ("apt-get", QEMU, "go", "micromamba") if not shutil.which(each)
+    ]:
+        raise SystemExit(f"missing: {', '.join(missing)}; use Debian with qemu-user-static")
+    unpack_python()
+    install()
     return run_tests(arguments)
 
 

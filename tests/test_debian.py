@@ -1,8 +1,9 @@
 """A new user installs from a Git URL on a minimal Debian 12, with pip and with uv.
 
-The system is a chroot, so its old Go never appears on this machine's PATH. The tests need root,
-debootstrap and the package registries. ``PUBSUB_DEBIAN_ROOT`` names a directory in which the system
-is kept for later runs, and ``CFLAGS=-O0`` shortens the builds.
+The system is a chroot with conda-forge's Python, so its old Go never appears on this machine's
+PATH. The tests need root, debootstrap, micromamba and the package registries.
+``PUBSUB_DEBIAN_ROOT`` names a directory in which the system is kept for later runs, and
+``CFLAGS=-O0`` shortens the builds.
 """
 
 from __future__ import annotations
@@ -19,12 +20,15 @@ from pathlib import Path
 import pytest
 
 from tests.docs.pages import BLOCKS
+from tests.support.conda import python_command
 from tests.support.distributions import ENGINE, copy_tree, run
 from tests.support.terminal import need
+from tests.wheels import VERSIONS
 
 pytestmark = [pytest.mark.slow, pytest.mark.time_limit(2400)]
 
-PACKAGES = "python3-venv,python3-dev,gcc,git,golang-go"
+PACKAGES = "ca-certificates,gcc,libc6-dev,git,golang-go"
+PYTHON = "/opt/python"
 NOBODY = "65534:65534"
 CERTIFICATES = "/etc/ssl/certs/ca-certificates.crt"
 INHERITED = re.compile(r"CFLAGS|GOPROXY|PIP_INDEX_URL|UV_DEFAULT_INDEX|(?i:(https?|no)_proxy)")
@@ -82,7 +86,7 @@ class Debian:
             env={
                 **{name: value for name, value in os.environ.items() if INHERITED.fullmatch(name)},
                 "HOME": "/home",
-                "PATH": "/usr/bin:/usr/sbin:/home/tools/bin",
+                "PATH": f"{PYTHON}/bin:/usr/bin:/usr/sbin:/home/tools/bin",
                 "SSL_CERT_FILE": CERTIFICATES,
                 "PIP_CERT": CERTIFICATES,
             },
@@ -124,10 +128,13 @@ def debian(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Debian]:
     if sys.platform != "linux" or os.geteuid():
         pytest.skip("a chroot needs Linux and root")
     need("debootstrap", "apt-get install debootstrap")
+    need("micromamba", "see https://mamba.readthedocs.io")
     directory = tmp_path_factory.mktemp("debian")
     root = Path(os.environ.get("PUBSUB_DEBIAN_ROOT") or directory / "root")
     if not (root / "usr/bin/go").exists():
         run("debootstrap", "--variant=minbase", f"--include={PACKAGES}", "bookworm", root)
+    if not (prefix := Path(f"{root}{PYTHON}")).exists():
+        run(*python_command(prefix, f"--relocate-prefix={PYTHON}", version=VERSIONS[-1]))
     # It reaches the registries as this machine does.
     for name in filter(os.path.exists, ("/etc/hosts", "/etc/resolv.conf", CERTIFICATES)):
         shutil.copyfile(name, f"{root}{name}")

@@ -166,7 +166,7 @@ def test_make_run_installs_once_and_serves_streams(clone: Path, free_port) -> No
 
 def test_make_says_that_python_is_missing(clone: Path) -> None:
     output = run("make", "-C", clone, "run", "PYTHON=no-such-python", status=2)
-    assert "pubsub needs Python 3.10 or newer" in output
+    assert "pubsub needs Python 3.14 or newer" in output
 
 
 def test_make_says_that_venv_is_missing(clone: Path) -> None:

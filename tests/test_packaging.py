@@ -250,7 +250,7 @@ FAILING_GO = "echo 'go: downloading'; echo 'go: no network' >&2; exit 3"
 
 
 def _with_go(
-    tree: Path, script: str | None, wanted: str, host: str = "go1.26.0 linux amd64"
+    tree: Path, script: str | None, wanted: str, host: str = "go1.27.0 linux amd64"
 ) -> dict[str, str]:
     """An environment whose only program is this one in place of Go."""
     programs = tree.parent / "programs"
@@ -314,13 +314,13 @@ def test_checkout_builds_the_raft_library_when_its_source_has_changed(tmp_path: 
 @pytest.mark.parametrize(
     ("host", "toolchain", "result"),
     [
-        ("go1.26.0 linux amd64", "", "library"),
+        ("go1.27.0 linux amd64", "", "library"),
         ("'go1.100.1 (Red Hat 1.100.1-1)' plan9 amd64", "local", "library"),
         ("go1.19.8 linux amd64", "", "pinned"),
         ("go1.22.2 linux arm64", "auto", "pinned"),
-        ("go1.25.9 darwin arm64", "", "pinned"),
-        ("go1.25.9 linux amd64", "local", "GOTOOLCHAIN forbids a download"),
-        ("go1.25.9 plan9 amd64", "", "pinned"),
+        ("go1.26.9 darwin arm64", "", "pinned"),
+        ("go1.26.9 linux amd64", "local", "GOTOOLCHAIN forbids a download"),
+        ("go1.26.9 plan9 amd64", "", "pinned"),
     ],
 )
 def test_only_an_old_go_fetches_the_pinned_toolchain(

@@ -119,8 +119,10 @@ def test_workflows_cover_each_release_stage_and_python() -> None:
 
     jobs = {each["stage"]: each["python"] for each in matrix("release-tier", "stage")["include"]}
     assert [*jobs] == _stages("RELEASE") + _stages("OTHERS")
-    assert jobs["newest"] == VERSIONS[-1]
+    assert jobs["newest"] == jobs[f"tox-py{VERSIONS[-1].replace('.', '')}-native"] == VERSIONS[-1]
+    usual = (TESTS.parent / ".python-version").read_text().strip()
+    assert f"image: python:{usual}-" in (TESTS.parent / ".github/workflows/ci.yml").read_text()
+    assert {usual, jobs["newest"]} == {*VERSIONS}
     assert matrix("ci", "linux")["shard"] == ["1/2", "2/2"]
-    assert [jobs[f"tox-py{each.replace('.', '')}-native"] for each in VERSIONS] == [*VERSIONS]
     minors = ",".join(each.removeprefix("3.") for each in VERSIONS)
     assert f'build = "cp3{{{minors}}}-*"' in (TESTS.parent / "pyproject.toml").read_text()

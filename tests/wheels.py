@@ -23,7 +23,7 @@ import tempfile
 from pathlib import Path
 
 ROOT = Path(__file__).parents[1]
-VERSIONS = ("3.10", "3.11", "3.12", "3.13", "3.14", "3.15")
+VERSIONS = ("3.14", "3.15")
 
 _BUILD = {"PUBSUB_EXTENSIONS": "yes", "PUBSUB_RAFT": "yes"}
 _NO_COMPILER = {"CC": "false", "PUBSUB_EXTENSIONS": "yes"}

@@ -22,7 +22,7 @@ jobs:
     timeout-minutes: 90
     container:
       # .ci/run installs Debian's packages.
-      image: python:3.11-bookworm
+      image: python:3.14-bookworm
       # Tests create network namespaces and mounts, and their orphans need a reaper.
       options: --privileged --init --shm-size 2g
     steps:
@@ -43,7 +43,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version: "3.15"
       - uses: actions/setup-go@v6
         with:
           go-version-file: pubsub/consensus/engine/go.mod
@@ -64,6 +64,6 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: "3.15"
       - run: pip install . -r tests/windows/requirements.txt -c tests/constraints.txt
       - run: python -m tests.windows

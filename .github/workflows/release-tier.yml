@@ -1,4 +1,4 @@
-# The stages that `make test-release` adds to CI, the other Pythons, and an hour of `make soak`.
+# The stages that `make test-release` adds to CI, all tests on the newest Python, and an hour of `make soak`.
 name: Release tier
 
 on:
@@ -16,31 +16,26 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { python: "3.11", stage: tox-manifests }
-          - { python: "3.11", stage: macos }
-          - { python: "3.11", stage: packaging }
-          - { python: "3.10", stage: tox-py310-native }
+          - { python: "3.14", stage: tox-manifests }
+          - { python: "3.14", stage: macos }
+          - { python: "3.14", stage: packaging }
           - { python: "3.15", stage: tox-py315-native }
-          - { python: "3.10", stage: tox-py310-pure }
-          - { python: "3.11", stage: tox-lowest }
+          - { python: "3.15", stage: tox-py315-pure }
+          - { python: "3.14", stage: tox-lowest }
           - { python: "3.15", stage: smoke }
-          - { python: "3.11", stage: tox-hostile }
-          - { python: "3.11", stage: ordinary }
-          - { python: "3.11", stage: ordinary-disk }
-          - { python: "3.11", stage: ordinary-cpu }
-          - { python: "3.11", stage: old }
-          - { python: "3.11", stage: limits }
-          - { python: "3.11", stage: tox-sanitize }
-          - { python: "3.11", stage: arm64 }
-          - { python: "3.11", stage: wine }
-          - { python: "3.12", stage: tox-commands }
-          - { python: "3.11", stage: image }
-          - { python: "3.11", stage: tox-py311-native }
-          - { python: "3.12", stage: tox-py312-native }
-          - { python: "3.13", stage: tox-py313-native }
-          - { python: "3.14", stage: tox-py314-native }
+          - { python: "3.14", stage: tox-hostile }
+          - { python: "3.14", stage: ordinary }
+          - { python: "3.14", stage: ordinary-disk }
+          - { python: "3.14", stage: ordinary-cpu }
+          - { python: "3.14", stage: old }
+          - { python: "3.14", stage: limits }
+          - { python: "3.14", stage: tox-sanitize }
+          - { python: "3.14", stage: arm64 }
+          - { python: "3.14", stage: wine }
+          - { python: "3.14", stage: tox-commands }
+          - { python: "3.14", stage: image }
           - { python: "3.15", stage: newest }
-          - { python: "3.11", stage: soak }
+          - { python: "3.14", stage: soak }
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     container:
@@ -54,7 +49,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/install
-      - if: matrix.stage == 'wine' || matrix.stage == 'image'
+      - if: contains(fromJSON('["packaging", "arm64", "wine", "image"]'), matrix.stage)
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

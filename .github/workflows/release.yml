@@ -29,7 +29,7 @@ jobs:
         run: grep -Fx "VERSION = \"${GITHUB_REF_NAME#v}\"" pubsub/_release.py
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version: "3.15"
       # On Linux, the build runs in a container, which installs its own Go.
       - uses: actions/setup-go@v6
         if: runner.os == 'macOS'

@@ -2,7 +2,7 @@
 BUILD ?= ../build
 CC ?= cc
 CFLAGS ?= -O2
-WARNINGS = -std=c11 -D_GNU_SOURCE -Wall -Wextra -Wstrict-prototypes -Wmissing-prototypes
+WARNINGS = -std=c23 -D_GNU_SOURCE -Wall -Wextra -Wstrict-prototypes -Wmissing-prototypes
 SOURCES = $(sort $(wildcard *.c))
 OBJECTS = $(SOURCES:%.c=$(BUILD)/%.o)
 OPENSSL = $(shell printf '\#include <openssl/ssl.h>\n' | $(CC) -E - >/dev/null 2>&1 && echo yes)

@@ -40,11 +40,6 @@ def _definition(value: Any) -> tuple[list[str], Definition]:
     return lines, node
 
 
-def _code(node: ast.AST) -> str:
-    """The same text with each version of Python; 3.10 adds a space."""
-    return ast.unparse(node).replace("lambda :", "lambda:")
-
-
 def plain(text: str) -> str:
     """Replace the roles of Sphinx by literal text: ``:class:`~a.B``` shows ``B``."""
     return re.sub(r":[a-z:]+:`(?:~[\w.]+\.)?([^`]+)`", r"``\1``", text)
@@ -57,7 +52,7 @@ def attributes(value: Any) -> Iterator[tuple[str, str, str]]:
         if not isinstance(node, ast.Assign | ast.AnnAssign):
             continue
         name = ast.unparse(node.targets[0] if isinstance(node, ast.Assign) else node.target)
-        declared = _code(node)
+        declared = ast.unparse(node)
         above = node.lineno - 1
         while lines[above - 1].lstrip().startswith("#:"):
             above -= 1
@@ -70,7 +65,7 @@ def attributes(value: Any) -> Iterator[tuple[str, str, str]]:
 
 
 def _parameters(node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
-    return re.sub(r"^self\b(, )?", "", _code(node.args))
+    return re.sub(r"^self\b(, )?", "", ast.unparse(node.args))
 
 
 def _signature(node: Definition) -> str:

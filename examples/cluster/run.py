@@ -95,7 +95,7 @@ async def show(ports: list[int], members: dict[int, subprocess.Popen[bytes]]) ->
         try:
             reply = await three.request("service", b"", timeout=1)
             answers[reply.data.decode()] += 1
-        except (nats.errors.NoRespondersError, nats.errors.TimeoutError):
+        except nats.errors.NoRespondersError, nats.errors.TimeoutError:
             await asyncio.sleep(0.05)
     print("a queue group with members everywhere: all of them answer")
 

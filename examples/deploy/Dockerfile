@@ -1,12 +1,12 @@
 # docker build -t pubsub -f examples/deploy/Dockerfile .
-FROM python:3.13 AS build
+FROM python:3.15 AS build
 # Go builds the Raft library.
-COPY --from=golang:1.26 /usr/local/go /usr/local/go
+COPY --from=golang:1.27 /usr/local/go /usr/local/go
 ENV PATH=$PATH:/usr/local/go/bin
 COPY . /src
 RUN PUBSUB_EXTENSIONS=yes pip wheel --no-cache-dir --wheel-dir /wheels '/src[all]'
 
-FROM python:3.13-slim
+FROM python:3.15-slim
 RUN --mount=type=bind,from=build,source=/wheels,target=/wheels \
     pip install --no-cache-dir --no-index --find-links /wheels 'txpubsub[all]'
 # The official Helm chart calls this name to begin lame duck mode.

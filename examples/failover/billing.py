@@ -16,6 +16,6 @@ async def bill(js: JetStreamContext, send_mail: Callable[[bytes], Awaitable[None
                 await js.publish("invoices", order.data, headers=headers, timeout=1)
                 await send_mail(order.data)
                 await order.ack()
-        except (nats.errors.Error, asyncio.TimeoutError):
+        except TimeoutError, nats.errors.Error:
             # no order, or no leader: an order without an acknowledgement comes again
             await asyncio.sleep(0.1)

@@ -50,7 +50,7 @@ async def send_request(client: Client, subject: str, text: bytes) -> bytes:
     while True:
         try:
             return (await client.request(subject, text, timeout=0.5)).data
-        except (nats.errors.NoRespondersError, nats.errors.TimeoutError):
+        except nats.errors.NoRespondersError, nats.errors.TimeoutError:
             await asyncio.sleep(0.1)
 
 

@@ -106,7 +106,7 @@ async def asked_until(client: nats.NATS, where: str) -> None:
         try:
             if (await client.request("service", b"", timeout=1)).data.decode() == where:
                 return
-        except (nats.errors.NoRespondersError, nats.errors.TimeoutError):
+        except nats.errors.NoRespondersError, nats.errors.TimeoutError:
             pass
         await asyncio.sleep(0.05)
 

@@ -46,7 +46,7 @@ class Listener(LineReceiver):
 @pytest_twisted.inlineCallbacks
 def test_listener_receives_a_message(
     pubsub_inprocess: InProcessServer,
-) -> Generator[Any, Any, None]:
+) -> Generator[Any, Any]:
     endpoint = TCP4ClientEndpoint(reactor, pubsub_inprocess.host, pubsub_inprocess.port)
     listener = yield connectProtocol(endpoint, Listener(b"greet.*")).addTimeout(TIMEOUT, reactor)
     yield listener.subscribed.addTimeout(TIMEOUT, reactor)

@@ -72,7 +72,7 @@ class QueueBroker(PullBasedJetStreamBroker):
         else:
             await super().kick(message)
 
-    async def listen(self) -> AsyncGenerator[AckableMessage, None]:
+    async def listen(self) -> AsyncGenerator[AckableMessage]:
         await self._close_jobs()
         options = {"servers": self.servers, **self.connection_kwargs}
         jobs = self._jobs = HeldJobs(self.stream_name, self.durable, self.client, options)

@@ -13,7 +13,7 @@ import threading
 import uuid
 from collections.abc import Coroutine, Mapping
 from contextlib import suppress
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any, TypeVar
 
 from nats.aio.client import Client
@@ -42,7 +42,7 @@ _log = logging.getLogger(__name__)
 
 def delayed(subject: str, seconds: float) -> dict[str, Any]:
     """The ``subject`` and ``headers`` with which a job reaches its subject after a delay."""
-    due = datetime.now(timezone.utc) + timedelta(seconds=seconds)
+    due = datetime.now(UTC) + timedelta(seconds=seconds)
     headers = {"Nats-Schedule": f"@at {due.isoformat()}", "Nats-Schedule-Target": subject}
     # A schedule replaces the previous one on its subject.
     return {"subject": f"{subject}.later.{uuid.uuid4().hex}", "headers": headers}
@@ -181,7 +181,7 @@ class HeldJobs:
             (job,) = await self._pulls.fetch(timeout=_INTERVAL)
             self._held.add(job.reply)
             return job
-        except asyncio.TimeoutError:
+        except TimeoutError:
             return None
         except NatsError as error:
             _log.warning("Cannot fetch from %s > %s: %s", self._stream, self._consumer, error)

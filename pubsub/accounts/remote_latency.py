@@ -231,5 +231,5 @@ def _read(payload: bytes) -> tuple[bytes, Half] | None:
         # raises an error unless the round trip is a number, which is needed later
         round_trip(responder)
         return reply[reply.index(_REPLY) :].encode("utf-8", "surrogateescape"), found
-    except (ValueError, LookupError, TypeError, AttributeError):
+    except ValueError, LookupError, TypeError, AttributeError:
         return None

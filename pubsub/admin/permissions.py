@@ -57,7 +57,7 @@ def _of_user(options: Options, name: str) -> Identity:
 def _of_claims(options: Options, path: str) -> Identity:
     try:
         claims = json.loads(read_file(path))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         claims = None
     if not isinstance(claims, dict):
         raise UsageError(f"{path} must contain the claims of a token as a JSON object")

@@ -376,7 +376,7 @@ def create_chain(
                 authenticator.use_threads(slow_work if built_in else threads)
             if access is not None and IServerAuthenticator.providedBy(authenticator):
                 _give_server(name, authenticator, access)
-    except (BackendUnavailable, ConfigError):
+    except BackendUnavailable, ConfigError:
         chain.stop()
         raise
     return chain
@@ -385,7 +385,7 @@ def create_chain(
 def _give_server(name: str, authenticator: IServerAuthenticator, server: IServerAccess) -> None:
     try:
         authenticator.use_server(server)
-    except (BackendUnavailable, ConfigError):
+    except BackendUnavailable, ConfigError:
         raise
     except Exception as error:
         raise BackendUnavailable(

@@ -176,7 +176,7 @@ def _create(plugin: IAuthenticatorPlugin, name: str, options: Options) -> IAuthe
 def _make(plugin: IAuthenticatorPlugin, name: str, options: Options) -> IAuthenticator:
     try:
         return plugin.create(options)
-    except (NotConfigured, BackendUnavailable, ConfigError):
+    except NotConfigured, BackendUnavailable, ConfigError:
         raise
     except Exception as error:
         raise _failed(name, error) from error

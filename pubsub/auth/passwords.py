@@ -88,7 +88,7 @@ def _check_argon2(password: bytes, hashed: bytes) -> bool:
     kind = _argon2_kind(hashed)
     try:
         return verify_secret(hashed, password, kind)
-    except (Argon2Error, InvalidHashError):
+    except Argon2Error, InvalidHashError:
         return False
 
 

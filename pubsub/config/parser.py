@@ -17,7 +17,7 @@ import os.path
 import re
 from collections.abc import Mapping
 from copy import copy
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import NoReturn
 
 from pubsub.config.lexer import MAX_DEPTH, Item, Kind, Lexer
@@ -237,7 +237,7 @@ class _Parser:
 
     def _datetime(self, item: Item) -> datetime:
         try:
-            return datetime.strptime(item.text, "%Y-%m-%dT%H:%M:%SZ").replace(tzinfo=timezone.utc)
+            return datetime.strptime(item.text, "%Y-%m-%dT%H:%M:%SZ").replace(tzinfo=UTC)
         except ValueError:
             self._fail(f"{item.text} is not a valid date and time", item)
 

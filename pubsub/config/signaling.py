@@ -119,7 +119,7 @@ def _parent(path: str) -> int:
         with open(path, encoding="utf-8", errors="replace") as file:
             # the name, in brackets, may contain spaces; after it come the state and the parent
             return int(file.read().rpartition(")")[2].split()[1])
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return 0
 
 

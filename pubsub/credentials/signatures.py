@@ -76,7 +76,7 @@ def is_signed_by(public_key: str, message: bytes, signature: bytes, context: byt
         raise CredentialsError(f"to verify signatures, install PyNaCl: {error}") from error
     try:
         VerifyKey(key.raw).verify(message, signature)
-    except (CryptoError, ValueError):
+    except CryptoError, ValueError:
         return False
     return len(signature) == _BYTES
 

@@ -84,7 +84,7 @@ class RequestPolicy:
                 self._check_read(stream, [key])
             else:
                 self._check_body(kind, stream, _read(payload))
-        except (TypeError, AttributeError):
+        except TypeError, AttributeError:
             raise NotGranted("the request cannot be checked: a field has a wrong type") from None
 
     def check_destination(self, subject: bytes, field: str) -> None:

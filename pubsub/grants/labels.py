@@ -106,7 +106,7 @@ _cache = _LabelCache()
 def _parse(text: bytes) -> Grants:
     try:
         fields = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         fields = None
     match fields:
         case [str(owner), list(allow), list(deny)] if owner and {*map(type, allow + deny)} == {str}:

@@ -402,7 +402,7 @@ def parse_moment(value: str) -> int:
     zone = match[3] if match[3] != "Z" else "+00:00"
     try:
         seconds = datetime.fromisoformat(match[1] + zone).timestamp()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise InvalidField(f'parsing time "{value}": out of range') from None
     if value == NO_TIME:
         return 0

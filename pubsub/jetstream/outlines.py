@@ -83,7 +83,7 @@ class OutlineUpdates:
         if record := self._recorded(account, name):
             try:
                 return outline_of(name, json.loads(record.decode(errors="replace")))
-            except (ValueError, TypeError, AttributeError):
+            except ValueError, TypeError, AttributeError:
                 # No server runs a stream whose configuration is damaged.
                 return None
         known = self._accounts.get(account)

@@ -49,7 +49,7 @@ class StreamDestination:
         try:
             self._stream.write(line.encode(encoding, "backslashreplace").decode(encoding) + "\n")
             self._stream.flush()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             # A closed pipe or terminal: the error cannot be reported.
             return
 

@@ -15,7 +15,7 @@ import math
 import re
 import time
 from collections.abc import Mapping
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 from twisted.logger import formatEvent
@@ -202,7 +202,7 @@ class JsonFormat:
         return record
 
     def _rfc3339(self, when: float) -> str:
-        moment = datetime.fromtimestamp(when, timezone.utc)
+        moment = datetime.fromtimestamp(when, UTC)
         if self._utc:
             return moment.strftime("%Y-%m-%dT%H:%M:%S.%fZ")
         return moment.astimezone().isoformat(timespec="microseconds")

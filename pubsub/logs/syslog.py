@@ -20,7 +20,7 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
@@ -170,7 +170,7 @@ class SyslogDestination:
             parts = time.localtime(now)
             stamp = time.strftime(f"%b {parts.tm_mday:2d} %H:%M:%S", parts)
             return f"<{_LOCAL_FACILITY | severity}>{stamp} {process}: ".encode() + text + b"\n"
-        stamp = datetime.fromtimestamp(now, timezone.utc).astimezone().isoformat(timespec="seconds")
+        stamp = datetime.fromtimestamp(now, UTC).astimezone().isoformat(timespec="seconds")
         head = f"<{_REMOTE_FACILITY | severity}>{stamp} {self._hostname} {process}: "
         return head.encode() + text + b"\n"
 
@@ -186,7 +186,7 @@ class SyslogDestination:
             packet = self._kept[0]
             try:
                 sent = self._socket.send(packet)
-            except (BlockingIOError, InterruptedError, TimeoutError):
+            except BlockingIOError, InterruptedError, TimeoutError:
                 return
             except OSError as error:
                 if error.errno != errno.EMSGSIZE or len(packet) <= _MIN_DATAGRAM_BYTES:

@@ -86,7 +86,7 @@ class HttpUsers:
     async def _basic(self, value: str, host: str) -> _User | None:
         try:
             name, _, password = base64.b64decode(value, validate=True).decode().partition(":")
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             return None
         user = self._by_name.get(name)
         if user is None:

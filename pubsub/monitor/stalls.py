@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from twisted.logger import Logger
 
-from pubsub.monitor.stacks import Call, no_collection, stack_of
+from pubsub.monitor.stacks import Call, stack_of
 from pubsub.runtime.threads import OwnedThread
 
 if TYPE_CHECKING:
@@ -86,8 +86,7 @@ class StallLog:
         """Note the stack of the reactor's thread if the timer is late. The thread calls this."""
         due = self._due
         if self._seconds() - due >= self._threshold - self._interval and self._seen[0] != due:
-            with no_collection():
-                self._seen = due, stack_of(sys._current_frames().get(self._reactor_thread))
+            self._seen = due, stack_of(sys._current_frames().get(self._reactor_thread))
 
     def _watch(self) -> None:
         while not self._ended.wait(self._interval):

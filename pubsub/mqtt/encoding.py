@@ -58,7 +58,7 @@ def decode(data: bytes, shape: object) -> Any:
 
     try:
         value = json.JSONDecoder(object_hook=attached).decode(data[1:at].decode())
-    except (KeyError, RecursionError, TypeError):
+    except KeyError, RecursionError, TypeError:
         raise ValueError("it is malformed") from None
     if at != len(data) or not conforms(value, shape):
         raise ValueError("it is malformed")

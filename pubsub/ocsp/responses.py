@@ -185,7 +185,7 @@ def _check_signature(response: ocsp.OCSPResponse, issuer: x509.Certificate) -> f
 def _check_delegate(signer: x509.Certificate, issuer: x509.Certificate) -> None:
     try:
         signer.verify_directly_issued_by(issuer)
-    except (InvalidSignature, ValueError, TypeError):
+    except InvalidSignature, ValueError, TypeError:
         raise OcspError("bad OCSP signature: the authority did not issue its signer") from None
     usages: Iterable[x509.ObjectIdentifier] = ()
     with suppress(x509.ExtensionNotFound):

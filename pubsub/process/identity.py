@@ -89,6 +89,6 @@ class ServerIdentity:
 
 
 def runtime_name() -> str:
-    """Return the interpreter and its version, such as ``CPython 3.11.2``, for the field of INFO
+    """Return the interpreter and its version, such as ``CPython 3.15.1``, for the field of INFO
     that contains the Go version in nats-server."""
     return f"{platform.python_implementation()} {platform.python_version()}"

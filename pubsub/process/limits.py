@@ -95,7 +95,7 @@ def raise_descriptor_limit() -> int:
     while soft != resource.RLIM_INFINITY and soft < number:
         try:
             resource.setrlimit(resource.RLIMIT_NOFILE, (number, hard))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             # macOS has a lower limit than the hard one that it reports
             number //= 2
         else:

@@ -79,7 +79,7 @@ def read_requester(reply: bytes, headers: bytes) -> tuple[str, bytes] | None:
     try:
         info = json.loads(text)
         account, own = info["acc"], info["reply"].encode()
-    except (ValueError, LookupError, TypeError, AttributeError, RecursionError):
+    except ValueError, LookupError, TypeError, AttributeError, RecursionError:
         return None
     return (account, own) if own and isinstance(account, str) else None
 

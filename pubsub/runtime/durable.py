@@ -86,6 +86,6 @@ def _syncfs(descriptor: int) -> int:
         import ctypes
 
         call = ctypes.CDLL(None, use_errno=True).syncfs
-    except (ImportError, OSError, AttributeError):
+    except ImportError, OSError, AttributeError:
         return errno.ENOSYS
     return ctypes.get_errno() if call(descriptor) else 0

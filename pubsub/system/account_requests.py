@@ -173,7 +173,7 @@ class AccountRequests:
             return
         try:
             group = base64.b64decode(queue, validate=True)
-        except (binascii.Error, ValueError):
+        except binascii.Error, ValueError:
             return
         yield from self._count(
             account,

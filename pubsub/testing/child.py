@@ -685,7 +685,7 @@ class ChildServer:
         for path in self.directory.glob(f"*_{self.pid}.ports"):
             try:
                 self._ports = json.loads(path.read_text(encoding="utf-8"))
-            except (ValueError, PermissionError):
+            except ValueError, PermissionError:
                 # Windows refuses to open a file while it is being renamed.
                 return False
             return bool(self._ports.get("nats"))

@@ -67,7 +67,7 @@ class StoreProcess:
         try:
             _send(process.stdin, (method, arguments))
             error, result = pickle.load(process.stdout)
-        except (EOFError, OSError):
+        except EOFError, OSError:
             error = f"the process has ended, or has not answered for {_TIMEOUT:.0f} s"
         finally:
             timer.cancel()

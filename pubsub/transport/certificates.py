@@ -109,7 +109,7 @@ def load_pair(cert_file: str, key_file: str) -> LoadedCertificate:
         key = load_pem_private_key(data, None, unsafe_skip_rsa_key_validation=digest in _validated)
     except TypeError:
         raise InvalidOption(f"tls: key_file {key_file!r} is encrypted: decrypt it") from None
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         raise InvalidOption(f"tls: key_file {key_file!r} contains no PEM private key") from None
     _validated.add(digest)
     public = key.public_key()

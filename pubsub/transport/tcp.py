@@ -177,7 +177,7 @@ def _tcp_info(transport: Any, size: int = _RTT_AT + 4) -> bytes:
         return b""
     try:
         return bytes(handle().getsockopt(socket.IPPROTO_TCP, option, size))
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         # it is closed, or is no TCP socket
         return b""
 

@@ -7,7 +7,7 @@ import enum
 __all__ = ["ConnectionType"]
 
 
-class ConnectionType(str, enum.Enum):
+class ConnectionType(enum.StrEnum):
     """The type of the connection of a client or leaf node, with nats-server's names.
 
     ``allowed_connection_types`` of users contains these names. Each member is equal to its name.
@@ -21,6 +21,3 @@ class ConnectionType(str, enum.Enum):
     MQTT_WS = "MQTT_WS"
     #: inside the process of the server
     IN_PROCESS = "IN_PROCESS"
-
-    def __str__(self) -> str:
-        return self.value

@@ -18,7 +18,6 @@ from __future__ import annotations
 
 import json
 import re
-import sys
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NoReturn, TypeVar
 
@@ -157,10 +156,8 @@ _NOT_UTF8 = dict.fromkeys(range(0xDC80, 0xDD00), "\ufffd")
 _ESCAPE = re.compile(
     r"\\[^u]|\\u[dD][89abAB][\da-fA-F]{2}\\u[dD][c-fC-F][\da-fA-F]{2}|(\\u[dD][89a-fA-F][\da-fA-F]{2})"
 )
-#: Go's limit of nested objects and arrays
+#: Go's limit of nested objects and arrays. Python's parser goes as deep as the C stack.
 _MAX_DEPTH = 10_000
-#: Earlier parsers raise RecursionError before that limit; this one goes as deep as the C stack.
-_HAS_DEEP_STACK = sys.version_info >= (3, 14)
 
 
 def _check_depth(raw: bytes, value: Any) -> None:
@@ -202,7 +199,7 @@ def decode(raw: bytes) -> Any:
         raise InvalidJson(f"invalid JSON: {error.msg}") from None
     except RecursionError:
         raise InvalidJson("invalid JSON: nested too deeply") from None
-    if _HAS_DEEP_STACK and len(raw) > 2 * _MAX_DEPTH:
+    if len(raw) > 2 * _MAX_DEPTH:
         _check_depth(raw, value)
     return value
 
@@ -216,10 +213,10 @@ def decode_plain(raw: bytes) -> Any:
         try:
             text = raw.decode()
             value, end = _plain_decoder.raw_decode(text)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return decode(raw)
         if end == len(text):
-            if _HAS_DEEP_STACK and len(raw) > 2 * _MAX_DEPTH:
+            if len(raw) > 2 * _MAX_DEPTH:
                 _check_depth(raw, value)
             return value
     return decode(raw)

@@ -80,10 +80,8 @@ def written_lists(lists: Lists | None) -> dict[str, list[str]]:
 def _read_base64(value: object) -> str | None:
     text = as_text(value)
     try:
-        if len(text) % 4:  # Python 3.10 accepts too much padding
-            raise ValueError
         return base64.b64decode(text, validate=True).decode("utf-8", "surrogateescape") or None
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise InvalidJson("invalid base64") from None
 
 

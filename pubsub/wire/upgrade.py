@@ -282,7 +282,7 @@ def _acceptance(key: str, extension: str, protocol: str, rules: UpgradeRules) ->
 def _is_key(text: str) -> bool:
     try:
         return len(base64.b64decode(text, validate=True)) == _KEY_BYTES
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return False
 
 

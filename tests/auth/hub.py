@@ -35,7 +35,7 @@ class Hub:
             credentials = Credentials({"jwt": credentials.fields["auth_token"]})
         try:
             self.connect(way, credentials)
-        except (ConnectionError, ServerError):
+        except ConnectionError, ServerError:
             return False
         return True
 

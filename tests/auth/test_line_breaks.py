@@ -24,7 +24,7 @@ pytestmark = pytest.mark.parametrize("text", [VALID, "x\ry", "x\ny", "x\n"])
 def is_refused(function, *arguments):
     try:
         function(*arguments)
-    except (AuthenticationFailed, ConfigError, UnfitPlugin, ValueError):
+    except AuthenticationFailed, ConfigError, UnfitPlugin, ValueError:
         return True
     return False
 

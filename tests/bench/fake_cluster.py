@@ -110,7 +110,7 @@ class FakeCluster:
         try:
             while line := await reader.readline():
                 await self._operation(connection, line.decode().split(), reader)
-        except (ConnectionError, asyncio.IncompleteReadError):
+        except ConnectionError, asyncio.IncompleteReadError:
             pass  # treated as the end of the input
 
     async def _operation(

@@ -51,7 +51,7 @@ async def exchange_messages(one: Client, two: Client) -> None:
     async def answered() -> bool:
         try:
             return (await two.request("service", b"?", timeout=0.3)).data == b"0"
-        except (nats.errors.TimeoutError, nats.errors.NoRespondersError):
+        except nats.errors.TimeoutError, nats.errors.NoRespondersError:
             return False
 
     await until(answered)

@@ -96,7 +96,7 @@ async def measured_once(
     async def answered() -> bool:
         try:
             return (await web.request("price.bike", b"", timeout=0.5)).data == b"12.50"
-        except (nats.errors.TimeoutError, nats.errors.NoRespondersError):
+        except nats.errors.TimeoutError, nats.errors.NoRespondersError:
             return False
 
     # requests fail, and are also measured, until the interest has been propagated

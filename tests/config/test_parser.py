@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
@@ -64,7 +64,7 @@ def complaint(text: str, **environ: str) -> str:
         ("-9223372036854775808", -(2**63)),
         ("1.5", 1.5),
         ("1.5.2", "1.5.2"),
-        ("2016-05-04T18:53:41Z", datetime(2016, 5, 4, 18, 53, 41, tzinfo=timezone.utc)),
+        ("2016-05-04T18:53:41Z", datetime(2016, 5, 4, 18, 53, 41, tzinfo=UTC)),
         ("[]", []),
         ("{}", {}),
         ("[ {a: 1}, [ 2 ], x ]", [{"a": 1}, [2], "x"]),

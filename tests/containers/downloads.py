@@ -18,6 +18,7 @@ from pathlib import Path
 from packaging.requirements import Requirement
 
 from tests.containers.progress import say
+from tests.support.conda import python_command
 
 ROOT = Path(__file__).parents[2]
 CACHE = Path(os.environ.get("PUBSUB_CONTAINERS_DIR", "/var/cache/pubsub-containers")).resolve()
@@ -27,7 +28,9 @@ _NODE = (
     "docker.io,docker-cli,docker-buildx,docker-compose,containerd,runc,containernetworking-plugins,"
     "iptables,iproute2,conntrack,openssl,tini,curl,ca-certificates,procps"
 )
-_PYTHON = "ca-certificates,netbase,tzdata,python3,python3-pip"
+_SLIM = "ca-certificates,netbase,tzdata"
+#: That of the Dockerfile.
+_PYTHON = "3.15"
 _KUBERNETES = (
     *(f"kubernetes-{part}=1.34" for part in ("server", "node", "client")),
     *("kubernetes-helm", "etcd", "coredns"),
@@ -75,24 +78,26 @@ def kubernetes() -> Path:
 
 
 def python() -> Path:
-    """Debian 13 has Python 3.13, and stands in for ``python:3.13-slim``."""
+    """Debian 13 with conda-forge's Python stands in for the image ``python:VERSION-slim``."""
 
     def fill(directory: Path) -> None:
-        _debian(directory, _PYTHON)
-        next(directory.glob("usr/lib/python3*/EXTERNALLY-MANAGED")).unlink()
+        _debian(directory, _SLIM)
+        prefix = directory / "usr/local"
+        shutil.rmtree(prefix)
+        _run(*python_command(prefix, "--relocate-prefix=/usr/local", "pip", version=_PYTHON))
 
-    return _once("python", _PYTHON, fill)
+    return _once("python", (_SLIM, _PYTHON), fill)
 
 
 def compilers() -> Path:
-    """The same with a C compiler, for ``python:3.13``."""
-    install = "apt-get install -y --no-install-recommends gcc libc6-dev python3-dev"
+    """The same with a C compiler, for ``python:VERSION``."""
+    install = "apt-get install -y --no-install-recommends gcc libc6-dev"
 
     def fill(directory: Path) -> None:
         _run("cp", "-a", python(), directory)
         _run("chroot", directory, "sh", "-ec", f"apt-get update; {install}; apt-get clean")
 
-    return _once("compilers", (_PYTHON, install), fill)
+    return _once("compilers", (_SLIM, _PYTHON, install), fill)
 
 
 def libraries() -> Path:
@@ -107,14 +112,14 @@ def libraries() -> Path:
         pip, wheels = (sys.executable, "-m", "pip"), directory / "wheels"
         # For another version of Python, pip takes only wheels, and PyPI has none of nkeys.
         _run(*pip, "wheel", "--no-deps", "--wheel-dir", wheels, "nkeys")
-        other = ("--python-version=3.13", "--only-binary=:all:")
+        other = (f"--python-version={_PYTHON}", "--only-binary=:all:")
         _run(*pip, "download", *other, "--find-links", wheels, "--dest", wheels, *wanted)
         modules = directory / "modules"
         _run("go", "-C", _ENGINE, "mod", "download", GOMODCACHE=str(modules), GOTOOLCHAIN="local")
         (modules / "cache/download").rename(directory / "go")
         shutil.rmtree(modules)
 
-    return _once("libraries", (wanted, (_ENGINE / "go.sum").read_text()), fill)
+    return _once("libraries", (_PYTHON, wanted, (_ENGINE / "go.sum").read_text()), fill)
 
 
 def reloader() -> Path:

@@ -68,13 +68,13 @@ def _derive(node: Node, name: str, context: str, *lines: str) -> None:
 def build(node: Node, command: str) -> None:
     """Run the manual's ``command``, which makes the image ``pubsub``."""
     go = subprocess.check_output(["go", "env", "GOROOT"], text=True).strip()
-    _import(node, "python:3.13-slim", downloads.python())
+    _import(node, "python:3.15-slim", downloads.python())
     _import(node, "compilers", downloads.compilers())
     _import(node, "go", Path(go))
     node.run("mkdir -p /tmp/empty")
-    _derive(node, "golang:1.26", "/tmp/empty", "FROM scratch", "COPY --from=go / /usr/local/go")
+    _derive(node, "golang:1.27", "/tmp/empty", "FROM scratch", "COPY --from=go / /usr/local/go")
     _derive(
-        node, "python:3.13", "/cache/libraries", "FROM compilers", "COPY . /offline",
+        node, "python:3.15", "/cache/libraries", "FROM compilers", "COPY . /offline",
         "ENV PIP_NO_INDEX=1 PIP_FIND_LINKS=/offline/wheels GOPROXY=file:///offline/go",
         "ENV CFLAGS=-O0 PUBSUB_RAFT=yes",
     )  # fmt: skip
@@ -115,7 +115,7 @@ def export(node: Node, reloader: Path | None) -> None:
             stand_ins[name] = program, f'ENTRYPOINT ["{program.name}"]'
     for name, (program, more) in stand_ins.items():
         copy = f"COPY {Path(shutil.copy(program, programs)).name} /usr/bin/"
-        _derive(node, name, "/tmp/programs", "FROM python:3.13-slim", copy, more)
+        _derive(node, name, "/tmp/programs", "FROM python:3.15-slim", copy, more)
     with ARCHIVE.open("wb") as archive:
         command = [node.enter, "docker", "save", IMAGE, PAUSE, *stand_ins]
         subprocess.run(command, stdout=archive, check=True)

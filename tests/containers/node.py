@@ -6,7 +6,6 @@ node's network, so a client reaches published ports and Services, and nothing of
 
 from __future__ import annotations
 
-import ctypes
 import os
 import platform
 import shlex
@@ -16,7 +15,6 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import IO
 
 from bench.cgroups import Cgroups, NoCgroups, delegate, find_cgroups, new_cgroup
 from tests.containers import downloads
@@ -65,12 +63,6 @@ def _cgroups(cgroups: Cgroups, name: str) -> Iterator[list[Path]]:
 
 def _joining(cgroups: list[Path]) -> str:
     return "".join(f"echo $$ >{shlex.quote(str(each))}/cgroup.procs\n" for each in cgroups)
-
-
-def _join_network(namespace: IO[bytes]) -> None:
-    # Python has os.setns only from 3.12 on.
-    if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), 0):
-        raise OSError(ctypes.get_errno(), "setns failed")
 
 
 class Node(ExitStack):
@@ -136,9 +128,9 @@ class Node(ExitStack):
         )
         self.enter.chmod(0o755)
         self.callback(self.enter.unlink)
-        self.callback(_join_network, self.enter_context(_HOST_NETWORK.open("rb")))
+        self.callback(os.setns, self.enter_context(_HOST_NETWORK.open("rb")))
         with Path(f"/proc/{pid}/ns/net").open("rb") as network:
-            _join_network(network)
+            os.setns(network)
 
     def _copy_checkout(self) -> None:
         listing = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]

@@ -30,7 +30,7 @@ def get(url: str, password: str = "", accept: str = "*/*") -> tuple[int, str]:
     except HTTPError as error:
         with error:
             return error.code, error.read().decode()
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return 0, ""
 
 

@@ -139,7 +139,7 @@ class Clients:
                 await function(*arguments)
             except Broken as error:
                 self.broken = self.broken or error
-            except (NatsError, OSError, Refused):
+            except NatsError, OSError, Refused:
                 # the server was killed, or a stream was deleted meanwhile
                 pass
 

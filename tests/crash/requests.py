@@ -116,7 +116,7 @@ async def _read_page(client: Client, name: str, seq: int) -> list[Msg]:
     await client.publish(f"$JS.API.DIRECT.GET.{name}", body, reply=inbox)
     try:
         await asyncio.wait_for(ended, PATIENCE)
-    except (asyncio.TimeoutError, TimeoutError):
+    except TimeoutError:
         raise Broken(f"stream {name} could not be read for {PATIENCE:g} seconds") from None
     await subscription.unsubscribe()
     status = (page[-1].headers or {})["Status"]

@@ -54,7 +54,7 @@ OWN_TEST: dict[str, dict[Part, str]] = {
     "README.md": {0: _INSTALL, 1: "test_reader_runs_a_server", 2: "test_reader_runs_the_tests"},
     "CONTRIBUTING.md": {
         0: "test_contributor_installs_the_tools",
-        ".venv/bin/tox run -e py312-native -- tests/router": "test_contributor_runs_a_subset",
+        ".venv/bin/tox run -e py314-native -- tests/router": "test_contributor_runs_a_subset",
         4: "test_npm_has_the_committed_plotting_library",
     },
     "docs/index.rst": {0: _INSTALL},

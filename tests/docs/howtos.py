@@ -213,7 +213,7 @@ class Certificates:
 
     def _rename(self, name: str, certificate: x509.Certificate, email: str) -> None:
         """Return the same certificate with an e-mail address."""
-        now = dt.datetime.now(dt.timezone.utc)
+        now = dt.datetime.now(dt.UTC)
         builder = (
             x509.CertificateBuilder()
             .subject_name(certificate.subject)

@@ -17,7 +17,7 @@ EXAMPLE = EXAMPLES / "work_queue"
 JOB = """
 import logging, os, time
 
-# From Python 3.14 on, taskiq leaves the logging of its worker processes unconfigured.
+# taskiq leaves the logging of its worker processes unconfigured.
 logging.basicConfig(level=logging.INFO)
 
 def resize(picture):

@@ -93,7 +93,7 @@ def test_documented_tox_environments_exist() -> None:
         versions, _, end = rest.partition("}")
         existing |= {f"{start}{version}{end}" for version in versions.split(",")}
     documented = set(_found(r"tox\s+(?:run\s+)?-e\s+([\w-]+)"))
-    assert {"sanitize", "py312-native", "onefile", "hostile"} <= documented
+    assert {"sanitize", "py314-native", "onefile", "hostile"} <= documented
     assert documented <= existing
 
 

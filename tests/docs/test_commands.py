@@ -94,7 +94,7 @@ def test_assigned_tests_exist() -> None:
 
 SERVER = "pubsub-server -c server.conf &"
 READY = "Server is ready"
-INSTALL_NATS = "go install github.com/nats-io/natscli/nats@v0.5.0"
+INSTALL_NATS = "go install github.com/nats-io/natscli/nats@v0.5.1"
 
 
 def subscribe(terminal: Terminal, command: str, server: str = SERVER) -> None:
@@ -590,7 +590,7 @@ def proxies(blocks: list[str], start: Start) -> None:
 
 @session("docs/howto/security/operator.rst")
 def operator(blocks: list[str], start: Start) -> None:
-    need("nsc", "go install github.com/nats-io/nsc/v2@v2.15.0")
+    need("nsc", "go install github.com/nats-io/nsc/v2@v2.16.0")
     create, push, client = blocks
     with start("security/operator") as terminal:
         # nsc stores its keys below these directories

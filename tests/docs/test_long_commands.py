@@ -127,7 +127,7 @@ def _filled(command: str, repository: Path) -> str:
     return (
         command.replace("URL", f"file://localhost{repository}")
         .replace("/path/to/pubsub", str(repository))
-        .replace("3.11", "{}.{}".format(*sys.version_info))
+        .replace("3.15", "{}.{}".format(*sys.version_info))
     )
 
 
@@ -211,9 +211,9 @@ def test_contributor_installs_the_tools(command: str, installed: Installed, tmp_
 
 @documented
 def test_contributor_runs_a_subset(command: str, request: pytest.FixtureRequest) -> None:
-    need("python3.12", "install it, or name it in PYENV_VERSION")
+    need("python3.14", "install it, or name it in PYENV_VERSION")
     output = request.getfixturevalue("contributor").run(command)
-    assert _succeeded(output) == {"py312-native"}
+    assert _succeeded(output) == {"py314-native"}
     assert _passed(output)
 
 

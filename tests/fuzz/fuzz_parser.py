@@ -16,12 +16,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-try:
-    import atheris  # type: ignore[import-untyped, import-not-found, unused-ignore]
-except ImportError as missing:
-    # atheris has wheels only for Linux and some versions of CPython.
-    sys.stderr.write(f"no fuzzing here: {missing} (Hypothesis and the seeds still run)\n")
-    raise SystemExit(0) from None
+import atheris
 
 with atheris.instrument_imports(include=["pubsub"]):
     from pubsub.config.parser import parse

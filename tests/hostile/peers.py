@@ -26,14 +26,14 @@ class Peer(Client):
         for index in range(len(data)):
             try:
                 self.socket.send(data[index : index + 1])
-            except (BrokenPipeError, ConnectionResetError):
+            except BrokenPipeError, ConnectionResetError:
                 return False
         return True
 
     def _fill(self) -> bool:
         try:
             return super()._fill()
-        except (ConnectionResetError, BrokenPipeError):
+        except ConnectionResetError, BrokenPipeError:
             return False
 
     def expect(self, data: bytes) -> None:

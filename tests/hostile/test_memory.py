@@ -48,7 +48,7 @@ def test_endless_input_uses_no_memory(server: Server, name: str) -> None:
                 peer.send(
                     more or b"".join(b"PUB s.%d.%d 0\r\n\r\n" % (number, n) for n in range(2000))
                 )
-        except (ConnectionResetError, BrokenPipeError):
+        except ConnectionResetError, BrokenPipeError:
             assert end
         witness.check()
         assert server.resident() - before < WORK

@@ -30,7 +30,7 @@ def punctual(server: Server, **options: Any) -> Peer:
     def join() -> Peer | None:
         try:
             return server.client(**options)
-        except (AssertionError, OSError):
+        except AssertionError, OSError:
             return None
 
     return eventually(join, "a client in time")

@@ -65,7 +65,7 @@ def test_flood_uses_little_memory(start: Starter, name: str) -> None:
         try:
             for _ in range(20):
                 client.sendall(FLOODS[name])
-        except (TimeoutError, ConnectionError):
+        except TimeoutError, ConnectionError:
             pass  # the server reads no more until its answers are read
         witness.check()
         assert server.resident() - before < 8 * MEBIBYTE + MARGIN

@@ -186,7 +186,7 @@ def issue(row, number):
     subjects["own"] = subjects[row.issuer] if row.subject is None else row.subject
 
     def sign(name, issuer, days, *extensions):
-        public, now = keys[name].public_key(), dt.datetime.now(dt.timezone.utc)
+        public, now = keys[name].public_key(), dt.datetime.now(dt.UTC)
         builder = x509.CertificateBuilder(
             *(x509.Name.from_rfc4514_string(subjects[each]) for each in (issuer, name)),
             public,

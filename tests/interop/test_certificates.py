@@ -191,7 +191,7 @@ def handshake(pem, make_client):
         while True:
             try:
                 step()
-            except (SSL.WantReadError, ssl.SSLWantReadError):
+            except SSL.WantReadError, ssl.SSLWantReadError:
                 with suppress(ssl.SSLWantReadError):
                     server.do_handshake()
             except (SSL.Error, ssl.SSLError) as error:

@@ -1,11 +1,11 @@
 """The tests of nats.py and its newer packages for JetStream, key-value and object stores, run with
 this server.
 
-The newer packages need Python 3.13 or later in the ``.venv`` of the checkout. To run all::
+The newer packages run in the ``.venv`` of the checkout. To run all::
 
     git clone https://github.com/nats-io/nats.py ../nats.py
     git -C ../nats.py checkout 06b6778
-    python3.13 -m venv ../nats.py/.venv
+    python3 -m venv ../nats.py/.venv
     ../nats.py/.venv/bin/pip install pytest pytest-asyncio nkeys
     export PUBSUB_NATS_PY=../nats.py
     .venv/bin/python -m pytest -m slow tests/interop/test_nats_py_streams.py

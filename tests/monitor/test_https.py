@@ -63,7 +63,7 @@ def _status(connection: ssl.SSLSocket, path: bytes) -> int:
             if response.length is not None:
                 response.read()
             return response.status
-    except (ConnectionError, ssl.SSLError):
+    except ConnectionError, ssl.SSLError:
         return CLOSED
 
 
@@ -77,7 +77,7 @@ def continues(events: ssl.SSLSocket) -> bool:
     """Whether the server sends more events than were on their way."""
     try:
         return all(events.recv(1 << 20) for _ in range(8))
-    except (ConnectionError, ssl.SSLError):
+    except ConnectionError, ssl.SSLError:
         return False
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import inspect
 import sys
 import threading
@@ -12,9 +11,6 @@ from types import FrameType
 import pytest
 
 from pubsub.monitor.stacks import Call, frames_of, stack_of, thread_stacks
-
-#: Python 3.10 does not know the class of a function
-CLASS = "Waiter." if sys.version_info >= (3, 11) else ""
 
 
 class Waiter:
@@ -54,7 +50,7 @@ def test_every_thread_is_listed_the_current_one_first(waiter: Waiter) -> None:
     assert stacks[0].name == threading.current_thread().name
     assert stacks[0].calls[0].function == "pubsub.monitor.stacks.thread_stacks"
     (stack,) = (each for each in stacks if each.name == "waiter")
-    assert f"{__name__}.{CLASS}wait" in [call.function for call in stack.calls]
+    assert f"{__name__}.Waiter.wait" in [call.function for call in stack.calls]
     assert "a secret" not in repr(stacks)
 
 
@@ -66,19 +62,3 @@ def test_thread_without_a_name_has_its_number(monkeypatch: pytest.MonkeyPatch) -
 
     monkeypatch.setattr(sys, "_current_frames", frames)
     assert [stack.name for stack in thread_stacks()] == ["5"]
-
-
-def test_no_garbage_is_collected_while_the_frames_of_other_threads_are_read(
-    waiter: Waiter, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """A finalizer could let such a thread continue, and Python 3.11 would read freed memory."""
-    collects = []
-
-    def read(frame: FrameType | None) -> list[FrameType]:
-        collects.append(gc.isenabled())
-        return frames_of(frame)
-
-    monkeypatch.setattr("pubsub.monitor.stacks.frames_of", read)
-    assert "waiter" in [stack.name for stack in thread_stacks()]
-    assert set(collects) == {False}
-    assert gc.isenabled()

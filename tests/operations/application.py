@@ -123,7 +123,7 @@ class Application:
         await self.advance()
 
     async def close(self) -> None:
-        # wait_for() before Python 3.12 can swallow a cancellation
+        # nats-py can swallow a cancellation
         while running := [task for task in self._tasks if task.cancel()]:
             await asyncio.wait(running, timeout=1)
         await self._stack.aclose()
@@ -159,7 +159,7 @@ class Application:
                         if not json.loads(reply.data).get("cluster", {}).get("leader"):
                             return False
                 await self.clients["leaf"].request("$JS.hub.API.INFO", timeout=1)
-            except (nats.errors.Error, OSError):
+            except nats.errors.Error, OSError:
                 return False
             return True
 

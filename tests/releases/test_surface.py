@@ -66,7 +66,7 @@ def find(name: str) -> object:
 def exists(name: str) -> bool:
     try:
         find(name)
-    except (AttributeError, ImportError, KeyError):
+    except AttributeError, ImportError, KeyError:
         return False
     return True
 

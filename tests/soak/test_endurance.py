@@ -40,7 +40,7 @@ class _Stream:
             self.messages[self.last] = payload
             self.messages.pop(self.last - _MAX_MSGS, None)
         if is_new:
-            raise asyncio.TimeoutError
+            raise TimeoutError
         return SimpleNamespace(seq=self.ids[key])
 
     async def get_msg(self, _: str, sequence: int) -> object:
@@ -51,7 +51,7 @@ class _Stream:
     async def fetch(self, *_: object) -> list[object]:
         sequence = self.late.pop() if self.late else self.floor + 1
         if sequence > self.last:
-            raise asyncio.TimeoutError
+            raise TimeoutError
         metadata = SimpleNamespace(sequence=SimpleNamespace(stream=sequence))
         ack = AsyncMock(side_effect=lambda _: setattr(self, "floor", sequence))
         if self.undoes_delivery:

@@ -37,7 +37,7 @@ Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
 
 def _now() -> dt.datetime:
-    return dt.datetime.now(dt.timezone.utc).replace(microsecond=0)
+    return dt.datetime.now(dt.UTC).replace(microsecond=0)
 
 
 def new_key(kind: str = "ec") -> Key:
@@ -47,7 +47,7 @@ def new_key(kind: str = "ec") -> Key:
     return ec.generate_private_key(ec.SECP256R1())
 
 
-#: Python 3.13 verifies with VERIFY_X509_STRICT, which requires this and the key identifiers.
+#: Python verifies with VERIFY_X509_STRICT, which requires this and the key identifiers.
 _CA_USAGE = x509.KeyUsage(
     digital_signature=False,
     content_commitment=False,
@@ -95,7 +95,7 @@ class Issued:
         """The expiry in epoch seconds."""
         aware = getattr(self.certificate, "not_valid_after_utc", None)
         if aware is None:
-            aware = self.certificate.not_valid_after.replace(tzinfo=dt.timezone.utc)
+            aware = self.certificate.not_valid_after.replace(tzinfo=dt.UTC)
         return float(aware.timestamp())
 
     def options(self, **others: object) -> TlsOptions:

@@ -107,7 +107,7 @@ class _Failures:
                 self._show("\n    ".join([f"FAILED {report.nodeid} ({report.when})", *lines]))
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
-    def pytest_sessionfinish(self, session: pytest.Session) -> Generator[None, None, None]:
+    def pytest_sessionfinish(self, session: pytest.Session) -> Generator[None]:
         """Rerun after pytest's summary, when the workers have ended."""
         yield
         flaky = self._rerun(session)

@@ -7,7 +7,6 @@ needs Linux and root.
 
 from __future__ import annotations
 
-import ctypes
 import os
 import shutil
 import subprocess
@@ -19,7 +18,6 @@ __all__ = ["Machines", "why_no_machines"]
 
 #: A network that is reserved for benchmarks (RFC 2544). The tests have its first address.
 _NETWORK = "198.18.0"
-_CLONE_NEWNET = 0x40000000
 
 
 def why_no_machines() -> str:
@@ -30,12 +28,6 @@ def why_no_machines() -> str:
         return "network namespaces need ip, unshare and nsenter: apt-get install iproute2"
     done = subprocess.run(["unshare", "--net", "--mount", "true"], capture_output=True, text=True)
     return f"this machine refuses namespaces: {done.stderr.strip()}" if done.returncode else ""
-
-
-def _call(name: str, *arguments: int) -> None:
-    # Python has os.unshare and os.setns only from 3.12 on.
-    if getattr(ctypes.CDLL(None, use_errno=True), name)(*arguments):
-        raise OSError(ctypes.get_errno(), f"{name} failed")
 
 
 def _ip(*commands: str, on: tuple[str, ...] = ()) -> None:
@@ -53,8 +45,8 @@ class Machines(ExitStack):
 
     def __enter__(self) -> Machines:
         outside = self.enter_context(Path("/proc/thread-self/ns/net").open("rb"))
-        _call("unshare", _CLONE_NEWNET)
-        self.callback(_call, "setns", outside.fileno(), 0)
+        os.unshare(os.CLONE_NEWNET)
+        self.callback(os.setns, outside)
         self._hosts.write_text("127.0.0.1 localhost\n")
         _ip(
             "link set lo up",

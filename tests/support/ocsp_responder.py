@@ -39,7 +39,7 @@ def make_response(
     :param signer: signs instead of the authority, and its certificate is in the response.
     :param impostor: signs instead of the authority, which the response does not reveal.
     """
-    now = dt.datetime.now(dt.timezone.utc).replace(microsecond=0)
+    now = dt.datetime.now(dt.UTC).replace(microsecond=0)
     builder = ocsp.OCSPResponseBuilder().add_response(
         cert=certificate,
         issuer=authority.certificate,

@@ -56,7 +56,7 @@ def visit(
                 return Visit(b"".join(staples), b"")
             tls.send(b'CONNECT {"verbose":false}\r\nPING\r\n')
             answer = _patiently(sock, lambda: tls.recv(4096))
-        except (SSL.Error, OSError):
+        except SSL.Error, OSError:
             answer = b""
     return Visit(b"".join(staples), answer)
 

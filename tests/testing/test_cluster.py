@@ -183,7 +183,7 @@ def test_server_that_died_fails_the_test(pubsub_cluster):
 def status(pid: int, field: str) -> str:
     try:
         return re.search(rf"{field}:\s+(\w+)", Path(f"/proc/{pid}/status").read_text())[1]
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return ""
 
 

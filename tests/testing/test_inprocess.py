@@ -30,13 +30,13 @@ async def _converse(url: str) -> bytes:
 @pytest_twisted.inlineCallbacks
 def test_client_in_another_thread_can_connect(
     pubsub_inprocess: InProcessServer,
-) -> Generator[Any, Any, None]:
+) -> Generator[Any, Any]:
     data = yield deferToThread(asyncio.run, _converse(pubsub_inprocess.url))
     assert data == b"hello"
 
 
 @pytest_twisted.inlineCallbacks
-def test_after_stop_connections_are_refused() -> Generator[Any, Any, None]:
+def test_after_stop_connections_are_refused() -> Generator[Any, Any]:
     server = InProcessServer(reactor=reactor)
     yield server.start()
     assert server.url == f"nats://127.0.0.1:{server.port}"
@@ -47,7 +47,7 @@ def test_after_stop_connections_are_refused() -> Generator[Any, Any, None]:
 
 
 @pytest_twisted.inlineCallbacks
-def test_options_are_applied_except_host_and_port() -> Generator[Any, Any, None]:
+def test_options_are_applied_except_host_and_port() -> Generator[Any, Any]:
     server = InProcessServer(Options(host="0.0.0.0", port=4222, server_name="nina"))
     yield server.start()
     try:
@@ -59,7 +59,7 @@ def test_options_are_applied_except_host_and_port() -> Generator[Any, Any, None]
 
 
 @pytest_twisted.inlineCallbacks
-def test_streams_without_a_directory_end_with_the_server() -> Generator[Any, Any, None]:
+def test_streams_without_a_directory_end_with_the_server() -> Generator[Any, Any]:
     server = InProcessServer(Options(jetstream=JetStreamOptions(enabled=True)))
     yield server.start()
     store = Path(server.server.options.jetstream.store_dir, "pubsub")

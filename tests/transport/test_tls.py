@@ -419,7 +419,7 @@ def test_not_after_is_that_of_the_first_certificate_to_expire(ca, server) -> Non
 
 
 def test_expiry_is_compared_with_the_given_clock(server) -> None:
-    later = dt.datetime(2100, 1, 1, tzinfo=dt.timezone.utc).timestamp()
+    later = dt.datetime(2100, 1, 1, tzinfo=dt.UTC).timestamp()
     assert "expired" in ServerTls(server.options(), wall=lambda: later).warnings[0]
     assert "not valid before" in ServerTls(server.options(), wall=lambda: 0.0).warnings[0]
 

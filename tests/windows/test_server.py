@@ -163,7 +163,7 @@ def test_connections_beyond_the_reactor_are_refused_and_the_others_served(tmp_pa
 def is_served(server):
     try:
         return log_in(server) == PONG
-    except (AssertionError, OSError, StopIteration):
+    except AssertionError, OSError, StopIteration:
         return False
 
 

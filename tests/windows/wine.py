@@ -15,10 +15,11 @@ import subprocess
 import sys
 from pathlib import Path
 
+from tests.support.conda import VERSION, python_command
+
 ROOT = Path(__file__).parents[2]
 CACHE = Path(os.environ.get("PUBSUB_WINE_DIR") or Path.home() / ".cache/pubsub-wine").absolute()
 DEBIAN = CACHE / "debian"
-VERSION = "3.11"
 #: What the tests need besides the package. The workflow has the same.
 REQUIREMENTS = "tests/windows/requirements.txt"
 #: pip evaluates markers for the host, so it would leave out the first two. The others build.
@@ -87,9 +88,7 @@ def _unpack_debian() -> None:
 
 def _unpack_python() -> None:
     shutil.rmtree(DEBIAN / "python", ignore_errors=True)
-    options = ["--yes", "--quiet", "--platform=win-64", "--channel=conda-forge"]
-    options += [f"--prefix={DEBIAN}/python", f"python={VERSION}"]
-    _run("micromamba", "create", *options)
+    _run(*python_command(DEBIAN / "python", "--platform=win-64"))
     # micromamba puts pip where Linux would have it, and Wine cannot tell "lib" from "Lib".
     shutil.rmtree(DEBIAN / "python/lib", ignore_errors=True)
     if python("-m", "ensurepip", "--default-pip"):

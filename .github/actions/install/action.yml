@@ -12,7 +12,7 @@ runs:
         cache-dependency-path: pubsub/consensus/engine/go.sum
     - uses: actions/setup-node@v6
       with:
-        node-version: 20
+        node-version: 26
     - run: .ci/run install
       shell: bash
       env:

@@ -55,7 +55,7 @@ def what_is_wrong(schema: Validator, payload: bytes) -> str:
     """Return why a payload does not match, ``""`` if it does."""
     try:
         value = json.loads(payload, parse_constant=_refuse)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return "not JSON"
     error = best_match(schema.iter_errors(value))
     return f"{error.json_path}: {error.message}" if error is not None else ""

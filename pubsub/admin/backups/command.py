@@ -105,7 +105,7 @@ class _Schedule:
                 following = time.monotonic() + self._every
                 try:
                     self._run_once(job)
-                except (UsageError, NewerFormat):
+                except UsageError, NewerFormat:
                     raise
                 except (PubSubError, OSError) as error:
                     complain(f"the run has failed, and will be repeated: {error}")

@@ -41,9 +41,7 @@ _PADDING = skippable(0xFE, b"\0")
 _LISTS = ("lost", "deleted", "subjects")
 
 
-def _contents(
-    chain: Chain, piece: BackupPiece, progress: Progress
-) -> Generator[Content | None, None, None]:
+def _contents(chain: Chain, piece: BackupPiece, progress: Progress) -> Generator[Content | None]:
     """Yield the contents of an archive, and ``None`` after each read."""
     reader = BackupReader(joined=True)
     try:

@@ -17,7 +17,7 @@ import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.admin.backups.chains import CHAINS, DAY, directory_of, start_of
@@ -74,7 +74,7 @@ class BackupRun(NamedTuple):
     @property
     def time(self) -> str:
         """Its end, as ``--at`` takes it."""
-        moment = datetime.fromtimestamp(self.ended // 10**9, timezone.utc)
+        moment = datetime.fromtimestamp(self.ended // 10**9, UTC)
         return f"{moment:%Y-%m-%dT%H:%M:%S}.{self.ended // _MILLISECOND % 1000:03}Z"
 
     def __str__(self) -> str:
@@ -127,7 +127,7 @@ class RunHistory:
                 )
         except PlaceAbsent:
             raise DamagedPiece(self.place, run.name, "missing") from None
-        except (ValueError, TypeError, KeyError, RecursionError):
+        except ValueError, TypeError, KeyError, RecursionError:
             raise DamagedPiece(self.place, run.name) from None
         if _digest(data) != run.checksum:
             raise DamagedPiece(self.place, run.name)

@@ -30,7 +30,7 @@ _CHUNK = 256 * 1024
 
 async def contents_of(
     side: Side, name: str, *, joined: bool = True, consumers: bool = False
-) -> AsyncGenerator[Content, None]:
+) -> AsyncGenerator[Content]:
     """Read a stream with bounded memory.
 
     :raises MoveFailed: its archive is incomplete or corrupt.
@@ -70,7 +70,7 @@ class ArchiveEnd:
             raise MoveFailed(f"the backup of the source is invalid: {error}") from None
 
 
-async def _next_entries(contents: AsyncGenerator[Content, None]) -> bytes:
+async def _next_entries(contents: AsyncGenerator[Content]) -> bytes:
     async for content in contents:
         if isinstance(content, MessageRun):
             return content.entries

@@ -160,7 +160,7 @@ def _read(reference: str) -> bytes:
     if reference.startswith("data:"):
         try:
             return base64.b64decode(reference.split(";base64,")[1], validate=True)
-        except (IndexError, ValueError):
+        except IndexError, ValueError:
             raise UsageError("embedded credentials must be data:;base64,…") from None
     return read_file(_path(reference))
 
@@ -210,7 +210,7 @@ def _tls(endpoint: Endpoint) -> dict[str, Any]:
         authority = read_file(ca).decode("ascii", "ignore") if ca else None
         context = ssl.create_default_context(cadata=authority)
         # Accept what the nats CLI accepts: an intermediate as the authority, and certificates
-        # without the extensions that Python requires since 3.13.
+        # without the extensions that Python requires.
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         if cert or key:

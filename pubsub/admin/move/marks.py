@@ -47,7 +47,7 @@ def read_mark(text: str) -> CopyMark | None:
     """``None`` if the text is no mark."""
     try:
         mark = CopyMark(*json.loads(text))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None
     return mark if [*map(type, mark)] == [*map(type, CopyMark("", 0, "", ""))] else None
 
@@ -62,7 +62,7 @@ def load_mark(info: Fields) -> CopyMark | None:
     """The mark in the file for the stream with this info."""
     try:
         return read_mark(_path(info).read_text("ascii", "replace"))
-    except (OSError, RuntimeError):
+    except OSError, RuntimeError:
         return None
 
 

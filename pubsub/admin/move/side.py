@@ -162,7 +162,7 @@ class Side:
             answer = json.loads(await self._request(subject, data, timeout) or b"{}")
         except nats.errors.NoRespondersError:
             raise self.failure(f"has no JetStream that answers {subject}") from None
-        except (nats.errors.Error, asyncio.TimeoutError, ValueError):
+        except TimeoutError, nats.errors.Error, ValueError:
             raise self.failure(f"has not answered {subject}") from None
         return self._checked(answer)
 
@@ -216,7 +216,7 @@ class Side:
                 await self.client.publish(subject, body, f"{reply}-{index}")
             await asyncio.wait_for(batch.done.wait(), _PATIENCE)
             return {index: json.loads(answer) for index, answer in batch.answers.items()}
-        except (nats.errors.Error, asyncio.TimeoutError, ValueError):
+        except TimeoutError, nats.errors.Error, ValueError:
             raise self.failure(f"has not answered {subject}") from None
 
     async def pages(self, verb: str, member: str) -> list[Any]:
@@ -245,7 +245,7 @@ class Side:
                     yield message.data
                     if message.reply:
                         await self.client.publish(message.reply)
-            except (nats.errors.Error, asyncio.TimeoutError):
+            except TimeoutError, nats.errors.Error:
                 raise self.failure("has not completed its backup") from None
             status = message.headers or {}
             if status.get("Status", "204") != "204":
@@ -297,7 +297,7 @@ async def _connect(title: str, endpoint: Endpoint, command: str) -> Side:
                 error_cb=side.note_error,
                 **options,
             )
-        except (nats.errors.Error, OSError, asyncio.TimeoutError) as error:
+        except (TimeoutError, nats.errors.Error, OSError) as error:
             if not isinstance(error, nats.errors.NoServersError):
                 await side.note_error(error)
             failures.append(side.failure(f"at {urlsplit(url).netloc} cannot be reached"))

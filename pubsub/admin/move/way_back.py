@@ -129,7 +129,7 @@ class StagedRestore:
         while True:
             try:
                 copy = await asyncio.wait_for(describe(self._target, self._stream.name), timeout)
-            except asyncio.TimeoutError:
+            except TimeoutError:
                 # until the timeouts of the requests themselves come first
                 timeout *= 2
             except MoveFailed:

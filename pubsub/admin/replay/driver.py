@@ -82,7 +82,7 @@ class ReplayDriver:
                 or "code" in answer.get("error", {})
                 or answer["type"].startswith("io.nats.")
             )
-        except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+        except ValueError, TypeError, KeyError, AttributeError, RecursionError:
             # A plain subscriber of a job's subject can answer before the stream does.
             return
         if is_jetstream and isinstance(answer, dict) and isinstance(answer.get("error", {}), dict):
@@ -151,5 +151,5 @@ class ReplayDriver:
                 self._answer(reply, _error("the job and its headers exceed max_payload"))
             else:
                 await self._client.publish(job.subject, job.payload, reply, cast("Any", headers))
-        except (ValueError, nats.errors.BadHeaderError, nats.errors.BadSubjectError):
+        except ValueError, nats.errors.BadHeaderError, nats.errors.BadSubjectError:
             self._answer(reply, _error("a header is malformed, or is not UTF-8"))

@@ -66,7 +66,7 @@ def zone(name: str) -> dt.tzinfo | None:
         return None
     try:
         return ZoneInfo(name)
-    except (ValueError, OSError, KeyError):  # ZoneInfoNotFoundError is a KeyError
+    except ValueError, OSError, KeyError:  # ZoneInfoNotFoundError is a KeyError
         raise CredentialsError(f"unknown time zone {name[:64]!r}") from None
 
 

@@ -65,7 +65,7 @@ def _load(entry: Any) -> IssuerKey | None:
         if not algorithms or not signs or "d" in entry:
             return None
         key = PyJWK(entry).key
-    except (PyJWTError, KeyError, TypeError, ValueError):
+    except PyJWTError, KeyError, TypeError, ValueError:
         return None
     if kind == "RSA" and key.key_size < _SHORTEST_RSA:
         return None

@@ -61,7 +61,7 @@ class EncodedChunk(NamedTuple):
 
 Parts: TypeAlias = "Iterator[bytes | EncodedChunk | Deferred[Any] | None]"
 #: All parts. It has to be closed if they are not read to the end, since it watches the stream.
-Archive: TypeAlias = "Generator[bytes | EncodedChunk | Deferred[Any] | None, None, None]"
+Archive: TypeAlias = "Generator[bytes | EncodedChunk | Deferred[Any] | None]"
 
 _SECOND = 1_000_000_000
 

@@ -186,7 +186,7 @@ class StreamScan:
         """Keep a message; return whether that was possible without a wait, and within the room."""
         try:
             message = load_now(self._store, seq)
-        except (NotCached, StoreFailed):
+        except NotCached, StoreFailed:
             return False
         if message is not None and seq not in self._copies:
             self._copies[seq] = message

@@ -100,7 +100,7 @@ class Hello(NamedTuple):
             report = Report(*report[: len(Report._fields)])
             membership = None if membership is None else MetaMembership(*membership)
             hello = cls(name, decode_change(record), report, membership, *rest)
-        except (ValueError, TypeError, LookupError, RecursionError):
+        except ValueError, TypeError, LookupError, RecursionError:
             return None
         typed = hello if membership is not None else hello._replace(membership=_TYPES.membership)
         return hello if _is_like(typed, _TYPES) and name.isalnum() else None

@@ -66,7 +66,7 @@ def _needs(record: StreamRecord) -> _Needs:
         storage = MEMORY if config.get("storage") == MEMORY else FILE
         reserved = max(int(config.get("max_bytes") or 0), 0)
         return _Needs(subjects, Share(int(config.get("num_replicas") or 1), storage, reserved))
-    except (ValueError, TypeError, AttributeError):
+    except ValueError, TypeError, AttributeError:
         # a stream whose configuration is damaged still has its name
         return _Needs((), Share(1, FILE, 0))
 

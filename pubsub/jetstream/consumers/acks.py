@@ -131,5 +131,5 @@ def _delay(text: bytes) -> int:
             delay = decode_object(text).fields.get("delay", 0)
             return delay if type(delay) is int and delay > 0 else 0
         return max(0, round(parse_duration(text.decode("ascii", "replace")) * _SECOND))
-    except (InvalidJson, ValueError):
+    except InvalidJson, ValueError:
         return 0

@@ -22,6 +22,6 @@ def idle_heartbeat(metadata: Mapping[str, str], key: str = IDLE_HEARTBEAT) -> fl
     """The interval in seconds; 0.0 if it is missing or invalid."""
     try:
         seconds = parse_duration(metadata[key])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return 0.0
     return seconds if _SHORTEST <= seconds <= _LONGEST else 0.0

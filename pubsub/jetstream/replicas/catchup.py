@@ -344,7 +344,7 @@ class Recovery:
         return f"the replica {text}{self._status and ': '}{self._status}"
 
     @inlineCallbacks
-    def stop(self) -> Generator[Any, Any, None]:
+    def stop(self) -> Generator[Any, Any]:
         """End all work. Fires when the replica's store may be closed."""
         self._stopped = True
         self._source.stop()

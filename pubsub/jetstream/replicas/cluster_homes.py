@@ -105,7 +105,7 @@ class ClusterHomes(SharedCatalog):
         """Return the configuration of a stream on any server."""
         try:
             return self._meta.catalog.account(self._account.name).config(stream)
-        except (InvalidField, InvalidJson):
+        except InvalidField, InvalidJson:
             return None
 
     def alternates(self, stream: str, cluster: str | None) -> Sequence[dict[str, str]]:

@@ -87,7 +87,7 @@ class Following:
     def _configure(self, store: IStreamStore) -> None:
         try:
             config = StreamConfig.from_json(decode_object(store.config), unknown=lambda name: None)
-        except (InvalidField, InvalidJson):
+        except InvalidField, InvalidJson:
             # the start of the stream reports that
             config = None
         if self.notes is not None and (config is None or not self.notes.fits(config)):

@@ -188,7 +188,7 @@ def consumer_info(replica: Replica, name: str) -> dict[str, Any] | None:
         return None
     try:
         record, progress = ConsumerRecord.decode(known[0]), known[1].progress()
-    except (InvalidField, InvalidJson):
+    except InvalidField, InvalidJson:
         return None
     delivered, acknowledged = read_activity(OwnRecord.ACTIVITY.get(store, name))
     return {

@@ -869,7 +869,7 @@ class Replica:
     # the end
 
     @inlineCallbacks
-    def close(self) -> Generator[Any, Any, None]:
+    def close(self) -> Generator[Any, Any]:
         """Hand the stream over if that takes little time, and close the group and the store. The
         stream leaves its account at once."""
         self._is_closed = True
@@ -889,7 +889,7 @@ class Replica:
             yield store.close()
 
     @inlineCallbacks
-    def destroy(self, deleted: bool = True) -> Generator[Any, Any, None]:
+    def destroy(self, deleted: bool = True) -> Generator[Any, Any]:
         """End the replica, and delete its store.
 
         :param deleted: whether the stream was deleted; otherwise other servers keep it.
@@ -907,7 +907,7 @@ class Replica:
         return self._end()
 
     @inlineCallbacks
-    def _halt(self) -> Generator[Any, Any, None]:
+    def _halt(self) -> Generator[Any, Any]:
         """Close the group, and stop all that uses the store."""
         stopping = self.recovery.stop()
         self._close_group()
@@ -937,7 +937,7 @@ class Replica:
             self._cancel(call)
 
     @inlineCallbacks
-    def dissolve(self) -> Generator[Any, Any, None]:
+    def dissolve(self) -> Generator[Any, Any]:
         """End a group whose only voter is this replica. A running stream goes on as a single one;
         otherwise the store belongs to the caller, as ``single``.
 

@@ -152,7 +152,7 @@ class Forwarding:
                 self._returned(Return(*returned))
             requests = [_decode(sender, row, source) for row in rows]
             is_stale = rows and not self._is_valid(sender, token)
-        except (ValueError, TypeError, OverflowError, RecursionError):
+        except ValueError, TypeError, OverflowError, RecursionError:
             self._log.warn(_UNREADABLE)
             return
         for routed in requests:

@@ -81,7 +81,7 @@ def read_total(last_of: _LastOf, subject: bytes) -> Total:
         value = _read_value(last.payload)
         sources = h.read_headers(last.headers).get(SOURCES)
         origins: Any = decode(sources) if sources else {}
-    except (InvalidJson, StoreFailed):
+    except InvalidJson, StoreFailed:
         raise ApiError(errors.MESSAGE_COUNTER_BROKEN) from None
     if not isinstance(origins, dict) or not all(isinstance(e, dict) for e in origins.values()):
         raise ApiError(errors.MESSAGE_COUNTER_BROKEN)

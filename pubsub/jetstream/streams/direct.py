@@ -93,7 +93,7 @@ Sender: TypeAlias = "Callable[[bytes], object]"
 #: Returns whether the link for the answers is full. For a local client it is ``bool``: never.
 IsFull: TypeAlias = Callable[[], bool]
 #: The answers; ``None`` where the work can be interrupted.
-Found: TypeAlias = Generator["Answer | Sender | Deferred[Any] | None", None, None]
+Found: TypeAlias = Generator["Answer | Sender | Deferred[Any] | None"]
 
 
 @dataclass(frozen=True)
@@ -700,7 +700,7 @@ def read_get(subject: str, body: bytes) -> Steps[GetRequest]:
             if not request.is_empty or request.batch or request.up_to_seq or request.up_to_time:
                 raise GetRefused(408, "Bad Request")
             return GetRequest.from_json({"last_by_subj": subject, "no_hdr": request.no_hdr})
-    except (InvalidJson, InvalidField):
+    except InvalidJson, InvalidField:
         raise GetRefused(408, "Malformed Request") from None
     if request.is_empty:
         raise GetRefused(408, "Empty Request")

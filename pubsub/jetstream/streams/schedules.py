@@ -8,7 +8,7 @@ the subject ``Nats-Schedule-Target``. This module has the rules for the headers;
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from datetime import datetime, timezone, tzinfo
+from datetime import UTC, datetime, tzinfo
 from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -74,7 +74,7 @@ class Firing(NamedTuple):
     def render(self) -> bytes:
         """The time as RFC 3339, in the time zone of the schedule."""
         seconds, rest = divmod(self.time, _SECOND)
-        text = datetime.fromtimestamp(seconds, timezone.utc).astimezone(self.zone).isoformat()
+        text = datetime.fromtimestamp(seconds, UTC).astimezone(self.zone).isoformat()
         fraction = f".{rest:09d}".rstrip("0") if rest else ""
         return (text[:19] + fraction + text[19:].replace("+00:00", "Z")).encode()
 
@@ -93,7 +93,7 @@ def next_firing(given: Mapping[bytes, bytes], after: int, now: int) -> Firing | 
     :param after: the time of the previous message, or that of the schedule itself.
     :raises ApiError: the schedule is invalid.
     """
-    zone = _read_zone(given[_TIME_ZONE]) if _TIME_ZONE in given else timezone.utc
+    zone = _read_zone(given[_TIME_ZONE]) if _TIME_ZONE in given else UTC
     pattern = given.get(h.SCHEDULE, b"").decode(errors="replace")
     if not pattern:
         return None
@@ -103,20 +103,20 @@ def next_firing(given: Mapping[bytes, bytes], after: int, now: int) -> Firing | 
             raise ValueError("the time zone has no effect")
         if kind == "@at":
             time = min(max(_parse_moment(value), 0), _LATEST)
-            return Firing(time, False, timezone.utc)
+            return Firing(time, False, UTC)
         if kind == "@every":
             interval = round(parse_duration(value) * _SECOND)
             if interval < _SECOND:
                 raise ValueError("the interval is too short")
             time = _rounded(after) + interval
             time = time if time >= now else _rounded(now) + interval
-            return Firing(time, True, timezone.utc)
+            return Firing(time, True, UTC)
         pattern = _PATTERNS.get(pattern, pattern)
         time = cron.next_time(pattern, zone, after // _SECOND) * _SECOND
         if time < now:
             time = cron.next_time(pattern, zone, _rounded(now) // _SECOND) * _SECOND
         return Firing(time, True, zone)
-    except (ValueError, OverflowError, InvalidField):
+    except ValueError, OverflowError, InvalidField:
         raise ApiError(errors.MESSAGE_SCHEDULES_PATTERN_INVALID) from None
 
 
@@ -146,7 +146,7 @@ def _read_zone(name: bytes) -> tzinfo | None:
         return None
     try:
         return ZoneInfo(name.decode())
-    except (KeyError, ValueError, OSError):
+    except KeyError, ValueError, OSError:
         raise ApiError(errors.MESSAGE_SCHEDULES_TIME_ZONE_INVALID) from None
 
 

@@ -37,7 +37,7 @@ def read_login(header: str) -> dict[str, str]:
     """
     try:
         found = decode_object(base64.b64decode(header, validate=True)) if header else {}
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise BadMonitorQuery("the login cannot be read") from None
     return {name: str(found[name]) for name in _LOGIN if found.get(name)}
 

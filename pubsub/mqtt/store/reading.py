@@ -58,7 +58,7 @@ def _load_cached(store: IStreamStore, seqs: Sequence[int]) -> list[StoredMessage
     for seq in seqs:
         try:
             message = load_now(store, seq)
-        except (StoreFailed, NotCached):
+        except StoreFailed, NotCached:
             if not messages:
                 raise
             break

@@ -75,7 +75,7 @@ def _converted(headers: bytes, payload: bytes) -> tuple[bytes, bytes]:
         else:
             fields = json.loads(payload)
             flags, payload = int(fields["flags"]), base64.b64decode(fields.get("msg", ""))
-    except (LookupError, RecursionError, TypeError, ValueError, OverflowError):
+    except LookupError, RecursionError, TypeError, ValueError, OverflowError:
         return headers, payload
     return to_headers(min(flags >> 1 & 3, 2), True, {}, 0), payload if flags >= 0 else b""
 

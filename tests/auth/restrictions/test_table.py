@@ -77,7 +77,7 @@ def observe(login, number, way, credentials):
         others = partial(client, f"w{number}", f"A{number}"), partial(client, "n", "N")
         try:
             return login.rows[number].probe(Visit(way, peer, *others))
-        except (ConnectionError, ssl.SSLEOFError):
+        except ConnectionError, ssl.SSLEOFError:
             return REFUSED
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -143,6 +142,6 @@ async def no_one_answers(client: Client, subject: str) -> bool:
         await client.request(subject, b"?", timeout=0.5)
     except nats.errors.NoRespondersError:
         return True
-    except asyncio.TimeoutError:
+    except TimeoutError:
         return False
     return False

@@ -57,7 +57,7 @@ def test_clients_use_jetstream_at_the_other_end(
         """Whether the interest of the stream has arrived."""
         try:
             await client.request("readings.probe", b"", timeout=1)
-        except (nats.errors.NoRespondersError, nats.errors.TimeoutError):
+        except nats.errors.NoRespondersError, nats.errors.TimeoutError:
             return False
         await client.jetstream(domain="there").purge_stream("READINGS")
         return True

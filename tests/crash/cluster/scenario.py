@@ -186,7 +186,7 @@ class Scenario:
             reading = read_stream(self.clients.any(machine.number), workload.name)
             try:
                 found = await asyncio.wait_for(reading, RECOVERY / 6)
-            except asyncio.TimeoutError:
+            except TimeoutError:
                 raise Unknown("the reading has stopped") from None
             if (await self.members(workload))[0] is not machine:
                 # a leader that finds damage steps down

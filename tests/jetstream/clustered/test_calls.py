@@ -23,8 +23,6 @@ from tests.simulation.cluster import Cluster
 pytestmark = pytest.mark.skipif(not COMPILED, reason="needs the compiled modules")
 
 _PACKAGE = os.path.dirname(pubsub.__file__) + os.sep
-#: These are calls only before Python 3.12.
-_INLINED = {"<listcomp>", "<dictcomp>", "<setcomp>"}
 _ROUNDS = 20
 #: The lowest of so many counts is taken: one may include periodic work, or fill caches.
 _ATTEMPTS = 3
@@ -111,7 +109,7 @@ def count_calls(cluster: Cluster, operation: Callable[[], None]) -> Counter[str]
         if event == "call" and cluster.scheduler.running and frame.f_back is not None:
             code, caller = frame.f_code, frame.f_back.f_code
             is_ours = any(each.co_filename.startswith(_PACKAGE) for each in (code, caller))
-            if is_ours and code.co_name not in _INLINED:
+            if is_ours:
                 calls[f"{code.co_filename.removeprefix(_PACKAGE)}:{code.co_name}"] += 1
 
     before = sys.getprofile()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -66,7 +66,7 @@ def test_next_time(pattern: str, expected: str) -> None:
 )
 def test_invalid_patterns_are_refused(pattern: str) -> None:
     with pytest.raises(ValueError, match=r"."):
-        next_time(pattern, timezone.utc, 0)
+        next_time(pattern, UTC, 0)
 
 
 def test_local_times() -> None:

@@ -38,10 +38,6 @@ def test_published_vectors_are_reproduced(length: int, digest: str) -> None:
     assert siphash13(bytes(range(length)), KEY).to_bytes(8, "little").hex() == digest
 
 
-@pytest.mark.skipif(
-    sys.implementation.name != "cpython" or sys.version_info < (3, 11),
-    reason="only CPython 3.11 and newer hash bytes by SipHash-1-3",
-)
 def test_hashes_equal_those_of_cpython_for_every_length() -> None:
     """With PYTHONHASHSEED=0, CPython's key is all zeros."""
     program = "print(*(hash(bytes(range(n))) % 2**64 for n in range(1, 200)))"

@@ -116,13 +116,13 @@ class Ledger:
             info = await self._consumer.consumer_info()
             if info.num_ack_pending + info.num_pending > 1:
                 raise Finding(f"{self.name} has lost an acknowledgement before {self.count}")
-            raise asyncio.TimeoutError("only an earlier message has arrived")
+            raise TimeoutError("only an earlier message has arrived")
         return message
 
     async def _ack(self, message: Msg) -> None:
         try:
             await message.ack_sync(REQUEST_TIMEOUT)
-        except asyncio.TimeoutError:
+        except TimeoutError:
             # A crash can undo a delivery. The new leader then confirms only its own.
             await (await self._fetch()).ack_sync(REQUEST_TIMEOUT)
 

@@ -90,7 +90,7 @@ class Run:
             try:
                 await asyncio.gather(*tasks)
             finally:
-                # Before Python 3.12, wait_for() can swallow a cancellation.
+                # nats-py can swallow a cancellation.
                 while running := [task for task in tasks if task.cancel()]:
                     await asyncio.wait(running, timeout=1)
             await self._audit()

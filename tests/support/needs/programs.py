@@ -15,8 +15,8 @@ from pubsub._release import NATS_VERSION
 _FOLLOWED = tuple(map(int, NATS_VERSION.split(".")))
 
 _INSTALL = {
-    "nats": "go install github.com/nats-io/natscli/nats@v0.5.0",
-    "nsc": "go install github.com/nats-io/nsc/v2@v2.15.0",
+    "nats": "go install github.com/nats-io/natscli/nats@v0.5.1",
+    "nsc": "go install github.com/nats-io/nsc/v2@v2.16.0",
     "nats-server": "apt-get install nats-server",
 }
 

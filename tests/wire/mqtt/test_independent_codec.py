@@ -17,7 +17,7 @@ from pubsub.wire.mqtt.reasons import Reason
 from tests.router.devices import Fleet
 from tests.support.needs.router import native_backend
 
-mqtt5 = pytest.importorskip("mqtt5", reason="mqtt5 needs CPython 3.11: pip install -e '.[test]'")
+mqtt5 = pytest.importorskip("mqtt5", reason="pip install -e '.[test]'")
 
 LETTERS = "ab/. *>:=%é😀"
 TOPICS = st.text(LETTERS, min_size=1)

@@ -417,7 +417,7 @@ def _issue_time(token: str) -> int:
     """Return the epoch seconds when a JWT of any kind was issued, 0 if it cannot be read."""
     try:
         time = written_claims(token).get("iat")
-    except (CredentialsError, InvalidJson, IndexError):
+    except CredentialsError, InvalidJson, IndexError:
         return 0
     return time if isinstance(time, int) else 0
 

@@ -42,7 +42,7 @@ class MemoryResolver:
                 self._log.info(
                     "Reloaded: account {name} has a newer JWT than the configuration", name=name
                 )
-            except (KeyError, CredentialsError):
+            except KeyError, CredentialsError:
                 book.disable(name)
 
     def fetch(self, account: str) -> Deferred[str]:

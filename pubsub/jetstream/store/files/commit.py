@@ -368,7 +368,7 @@ class GroupCommit:
                 done.callback(None)
 
     @inlineCallbacks
-    def _retire(self, path: str, covered: Sequence[str], erase: bool) -> Generator[Any, Any, None]:
+    def _retire(self, path: str, covered: Sequence[str], erase: bool) -> Generator[Any, Any]:
         """Remove a journal that has ended, when the files that it covers are on disk.
 
         :raises OSError: the journal stays until the next start, which replays and removes it.
@@ -395,7 +395,7 @@ class GroupCommit:
 
     def _remove_journal(
         self, path: str, covered: Sequence[str], erase: bool
-    ) -> Generator[Any, Any, None]:
+    ) -> Generator[Any, Any]:
         try:
             yield self.in_thread(sync_paths, self._disk, covered)
             yield from self._jobs_in_flight()
@@ -638,7 +638,7 @@ class GroupCommit:
         last: int,
         syncs: list[Deferred[None]],
         pause: float = _FIRST_REREAD,
-    ) -> Generator[Any, Any, None]:
+    ) -> Generator[Any, Any]:
         """:param pause: the seconds until this is repeated, if the files cannot be read."""
         self._rereads.pop(stream, None)
         self._reloading.add(stream)
@@ -655,7 +655,7 @@ class GroupCommit:
             stream.on_reloaded()
         self._check_idle(stream)
 
-    def _jobs_in_flight(self, stream: Committed | None = None) -> Generator[Any, Any, None]:
+    def _jobs_in_flight(self, stream: Committed | None = None) -> Generator[Any, Any]:
         """Wait for the present jobs, or for those of one stream."""
         for job in [*self._jobs]:
             if job in self._jobs and any(stream in (None, each.stream) for each in job.logs):

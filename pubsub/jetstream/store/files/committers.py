@@ -250,7 +250,7 @@ class ReplicaCommitter(HeldWrites):
         return self.is_complete and self.position == recorded
 
     @inlineCallbacks
-    def finish(self) -> Generator[Any, Any, None]:
+    def finish(self) -> Generator[Any, Any]:
         """Write the applied entries, and wait for the disk."""
         stream = self._stream
         if stream.failure is None:

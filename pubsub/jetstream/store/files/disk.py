@@ -112,7 +112,7 @@ def read_nowait(descriptor: int, size: int, offset: int) -> bytes:
     if not hasattr(os, "RWF_NOWAIT"):
         try:
             from pubsub.jetstream.store.files.preadv2 import read_with_libc
-        except (ImportError, OSError):
+        except ImportError, OSError:
             # Python has no ctypes, or is linked statically
             raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS)) from None
         return read_with_libc(descriptor, size, offset)

@@ -212,7 +212,7 @@ class Eraser:
         return Job("overwrite erased messages", segments, partial(self._erase, found), _SPACE)
 
     @inlineCallbacks
-    def _erase(self, found: dict[int, list[Erased]]) -> Generator[Any, Any, None]:
+    def _erase(self, found: dict[int, list[Erased]]) -> Generator[Any, Any]:
         # if a crash tears an overwritten entry, recovery must not treat it as the end of the log
         yield self._mark()
         yield self._upkeep.wait_for(self._group.forget_journal(erase=True))
@@ -237,7 +237,7 @@ class Eraser:
             raise failure
 
     @inlineCallbacks
-    def _overwrite(self, segment: Segment, messages: Sequence[Erased]) -> Generator[Any, Any, None]:
+    def _overwrite(self, segment: Segment, messages: Sequence[Erased]) -> Generator[Any, Any]:
         log = self._log
         yield self._make_local(segment)
         path = log.owned_path(segment)

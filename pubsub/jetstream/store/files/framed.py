@@ -195,7 +195,7 @@ class FramedDisk(Disk):
             if found is None:
                 try:
                     found = self._recognize(descriptor, path, create)
-                except (OSError, CannotOpen):
+                except OSError, CannotOpen:
                     self.inner.close(descriptor)
                     raise
             if found is not None:

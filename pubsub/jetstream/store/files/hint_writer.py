@@ -140,7 +140,7 @@ class HintWriter:
         segment.hinted, segment.subjects = False, None
 
     @inlineCallbacks
-    def erase(self, segment: Segment, seqs: Iterable[int]) -> Generator[Any, Any, None]:
+    def erase(self, segment: Segment, seqs: Iterable[int]) -> Generator[Any, Any]:
         """Remove erased messages from a hint: their headers as a part of the present job, which
         also runs while the stream closes, and their subjects later."""
         log = self._log
@@ -170,7 +170,7 @@ class HintWriter:
         return None
 
     @inlineCallbacks
-    def _upgrade(self, segment: Segment) -> Generator[Any, Any, None]:
+    def _upgrade(self, segment: Segment) -> Generator[Any, Any]:
         """Write an existing hint in the present format."""
         log, upkeep, pages = self._log, self._upkeep, None
         disk, path = log.files.disk, log.owned_path(segment)
@@ -195,7 +195,7 @@ class HintWriter:
             segment.pages = hint.pages
 
     @inlineCallbacks
-    def _write(self, segment: Segment) -> Generator[Any, Any, None]:
+    def _write(self, segment: Segment) -> Generator[Any, Any]:
         log, upkeep, index = self._log, self._upkeep, self._index()
         disk, path = log.files.disk, log.owned_path(segment)
         if segment.key in self._unread:

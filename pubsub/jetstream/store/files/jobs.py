@@ -174,7 +174,7 @@ class CommitJob:
             self._ended(self)
 
     @inlineCallbacks
-    def _finish_alone(self, work: LogWork) -> Generator[Any, Any, None]:
+    def _finish_alone(self, work: LogWork) -> Generator[Any, Any]:
         """Do the rest of a log's work, with retries; or remove what a failed flight has left."""
         reserve, attempts = self._group.reserve, _ATTEMPTS
         while (error := work.error) is not None:

@@ -67,7 +67,7 @@ class Marker:
             raise lock_failed(directory, error) from error
         try:
             self._read(path, disk.list(directory), findings or FileFindings())
-        except (OSError, StoreFailed):
+        except OSError, StoreFailed:
             self.release()
             raise
         self._written = max(self.version, _LEAST_WRITTEN)

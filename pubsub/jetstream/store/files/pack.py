@@ -196,7 +196,7 @@ def _write_beside(disk: FramedDisk, path: str, parts: Iterable[bytes]) -> str:
             disk.inner.sync(target)
         finally:
             disk.inner.close(target)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         with contextlib.suppress(OSError):
             disk.inner.remove(copy)
         raise
@@ -270,7 +270,7 @@ class Packer:
         return Job("archive a segment", [oldest], partial(self._archive, oldest), space)
 
     @inlineCallbacks
-    def _pack(self, segment: Segment) -> Generator[Any, Any, None]:
+    def _pack(self, segment: Segment) -> Generator[Any, Any]:
         # a packed segment must never be the last one, to which the next start appends
         yield self._upkeep.sync()
         compress = self.compressed
@@ -285,7 +285,7 @@ class Packer:
             self._done.add(segment.key)
 
     @inlineCallbacks
-    def _archive(self, segment: Segment) -> Generator[Any, Any, None]:
+    def _archive(self, segment: Segment) -> Generator[Any, Any]:
         path = self._log.owned_path(segment)
         name, parts = yield self._upkeep.read(self._upload, path)
         self._uploaded = ""
@@ -320,7 +320,7 @@ class Packer:
             self._disk.ledger.release(name)
 
     @inlineCallbacks
-    def make_local(self, segment: Segment) -> Generator[Any, Any, None]:
+    def make_local(self, segment: Segment) -> Generator[Any, Any]:
         """Bring a segment of the present job back from the archive, where nothing is modified."""
         path = self._log.owned_path(segment)
         if self._disk.archive is None:
@@ -332,7 +332,7 @@ class Packer:
             yield self._replace(segment, copy)
 
     @inlineCallbacks
-    def _replace(self, segment: Segment, copy: str) -> Generator[Any, Any, None]:
+    def _replace(self, segment: Segment, copy: str) -> Generator[Any, Any]:
         """Replace a segment by another version of it, unless the path of that is ``""``."""
         if copy:
             path = self._log.owned_path(segment)

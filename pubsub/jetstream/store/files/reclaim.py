@@ -439,7 +439,7 @@ class Reclaimer:
             self._group.release_publishers(self._log)
 
     @inlineCallbacks
-    def _remove(self, dead: list[Segment]) -> Generator[Any, Any, None]:
+    def _remove(self, dead: list[Segment]) -> Generator[Any, Any]:
         yield self._upkeep.sync()
         self._dropped += self._drop(dead)
         yield self._remove_dropped()
@@ -454,13 +454,13 @@ class Reclaimer:
         return [each.path for each in segments]
 
     @inlineCallbacks
-    def _remove_dropped(self) -> Generator[Any, Any, None]:
+    def _remove_dropped(self) -> Generator[Any, Any]:
         log = self._log
         yield self._upkeep.change(_remove_replaced, log.files.disk, log.directory, self._dropped)
         self._dropped = []
 
     @inlineCallbacks
-    def _join(self, run: list[Segment]) -> Generator[Any, Any, None]:
+    def _join(self, run: list[Segment]) -> Generator[Any, Any]:
         log, upkeep, index = self._log, self._upkeep, self._index()
         disk, first = log.files.disk, run[0]
         is_live = Liveness()
@@ -499,7 +499,7 @@ class Reclaimer:
         self._losses.segment_damaged(error.path, error.offset, segment.last_seq)
 
     @inlineCallbacks
-    def _replace(self, run: list[Segment], segment: Segment) -> Generator[Any, Any, None]:
+    def _replace(self, run: list[Segment], segment: Segment) -> Generator[Any, Any]:
         """Give a joined segment the name of the first one that it replaces. Readers use its
         earlier name until that is done, see ``FramedDisk.open``."""
         log = self._log
@@ -516,7 +516,7 @@ class Reclaimer:
         segment.path = first
         self._dropped += others
 
-    def _move(self, moved: array[int], segment: int) -> Generator[Any, Any, None]:
+    def _move(self, moved: array[int], segment: int) -> Generator[Any, Any]:
         """Update the places of the copied messages. A revert brings removed ones back with their
         former places, and perhaps the former dictionary of live bytes: then this begins again."""
         upkeep, index, reverts = self._upkeep, self._index(), -1

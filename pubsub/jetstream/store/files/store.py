@@ -165,7 +165,7 @@ class FileStore:
                 disk.sync_directory(directory)
                 if archive is not None:
                     self._open_ledger(archive, clock)
-            except (OSError, StoreFailed):
+            except OSError, StoreFailed:
                 self._marker.release()
                 raise
         except OSError as error:
@@ -419,7 +419,7 @@ class FileStore:
     def stay_open_for(self, work: Deferred[None]) -> Deferred[None]:
         """Let :meth:`close` wait for some work; return its result."""
 
-        def wait() -> Generator[Any, Any, None]:
+        def wait() -> Generator[Any, Any]:
             yield work
 
         return work if self._moving is None else self._move(wait)
@@ -427,7 +427,7 @@ class FileStore:
     def mark_deleted(self, account: str, name: str, log: StreamLog) -> Deferred[None]:
         """Let no start open a stream, or an earlier one that it has hidden so far."""
 
-        def mark() -> Generator[Any, Any, None]:
+        def mark() -> Generator[Any, Any]:
             yield self.finish_removals(account, name)
             try:
                 yield self._in_thread(self._directories.mark_deleted, log.directory)
@@ -610,7 +610,7 @@ class FileStore:
         yield from self._retire_unopened(new.account, new.name)
         return (yield from self._reopen(new, directory))
 
-    def _retire_unopened(self, account: str, name: str) -> Generator[Any, Any, None]:
+    def _retire_unopened(self, account: str, name: str) -> Generator[Any, Any]:
         for path, problem in [*self._reports.problems.items()]:
             if (problem.account, problem.stream) == (account, name):
                 yield self._in_thread(self._directories.move_out, path)

@@ -426,7 +426,7 @@ class FileStream(ReadableStream):
         return range(before + 1, self._index.subject_numbers + 1)
 
     @inlineCallbacks
-    def _mark(self) -> Generator[Any, Any, None]:
+    def _mark(self) -> Generator[Any, Any]:
         """Record durably that all writes so far are on disk, as a part of a job."""
         yield self._upkeep.sync()
         while self.has_changes:
@@ -653,7 +653,7 @@ class FileStream(ReadableStream):
         self.committer.sync_failed(failure)
 
     @inlineCallbacks
-    def reload(self) -> Generator[Any, Any, None]:
+    def reload(self) -> Generator[Any, Any]:
         """Return to the state that is on disk. If that cannot be read, the stream stays stale."""
         log = self.log
         segments, contents = log.synced_segments(), self._before_first_sync()

@@ -33,7 +33,7 @@ def connection_options(url: str, patience: float) -> dict[str, Any]:
     invalid = "jetstream: url is not a valid connection string"
     try:
         given = conninfo_to_dict(url)
-    except (psycopg.Error, UnicodeError):
+    except psycopg.Error, UnicodeError:
         raise ConfigError(invalid) from None
     if "\0" in url or _has_split_password(given):
         raise ConfigError(f"{invalid}; in a password, write @ as %40 and / as %2F")

@@ -409,9 +409,7 @@ def _write_files(
         cursor.executemany("DELETE FROM pubsub_files WHERE id = %s", removed)
 
 
-def new_blocks(
-    connection: Connection[Any], after: int
-) -> Generator[tuple[int, FileBlock], None, None]:
+def new_blocks(connection: Connection[Any], after: int) -> Generator[tuple[int, FileBlock]]:
     """Return the blocks after the one with the number ``after``, with their numbers."""
     sql = "SELECT * FROM pubsub_blocks WHERE change > %s ORDER BY change"
     with connection.cursor(binary=True) as cursor:

@@ -1,4 +1,4 @@
-"""The kinds of errors of SQLite. Python 3.10 has no error codes, only classes and texts."""
+"""The kinds of errors of SQLite."""
 
 from __future__ import annotations
 

@@ -147,7 +147,7 @@ def head_sum(stream: int, seq: int, time: int, subject: bytes, headers: int, pay
     """
     try:
         return crc32(_HEAD % (stream, seq, time, headers, payload, subject))
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return -1
 
 

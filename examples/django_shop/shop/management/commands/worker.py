@@ -88,7 +88,7 @@ class Command(BaseCommand):
                     return
                 for job in await queue.fetch(timeout=1):
                     await self.run(client, job, burst)
-            except asyncio.TimeoutError:
+            except TimeoutError:
                 pass
             except NatsError as error:
                 _log.warning("The queue is unavailable: %s", error)
