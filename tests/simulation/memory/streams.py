@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pubsub.jetstream.store.files.commit import SETTLED
 from tests.simulation.memory.app import DAY, EACH, FIRST, SECOND, App
 
 _TTL = "Nats-TTL: 24h"
@@ -193,7 +194,8 @@ def direct_gets(app: App) -> None:
 
 
 def streams_that_come_and_go(app: App) -> None:
-    for numbers in app.rounds(1):
+    # The file store refers to a stream for up to two such periods after its last commit.
+    for numbers in app.rounds(1, rest=2 * SETTLED):
         name = f"S{numbers[0]}"
         app.stream(name, allow_msg_ttl=True)
         app.client.consumer("c", name)
