@@ -151,6 +151,7 @@ async def damage(scenario: Scenario, is_wanted: Callable[[str], bool], *, all_do
         paths = machine.files(is_wanted)
         for path in chance.sample(paths, min(len(paths), chance.randint(1, 3))):
             chance.choice((machine.flip, machine.flip, machine.cut))(path, chance)
+            machine.needs_repair |= path.endswith(".journal")
             scenario.totals.add("damaged files")
     # they have the best chance to be elected
     await scenario.start(scenario.fragile)

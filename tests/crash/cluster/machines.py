@@ -45,6 +45,8 @@ class Machine:
         self.server = CrashServer(directory, config, flags, variables=self.storage.environment)
         #: whether it should be running
         self.is_up = False
+        #: whether a fault has damaged a journal, which fails the health until a repair
+        self.needs_repair = False
 
     def start(self) -> None:
         """Start or continue the server."""
@@ -100,6 +102,14 @@ class Machine:
     def wipe(self) -> None:
         """Replace the disk by an empty one."""
         for path in sorted(self.storage.tree, reverse=True)[:-1]:
+            self.storage.remove(path)
+        self.storage.sync_all()
+
+    def repair(self) -> None:
+        """Stop the server, and accept the loss of its damaged journals, like ``pubsub-admin``."""
+        self.stop()
+        self.settle()
+        for path in [each for each in self.storage.tree if ".journal.damaged-" in each]:
             self.storage.remove(path)
         self.storage.sync_all()
 

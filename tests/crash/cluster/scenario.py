@@ -175,6 +175,9 @@ class Scenario:
             await workload.check(copies[0])
             self.totals.add("messages checked", sum(map(len, copies)))
         for machine in self.machines:
+            if machine.needs_repair:
+                await self.each([machine], Machine.repair)
+                await self.start([machine])
             await eventually(f"the health of {machine.name}", partial(self._is_healthy, machine))
         await self.each(self.machines, Machine.stop)
 
