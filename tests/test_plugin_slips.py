@@ -112,6 +112,17 @@ def test_unfit_hook_is_refused_as_a_plugin_and_by_serve(hook, reason):
         serve(hooks=[hook]).start()
 
 
+def test_annotations_may_name_what_is_imported_only_for_a_type_checker():
+    source = """
+class Hook:
+    def publishing(self, link: Unknown, subject, reply, headers, payload) -> Unknown: return True
+    def report(self, link: Unknown, identity: unknown.Identity): pass
+"""
+    # The future import of this file would turn them into strings.
+    exec(compile(source, "hook.py", "exec", dont_inherit=True), names := {})
+    assert hooks(names["Hook"]()).publishing(None, b"a", b"", b"", b"")
+
+
 def test_other_methods_of_a_hook_are_no_slips():
     hook = having(
         publishing=lambda self, *message: self.scoring(*message),

@@ -10,7 +10,6 @@ import enum
 import math
 from collections.abc import Callable, Collection, Mapping
 from functools import cache
-from types import UnionType
 from typing import Any, TypeVar, Union, cast, get_args, get_origin, get_type_hints
 
 from pubsub.errors import AuthorizationViolation, ClientFault, LoginNotChecked, UnfitPlugin
@@ -63,7 +62,7 @@ def worded_for_login(fault: ClientFault | None, is_temporary: bool = False) -> C
 
 def _checked(value: Any, kind: Any, label: str) -> Any:
     origin, inner = get_origin(kind) or kind, get_args(kind)
-    if origin in (Union, UnionType):
+    if origin is Union:
         fitting = (each for each in inner if isinstance(value, get_origin(each) or each))
         return _checked(value, next(fitting, inner[0]), label)
     if origin in (tuple, frozenset):

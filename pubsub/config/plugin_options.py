@@ -12,8 +12,8 @@ import enum
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from pathlib import Path
-from types import NoneType, UnionType
-from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
+from types import NoneType
+from typing import Any, Literal, TypeAliasType, Union, get_args, get_origin, get_type_hints
 
 from twisted.logger import Logger
 
@@ -55,6 +55,8 @@ def _is_dataclass(kind: object) -> bool:
 
 def _read(kind: Any, value: Any, label: str) -> Any:
     origin, inner = get_origin(kind) or kind, get_args(kind)
+    if isinstance(origin, TypeAliasType):
+        return _read(origin.__value__[inner] if inner else origin.__value__, value, label)
     if kind in (Any, object):
         return value
     if origin in _SIMPLE:
@@ -64,7 +66,7 @@ def _read(kind: Any, value: Any, label: str) -> Any:
         return origin(value)
     if origin is timedelta:
         return _duration(value, label)
-    if origin in (Union, UnionType):
+    if origin is Union:
         return _either([each for each in inner if each is not NoneType], value, label)
     if origin is Literal:
         return _choice({each: each for each in inner}, value, label)

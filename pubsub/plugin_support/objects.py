@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import inspect
 import re
+from annotationlib import Format
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
@@ -168,7 +169,7 @@ def check_spelling(given: object, label: str, missing: Mapping[str, Sequence[str
             # without parameters, too little tells a slip from another method
             if name == meant or not names or not _takes(method, names):
                 continue
-            is_same = [*inspect.signature(method).parameters] == [*names]
+            is_same = [*_signature(method).parameters] == [*names]
             least = _RELATED if is_same and len(names) > 1 else _MISTYPED
             if SequenceMatcher(None, name.lower(), meant).ratio() >= least:
                 raise UnfitPlugin(
@@ -216,10 +217,15 @@ def _check_runs(method: object, label: str, *, may_wait: bool, may_yield: bool) 
             raise UnfitPlugin(f"{label} cannot yield, since a call would not run its code")
 
 
+def _signature(method: Callable[..., object], *, follow_wrapped: bool = True) -> inspect.Signature:
+    # Annotations may name what is imported only for a type checker, so they are not evaluated.
+    return inspect.signature(method, follow_wrapped=follow_wrapped, annotation_format=Format.STRING)
+
+
 def _takes(method: Callable[..., object], names: Sequence[str]) -> bool:
     try:
         # a decorator may supply arguments
-        inspect.signature(method, follow_wrapped=False).bind(*names)
+        _signature(method, follow_wrapped=False).bind(*names)
     except TypeError:
         return False
     except ValueError:

@@ -26,6 +26,10 @@ class Color(enum.Enum):
     RED = "red"
 
 
+type Level = Literal["low", "high"]
+type Several[T] = list[T]
+
+
 @dataclass
 class Inner:
     path: Path
@@ -45,6 +49,7 @@ class Settings:
     either: int | timedelta = 0
     rights: Permissions | None = None
     free: Any = None
+    levels: Several[Level] | None = None
 
     def __post_init__(self) -> None:
         if self.share > 1:
@@ -79,6 +84,7 @@ def read(text: str) -> Settings:
         ('inner: { A: [{ path: "/a" }] }', {"A": [Inner(Path("/a"))]}),
         ('either: "2s"', timedelta(seconds=2)),
         ('rights: { publish: "a.{{name()}}" }', Permissions(("a.{{name()}}",), is_template=True)),
+        ("levels: [low, high]", ["low", "high"]),
         ("free: { a: [1] }", {"a": [1]}),
     ],
 )
@@ -97,6 +103,7 @@ def test_value_gets_its_declared_type(text, value) -> None:
         ('size: 1\nwait: "hush"', 3, "x.wait must be a duration"),
         ("size: 1\nsecret: [hush]", 3, "x.secret must be a string"),
         ("size: 1\nmode: hush", 3, "x.mode must be one of a, b"),
+        ("size: 1\nlevels: [hush]", 3, "x.levels[0] must be one of low, high"),
         ("size: 1\nwiat: 1", 3, "x has no option 'wiat'; did you mean wait?"),
         ("size: 1\ninner { A: [\n{\npath: 1 }] }", 5, "x.inner.A[0].path must be a path"),
         ("size: 1\ninner: 1", 3, "x.inner must be a block"),
