@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import sys
 import tracemalloc
 from collections.abc import Iterator
@@ -96,6 +97,8 @@ def test_the_size_is_what_is_allocated(traced, kind, length: int) -> None:
     table.expire(_ALL, _COUNT * 9 // 10)
     tenth = measure()
     table.revert(0)
+    # This empties the interpreter's lists of free objects, which keep kilobytes of numbers.
+    gc.collect()
     empty = measure()
     for counted, allocated in full, tenth, empty:
         assert counted == pytest.approx(allocated, rel=0.05, abs=3000)
