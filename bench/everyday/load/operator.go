@@ -11,8 +11,10 @@ import (
 
 // issue makes an operator, an account with JetStream, and a user with permissions.
 func issue(credentials string) {
-	operatorKey, accountKey, userKey := must(nkeys.CreateOperator()), must(nkeys.CreateAccount()), must(nkeys.CreateUser())
-	system := jwt.NewAccountClaims(must(must(nkeys.CreateAccount()).PublicKey()))
+	operatorKey := must(nkeys.CreateOperator(nkeys.AlgEd25519))
+	accountKey := must(nkeys.CreateAccount(nkeys.AlgEd25519))
+	userKey := must(nkeys.CreateUser(nkeys.AlgEd25519))
+	system := jwt.NewAccountClaims(must(must(nkeys.CreateAccount(nkeys.AlgEd25519)).PublicKey()))
 	account := jwt.NewAccountClaims(must(accountKey.PublicKey()))
 	account.Limits.JetStreamLimits = jwt.JetStreamLimits{MemoryStorage: -1, DiskStorage: -1, Streams: -1, Consumer: -1}
 
