@@ -35,6 +35,7 @@ from pubsub.consensus.interfaces import (
 from pubsub.consensus.library import Command, Condition, Event
 from pubsub.consensus.limits import MAX_BODY
 from pubsub.consensus.members import FollowerProgress, Members, Membership, decode_members
+from pubsub.runtime.slots import Slotted
 
 if TYPE_CHECKING:
     from pubsub.consensus.host import RaftHost
@@ -54,7 +55,7 @@ _Read = tuple[Callable[[], object], Callable[[], object]]
 
 
 @implementer(IGroup)
-class RaftGroup:
+class RaftGroup(metaclass=Slotted):
     """See :class:`~pubsub.consensus.interfaces.IGroup`."""
 
     _log = Logger()

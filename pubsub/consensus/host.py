@@ -53,6 +53,7 @@ from pubsub.consensus.memory import MemoryRaftLog
 from pubsub.consensus.peers import RaftPeer
 from pubsub.consensus.requests import ReplicaRequests
 from pubsub.runtime.end_of_turn import EndOfTurnCall
+from pubsub.runtime.slots import Slotted
 
 _FLUSH: Final = RECORD.pack(Command.FLUSH, 0, 0, 0, 0, 0, 0)
 #: the bytes that state machines get before the reactor has its turn: a few milliseconds
@@ -89,7 +90,7 @@ class _Append(NamedTuple):
 
 
 @implementer(IHost)
-class RaftHost:
+class RaftHost(metaclass=Slotted):
     """See :class:`~pubsub.consensus.interfaces.IHost`. The first group loads the engine, and raises
     :class:`~pubsub.consensus.library.EngineUnavailable` if that fails.
 

@@ -32,6 +32,7 @@ from pubsub.consensus.log_format import HEADER_SIZE, ROOM, SECTOR, entry_record,
 from pubsub.consensus.log_interfaces import SYNC, WRITE
 from pubsub.consensus.log_reader import BodyReader
 from pubsub.consensus.replay import LogReplay
+from pubsub.runtime.slots import Slotted
 from pubsub.wire.crc32 import crc32
 
 if TYPE_CHECKING:
@@ -56,7 +57,7 @@ _BULK = 32 * 1024
 
 
 @implementer(IRaftLog)
-class RaftLog:
+class RaftLog(metaclass=Slotted):
     """Opens or creates the log in a directory, which no other process may use. That waits for the
     disk, and may run in any thread; :meth:`start` follows in that of the reactor.
 

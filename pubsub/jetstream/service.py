@@ -40,6 +40,7 @@ from pubsub.jetstream.streams.memory_watch import MemoryWatch
 from pubsub.jetstream.subscribers import Subscribers
 from pubsub.jetstream.usage import Usage
 from pubsub.router.subjects import is_subset
+from pubsub.runtime.slots import Slotted
 from pubsub.steps import Slices
 from pubsub.store_interfaces import StoreProblem
 from pubsub.wire.headers import get_header
@@ -67,7 +68,7 @@ _SECOND = 1_000_000_000
 
 
 @implementer(ISubscriptionListener)
-class JetStream:
+class JetStream(metaclass=Slotted):
     """JetStream for all accounts of a server.
 
     :param stores: the message stores by the value of ``storage``.

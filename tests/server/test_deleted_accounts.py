@@ -13,6 +13,7 @@ from pubsub.values.accounts import AccountOptions, UserOptions
 from pubsub.values.jetstream import NO_LIMITS
 from tests.server.auth_visitor import welcomed
 from tests.server.conftest import Serve, Served
+from tests.support.attributes import attributes
 from tests.support.patience import until
 from tests.support.reactor_peer import Peer
 
@@ -40,7 +41,7 @@ def _holders(name: str) -> list[str]:
         f"{type(each).__name__}.{attribute}"
         for each in gc.get_objects()
         if str(type(each).__module__).startswith("pubsub.")
-        for attribute, value in getattr(each, "__dict__", {}).items()
+        for attribute, value in attributes(each).items()
         if type(value) in (dict, set) and name in value
     )
 

@@ -56,6 +56,7 @@ from pubsub.jetstream.errors import ApiError
 from pubsub.jetstream.interfaces import CHANGE_HANDOVER, META
 from pubsub.jetstream.streams.config import MEMORY
 from pubsub.jetstream.usage import UNLIMITED
+from pubsub.runtime.slots import Slotted
 from pubsub.steps import Slices, complete, for_each
 from pubsub.values.levels import LEVEL_1
 
@@ -133,7 +134,7 @@ class Stored(NamedTuple):
 
 
 @implementer(IStateMachine)
-class MetaGroup:
+class MetaGroup(metaclass=Slotted):
     """This server's member of the meta group.
 
     :param files: where it keeps its snapshot.

@@ -47,6 +47,7 @@ from pubsub.jetstream.streams.fetching import (
 from pubsub.jetstream.streams.headers import add_headers
 from pubsub.router.internal import BacklogPace
 from pubsub.router.subjects import escape_line_breaks
+from pubsub.runtime.slots import Slotted
 from pubsub.store_interfaces import StoreFailed
 from pubsub.values.links import TURN
 
@@ -89,7 +90,7 @@ _UNHELD = 256 * 1024
 _WITHHELD_RETRIES = 1000
 
 
-class Sender:
+class Sender(metaclass=Slotted):
     """Sends the messages of one consumer, and records each delivery in its progress.
 
     :param answers: the subjects for the answers of clients.

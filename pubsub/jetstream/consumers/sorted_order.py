@@ -34,6 +34,7 @@ from pubsub.jetstream.consumers.key_rule import (
 from pubsub.jetstream.consumers.keys import LISTED, KeyLine, KeyOrder
 from pubsub.jetstream.consumers.lanes import Lane, LaneLine, LaneQueues
 from pubsub.jetstream.streams.memory_budget import Holdings, MemoryShare
+from pubsub.runtime.slots import Slotted
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -75,7 +76,7 @@ def order_for(
     return type(earlier) if lines or earlier.may_revert else KeyOrder
 
 
-class SortedOrder(KeyOrder):
+class SortedOrder(KeyOrder, metaclass=Slotted):
     """The sorted backlog of one consumer. The arguments are those of :class:`~.keys.KeyOrder`."""
 
     _log = Logger()

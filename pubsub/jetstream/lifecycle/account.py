@@ -52,6 +52,7 @@ from pubsub.jetstream.usage import (
 )
 from pubsub.plugin_support.objects import check_stored
 from pubsub.router.internal import MessageSink
+from pubsub.runtime.slots import Slotted
 from pubsub.steps import complete
 from pubsub.store_interfaces import (
     IAsyncStore,
@@ -86,7 +87,7 @@ __all__ = ["JetStreamAccount"]
 
 
 @implementer(IStreamAccount)
-class JetStreamAccount:
+class JetStreamAccount(metaclass=Slotted):
     """JetStream in one account: its streams and consumers.
 
     :param client: subscribes and publishes in the account.

@@ -60,6 +60,7 @@ from pubsub.jetstream.streams.epochs import EPOCHS, Epochs, agreement, read_epoc
 from pubsub.jetstream.streams.fetching import NotCached, arrival
 from pubsub.jetstream.streams.headers import add_headers, read_number
 from pubsub.router.subjects import is_publishable
+from pubsub.runtime.slots import Slotted
 from pubsub.steps import complete
 from pubsub.store_interfaces import StoreFailed
 from pubsub.values.links import TURN
@@ -111,7 +112,7 @@ class _State(enum.Enum):
     CLOSED = enum.auto()
 
 
-class OriginReader:
+class OriginReader(metaclass=Slotted):
     """Reads one origin for one stream.
 
     :param copier: stores the messages.

@@ -54,6 +54,7 @@ from pubsub.jetstream.replicas.local_reads import LocalReads
 from pubsub.jetstream.store.interfaces import Diverged, IReplicaObserver
 from pubsub.jetstream.streams.config import FILE, StreamConfig
 from pubsub.jetstream.streams.notes import MessageNotes
+from pubsub.runtime.slots import Slotted
 from pubsub.steps import awaited
 from pubsub.store_interfaces import StoreFailed
 from pubsub.wire.gojson import InvalidJson
@@ -126,7 +127,7 @@ class ReplicaSite(NamedTuple):
 
 
 @implementer(IStateMachine, IReplicaObserver, IRecoveringReplica)
-class Replica:
+class Replica(metaclass=Slotted):
     """A replica of a stream. It begins with :meth:`found` or :meth:`open`.
 
     :param created: when the stream was created, in nanoseconds since 1970.

@@ -154,3 +154,29 @@ def test_everyday_operations_take_few_python_calls(replicas: int) -> None:
             sys.stdout.write(f"\n{name}, {replicas} replicas: {each:.0f} calls")
             # the lower bound notices a count that misses the servers
             assert most[replicas] / 2 < each <= most[replicas], (name, calls.most_common(40))
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_the_objects_of_streams_keep_fast_attributes(replicas):
+    """A class that fails here needs the metaclass ``Slotted``. Configurations are copied by their
+    dictionaries."""
+    used = {}
+
+    def note(frame, event, _):
+        if event == "call" and "self" in frame.f_code.co_varnames[:1]:
+            owner = frame.f_locals.get("self")
+            if type(owner).__module__.startswith(("pubsub.jetstream.", "pubsub.consensus.")):
+                used[id(owner)] = owner
+
+    with Cluster(replicas) as cluster:
+        application, before = Application(cluster, replicas), sys.getprofile()
+        sys.setprofile(note)
+        try:
+            application.publish_with_id()
+            application.pull_and_confirmed_ack()
+        finally:
+            sys.setprofile(before)
+    names = {type(each).__name__ for each in used.values()}
+    assert {"FileStream", "PendingWrites", "Sender"} <= names
+    large = {type(e).__name__ for e in used.values() if len(getattr(e, "__dict__", ())) >= 30}
+    assert large <= {"StreamConfig", "ConsumerConfig"}

@@ -19,7 +19,9 @@ from typing import Any
 
 from zope.interface.interface import Specification
 
+from pubsub.runtime.slots import Slotted
 from tests.simulation.machine import Machine
+from tests.support.attributes import attributes
 
 __all__ = ["census"]
 
@@ -82,6 +84,10 @@ def _is_unbounded_cache(item: Any) -> bool:
 def _members(item: Any, name: str) -> Iterator[tuple[str, Iterable[Any]]]:
     kind = type(item)
     own = vars(item) if kind.__dictoffset__ else {}
+    if isinstance(kind, Slotted):
+        for attribute, value in attributes(item).items():
+            yield f"{kind.__name__}.{attribute}", (value,)
+        return
     for attribute, value in own.items():
         yield f"{kind.__name__}.{attribute}", (value,)
     yield (

@@ -47,6 +47,7 @@ from pubsub.jetstream.store.files.journal import FULL, remove_journal
 from pubsub.jetstream.store.files.pending import SMALL
 from pubsub.jetstream.store.files.reserve import Reserve
 from pubsub.runtime.end_of_turn import EndOfTurnCall
+from pubsub.runtime.slots import Slotted
 from pubsub.steps import NOTICEABLE, Slices, report_operation
 from pubsub.store_interfaces import StoreFailed, StoreProblem
 
@@ -89,7 +90,7 @@ _FIRST_REREAD, _SLOWEST_REREAD = 0.5, 8.0
 _PLACE = itemgetter(0)
 
 
-class GroupCommit:
+class GroupCommit(metaclass=Slotted):
     """Writes and syncs the streams of one store.
 
     :param in_thread: runs a function in a thread; returns a Deferred with the result.

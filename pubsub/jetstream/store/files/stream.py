@@ -40,6 +40,7 @@ from pubsub.jetstream.store.files.upkeep import SegmentUpkeep
 from pubsub.jetstream.store.interfaces import IMarkableStream, IReplicatedStream
 from pubsub.jetstream.store.proposals import Proposals
 from pubsub.jetstream.store.server_records import OwnRecord
+from pubsub.runtime.slots import Slotted
 from pubsub.store_interfaces import IFetchingStreamStore, StoreFailed
 
 if COMPILED:
@@ -90,7 +91,7 @@ class _Revertible(NamedTuple):
 
 
 @implementer(IFetchingStreamStore, IMarkableStream, IReplicatedStream)
-class FileStream(ReadableStream):
+class FileStream(ReadableStream, metaclass=Slotted):
     """The messages and consumers of one stream in files.
 
     :param contents: the state from the log.

@@ -98,11 +98,6 @@ class Busy:
         assert (self.stored(), self.problems()) == (self.confirmed, "")
 
 
-def test_pending_writes_keep_fast_attributes(make: type[Files]) -> None:
-    """CPython reads those of an instance with 30 or more through a dictionary."""
-    assert len(vars(Busy(make).files.streams["A"].log.held)) < 30
-
-
 def test_a_round_writes_only_the_journal(make: type[Files]) -> None:
     busy = Busy(make)
     assert busy.calls(busy.publish) == [("write", JOURNAL), ("sync", JOURNAL)]
