@@ -519,7 +519,11 @@ class JetStream(metaclass=Slotted):
             )
 
         self._refusals[name] = Refusals(
-            client, is_silent, partial(self._is_addressed, name), refused
+            client,
+            is_silent,
+            partial(self._is_addressed, name),
+            refused,
+            is_system=name == server.system_account,
         )
 
     def subscription_changed(

@@ -200,8 +200,6 @@ CLUSTERED = [
         "nats-server announces each stage of a new placement or retention",
         lambda d, s: d.ours is MISSING and s.request == "STREAM.UPDATE"
         and any(s.fields.get(name) != s.config.get(name) for name in ("placement", "retention"))),
-    Row(r"body\.streams", "a page of names beyond the end is null, as on a single server",
-        lambda d, s: s.request == "STREAM.NAMES" and d.ours is None and d.theirs == []),
     Row(r"ADVISORY CONSUMER CREATED [^.]*",
         "nats-server announces a changed or restored consumer again, which it does not alone",
         lambda d, s: d.ours is MISSING and (s.consumer or s.request == "restore")),

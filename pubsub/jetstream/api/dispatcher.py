@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from functools import cache, lru_cache, partial
 from types import GeneratorType
 from typing import TYPE_CHECKING, Any, cast
@@ -104,6 +105,7 @@ class Refusals:
     :param is_silent: whether a request gets no answer from here, as another server may answer it.
     :param is_addressed: whether the current request, with this subject, is for this JetStream.
     :param refused: called with each request and its answer.
+    :param is_system: whether this is the system account.
     """
 
     def __init__(
@@ -112,9 +114,12 @@ class Refusals:
         is_silent: Callable[[Row, InternalMessage], bool],
         is_addressed: Callable[[bytes], bool],
         refused: Callable[[InternalMessage, bytes], object],
+        *,
+        is_system: bool,
     ) -> None:
         self._client = client
         self._refused = refused
+        self._is_system = is_system
         self._is_silent = is_silent
         self._is_addressed = is_addressed
         for subject in API_SUBJECTS:
@@ -127,8 +132,12 @@ class Refusals:
             return
         if not self._is_addressed(message.subject):
             return
-        answer = refusal(found[0], ApiError(errors.NOT_ENABLED_FOR_ACCOUNT))
-        send_answer(self._client, found[0], message.reply, answer)
+        row = found[0]
+        if self._is_system and not (row.names_account or row in account_api.ROWS):
+            # nats-server refuses these before it looks for their handler
+            row = replace(row, type="system", always={})
+        answer = refusal(row, ApiError(errors.NOT_ENABLED_FOR_ACCOUNT))
+        send_answer(self._client, row, message.reply, answer)
         self._refused(message, answer)
 
     def close(self) -> None:

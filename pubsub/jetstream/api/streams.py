@@ -239,8 +239,13 @@ def _visible(request: ApiRequest, names: Sequence[str], offset: int, most: int) 
 
 
 def _names(request: ApiRequest) -> Steps[dict[str, Any]]:
-    part = yield from _page(request, _MOST_NAMES)
-    return {**part.fields, "streams": list(part.items) or None}
+    return _names_answer(request, (yield from _page(request, _MOST_NAMES)))
+
+
+def _names_answer(request: ApiRequest, part: Page) -> dict[str, Any]:
+    """As in nats-server, an empty page is ``null``, except behind the last name in a cluster."""
+    is_list = part.items or (part.fields["total"] and request.account.cluster is not None)
+    return {**part.fields, "streams": list(part.items) if is_list else None}
 
 
 def stores_all(config: StreamConfig, subject: str) -> bool:
@@ -257,8 +262,7 @@ def confirm_lookup(name: str, request: ApiRequest) -> dict[str, Any]:
     request.commits_before = hosted.stream.context.commits.begun
     if not stores_all(hosted.stream.config, body.subject):
         raise ApiError(errors.CLUSTER_NOT_AVAIL)
-    part = _visible(request, [name], body.offset, _MOST_NAMES)
-    return {**part.fields, "streams": list(part.items) or None}
+    return _names_answer(request, _visible(request, [name], body.offset, _MOST_NAMES))
 
 
 def _list(request: ApiRequest) -> Steps[Deferred[EncodedAnswer]]:

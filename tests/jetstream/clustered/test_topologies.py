@@ -47,6 +47,27 @@ def test_clients_of_a_server_without_jetstream() -> None:
                 assert {cluster.client(each, account).refused(api) for each in cluster} == {10039}
 
 
+@pytest.mark.parametrize(("servers", "behind"), [(1, None), (3, [])])
+def test_empty_pages_of_names_have_the_form_of_nats_server(servers, behind):
+    with Cluster(servers) as cluster:
+        client = cluster.client()
+        assert client.request("STREAM.NAMES")["streams"] is None
+        client.stream(num_replicas=servers)
+        assert client.request("STREAM.NAMES", {"subject": "other"})["streams"] is None
+        for body in ({"offset": 1}, {"offset": 9, "subject": "S.a"}):
+            assert client.request("STREAM.NAMES", body)["streams"] == behind
+
+
+def test_refusals_of_the_system_account_have_the_types_of_nats_server():
+    error = {"code": 503, "err_code": 10039, "description": "JetStream not enabled for account"}
+    kinds = {"INFO": "account_info", "STREAM.NAMES": "system", "CONSUMER.INFO.S.c": "system"}
+    with Cluster(3) as cluster:
+        client = cluster.client(cluster["n1"], "SYS")
+        for api, kind in kinds.items():
+            expected = {"type": f"io.nats.jetstream.api.v1.{kind}_response", "error": error}
+            assert client.publish(f"$JS.API.{api}") == expected
+
+
 def test_streams_are_placed_in_the_cluster_of_their_client() -> None:
     with Cluster(6, start=False) as cluster:
         _link_by_gateways(cluster, "EEEWWP")
