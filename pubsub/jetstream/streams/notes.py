@@ -106,8 +106,13 @@ class MessageTtls:
         """Add the messages whose header is valid, which that of a copied one need not be."""
         ttls = {value: h.read_ttl(value) for value in {*found.values} if h.is_ttl(value)}
         for seq, stored, value in zip(*found, strict=True):
-            if value in ttls:
-                self.add(seq, stored, ttls[value])
+            if (ttl := ttls.get(value)) is None:
+                continue
+            # a follower comes here for each message, so the usual TTL takes no call
+            if ttl > 0:
+                heapq.heappush(self.ends, (stored + ttl, seq))
+            else:
+                self.add(seq, stored, ttl)
 
     def free(self, slices: Slices) -> None:
         """Free the memory in steps."""
@@ -165,9 +170,11 @@ class MessageNotes:
             # ids with times in the future would keep all later ones in memory
             self.ids.timeline = Timeline(store)
         self._last_time = store.last_time
+        first_seq = store.first_seq if ends else 0
         # some more than were added: all of them could take too long
         for _ in range(2 * added + _FEW) if ends else ():
-            if not ends or store.subject_of(ends[0][1]):
+            # renewals mostly remove the oldest messages, which need no search
+            if not ends or (ends[0][1] >= first_seq and store.subject_of(ends[0][1])):
                 break
             heapq.heappop(ends)
         self.ttls.prune(store, slices)

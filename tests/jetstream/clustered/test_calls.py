@@ -180,3 +180,22 @@ def test_the_objects_of_streams_keep_fast_attributes(replicas):
     assert {"FileStream", "PendingWrites", "Sender"} <= names
     large = {type(e).__name__ for e in used.values() if len(getattr(e, "__dict__", ())) >= 30}
     assert large <= {"StreamConfig", "ConsumerConfig"}
+
+
+def test_renewed_sessions_take_no_call_for_each_message():
+    with Cluster(3) as cluster:
+        cluster.client().stream(num_replicas=3, allow_msg_ttl=True, max_msgs_per_subject=1)
+        client = cluster.client(cluster.leader_of("S"))
+
+        def renew():
+            for number in range(200):
+                client.connection.publish(f"S.{number}", b"data", ["Nats-TTL: 1h"], "")
+            cluster.advance(0.05)
+
+        renew()
+        calls = count_calls(cluster, renew)
+        state = client.request("STREAM.INFO.S")["state"]
+    assert (state["messages"], state["last_seq"]) == (200, 200 * (_ROUNDS + 1))
+    ours = {name: count for name, count in calls.items() if name.startswith("jetstream/")}
+    assert ours["jetstream/streams/notes.py:applied"] >= 2 * _ROUNDS
+    assert [name for name, count in ours.items() if count >= 200 * _ROUNDS] == []
