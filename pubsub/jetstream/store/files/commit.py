@@ -75,6 +75,9 @@ _PARALLEL = THREADS // 2
 _MOST_JOINED = 1024 * 1024
 #: The part of the backlog up to which writes are delayed: they must not make publishers wait.
 _DELAYED_SHARE = 4
+#: Above this size, a journal needs so many free bytes for each of its own. A smaller one would not
+#: be worth the syncs at its end.
+_LEAST_JOURNAL, _FREE = 512 * 1024, 8
 #: Seconds without commits after which a stream is notified.
 SETTLED = 1.0
 #: Seconds after which streams look at their queues while the disk is behind.
@@ -354,12 +357,17 @@ class GroupCommit(metaclass=Slotted):
             self._end_journal()
         return done
 
+    def _is_full(self, journal: Journal) -> bool:
+        """Whether a journal has to end, as it must not take the space of a tight disk."""
+        size = journal.size
+        return size > FULL or (size > _LEAST_JOURNAL and 0 < self.reserve.free < _FREE * size)
+
     def _end_journal(self) -> None:
         """Start a new journal if the current one is full or has failed, and remove the old one when
         possible."""
         journal = self._journal
         waiting, self._forgetting = self._forgetting, []
-        if journal is not None and (waiting or journal.failed or journal.size > FULL):
+        if journal is not None and (waiting or journal.failed or self._is_full(journal)):
             path, covered = journal.end()
             erase = any(each for _, each in waiting)
             ended = self._retiring.run(self._retire, path, covered, erase)

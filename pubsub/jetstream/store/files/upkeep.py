@@ -32,6 +32,8 @@ from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
+from pubsub.health.conditions import DISK_FULL
+from pubsub.jetstream.store.files.disk import is_full
 from pubsub.jetstream.store.files.reserve import BASE
 from pubsub.store_interfaces import StoreFailed, StoreProblem
 
@@ -209,7 +211,9 @@ class SegmentUpkeep:
             self._log.failure("{text}", failure, text=text)
         elif kind not in self._pauses:
             self._log.warn("{text}", text=text)
-        self._group.troubles[kind] = StoreProblem(text, stream.account, stream.name)
+        lacks_space = isinstance(failure.value, OSError) and is_full(failure.value)
+        problem = DISK_FULL.problem if lacks_space else StoreProblem
+        self._group.troubles[kind] = problem(text, stream.account, stream.name)
         pause = min(2 * self._pauses.get(kind, _FIRST_PAUSE / 2), _LONGEST_PAUSE)
         self._pauses[kind] = pause
         self._timers[kind] = self._group.clock.callLater(pause, self._try_again, kind)
