@@ -32,9 +32,12 @@ _T = TypeVar("_T")
 
 
 class Nsc:
-    """nsc with a home directory of its own, which contains an operator with a system account."""
+    """nsc with a home directory of its own, which contains an operator with a system account.
 
-    def __init__(self, home: Path) -> None:
+    :param flags: those of the operator. nats-py cannot read the post-quantum keys of the default.
+    """
+
+    def __init__(self, home: Path, flags: str = "--alg ed25519") -> None:
         self.home = home
         self._command = program("NSC", "nsc")
         # separates its files from those of the user
@@ -48,7 +51,7 @@ class Nsc:
             "NSC_NO_GIT_IGNORE": "true",
             "NO_COLOR": "1",
         }
-        self.run("add", "operator", "-n", "O", "--sys", "--generate-signing-key")
+        self.run("add", "operator", "-n", "O", "--sys", "--generate-signing-key", *flags.split())
         self.run("add", "account", "-n", "A")
         self.run("add", "user", "-a", "A", "-n", "u")
 
@@ -245,3 +248,15 @@ def test_private_service_needs_an_activation(nsc: Nsc, server: ChildServer, tmp_
             await other.close()
 
     assert use(server, nsc.credentials("B", "v"), send_request) == (b"coming", [])
+
+
+def test_the_default_keys_of_nsc_are_post_quantum_and_work(pubsub_server_factory, tmp_path):
+    nsc = Nsc(tmp_path, flags="")
+    assert nsc.key("user", "-a", "A", "-n", "u").startswith("UPQ")
+    server = pubsub_server_factory(nsc.full_resolver(tmp_path / "jwt"))
+    nsc.run("edit", "operator", "--service-url", server.url)
+    publish = "tool", "pub", "-a", "A", "-u", "u", "greet", "hello"
+    with pytest.raises(AssertionError, match="Authorization Violation"):
+        nsc.run(*publish)
+    nsc.run("push", "-A", "-u", server.url)
+    assert "Published" in nsc.run(*publish)
