@@ -32,7 +32,16 @@ from pubsub.jetstream.extensions import COMPILED
 from pubsub.jetstream.store.columns import Column, expand, expand_positions, live_rows
 from pubsub.jetstream.store.compressed import CompressedColumn
 
-__all__ = ["BLOCK", "Block", "Meter", "Removed", "RemovedPart", "constant", "subject_array"]
+__all__ = [
+    "BLOCK",
+    "Block",
+    "Meter",
+    "Removed",
+    "RemovedPart",
+    "constant",
+    "room_for",
+    "subject_array",
+]
 
 #: The sequences in one block: few enough that the last block of a stream takes only 80 KB.
 BLOCK = 4096
@@ -47,6 +56,11 @@ _FEW = 64
 #: The bytes of the objects of a block, without the numbers in its columns.
 _OBJECTS = 720
 
+#: One empty row of a column with 32 or 64 bits.
+_NARROW, _WIDE = array("I", (0,)), array("Q", (0,))
+#: The bytes of a row in the columns ``preceding``, ``size`` and ``place``.
+_FIXED = 2 * _NARROW.itemsize + _WIDE.itemsize
+
 _serials = count()
 
 
@@ -60,6 +74,14 @@ class Meter:
 def constant(value: int) -> array[int]:
     """A shared column with the same number everywhere."""
     return array("Q" if value >> 32 else "I", (value,)) * BLOCK
+
+
+def room_for(at: int, room: int = 0) -> int:
+    """The room of a block that is not packed, after it has grown to include a position."""
+    room = room or _SMALLEST
+    while room <= at:
+        room *= 4
+    return room
 
 
 def subject_array(column: Column) -> array[int]:
@@ -123,13 +145,14 @@ class Block(_Fields):
         "__weakref__", "compressed", "counted", "counts", "group", "meter", "nbytes", "serial",
     )  # fmt: skip
 
-    def __init__(self) -> None:
+    def __init__(self, room: int = 0) -> None:
         self.positions = None
-        self.subject = array("I")
-        self.preceding = array("I")
-        self.size = array("I")
-        self.place = array("Q")
-        self.room = self.live = self.base = self.version = 0
+        self.subject = _NARROW * room
+        self.preceding = _NARROW * room
+        self.size = _NARROW * room
+        self.place = _WIDE * room
+        self.room = room
+        self.live = self.base = self.version = 0
         self.frozen = False
         self.compressed: tuple[CompressedColumn, ...] = ()
         self.counts: array[int] | None = None
@@ -143,13 +166,12 @@ class Block(_Fields):
         """Report other columns to the meter. The server's cache limits decoded ones itself."""
         if self.meter is None:
             return
-        size = _OBJECTS
-        for column in (self.positions, *self.columns):
-            # A formula has no bytes, and a constant column is shared.
-            if not isinstance(column, array):
-                size += getattr(column, "nbytes", 0)
-            elif not (self.frozen and len(column) == BLOCK):
-                size += len(column) * column.itemsize
+        if self.frozen:
+            size = _OBJECTS + sum(map(_frozen_size, (self.positions, *self.columns)))
+        else:
+            # in an old stream, this runs for nearly each message that is copied
+            position = 0 if self.positions is None else self.positions.itemsize
+            size = _OBJECTS + self.room * (position + self.subject.itemsize + _FIXED)
         self.meter.nbytes, self.nbytes = self.meter.nbytes + size - self.nbytes, size
 
     @property
@@ -286,9 +308,7 @@ class Block(_Fields):
 
     def grow(self, at: int) -> None:
         """Make room for the position ``at`` in a block that is not packed."""
-        room = self.room or _SMALLEST
-        while room <= at:
-            room *= 4
+        room = room_for(at, self.room)
         for each in self.columns:
             each.frombytes(bytes(each.itemsize * (room - self.room)))
         self.room = room
@@ -381,6 +401,13 @@ class Block(_Fields):
         for column, numbers in zip(self.columns, packed, strict=True):
             for at, number in zip(positions, numbers, strict=True):
                 column[at] = number
+
+
+def _frozen_size(column: Column | None) -> int:
+    """The bytes of a read-only column. A formula has none, and a constant column is shared."""
+    if isinstance(column, array):
+        return 0 if len(column) == BLOCK else len(column) * column.itemsize
+    return getattr(column, "nbytes", 0)
 
 
 def _position(numbers: range, number: int) -> int:

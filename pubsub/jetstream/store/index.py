@@ -21,7 +21,7 @@ from itertools import accumulate, compress, islice
 from typing import TYPE_CHECKING, Any
 
 from pubsub.jetstream.store import queries
-from pubsub.jetstream.store.blocks import BLOCK, Block, Meter, RemovedPart
+from pubsub.jetstream.store.blocks import BLOCK, Block, Meter, RemovedPart, room_for
 from pubsub.jetstream.store.columns import FARTHEST
 from pubsub.jetstream.store.selection import SelectedNumbers
 from pubsub.jetstream.store.subjects import IndexedSubject, SubjectTable
@@ -116,7 +116,7 @@ class MessageIndex:
         self._end_with(number)
         block = self._blocks.get(number)
         if block is None:
-            block = self._put(number, Block())
+            block = self._put(number, Block(room_for(at)))
         elif block.frozen or block.positions is not None:
             # a revert may need the rows of this one as they are
             block = self._put(number, block.copy())
