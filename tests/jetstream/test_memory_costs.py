@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from pubsub.jetstream.extensions import COMPILED
-from pubsub.jetstream.store.blocks import BLOCK
+from pubsub.jetstream.store.blocks import _OBJECTS, BLOCK
 from pubsub.jetstream.store.files import hints
 from pubsub.jetstream.store.files.placed import PlacedIndex
 from pubsub.jetstream.store.index import MessageIndex
@@ -128,9 +128,8 @@ def test_the_bytes_of_blocks_follow_removals_and_reverts(monkeypatch):
         else:
             (index.keep if action < 0.98 else index.revert)()
         for block in index._blocks.values():
-            before = block.nbytes
-            block.measure()
-            assert block.nbytes == before > 0
+            columns = filter(None, (block.positions, *block.columns))
+            assert block.nbytes == _OBJECTS + sum(len(c.tobytes()) for c in columns)
         assert index.nbytes == index.table.nbytes + sum(b.nbytes for b in index._blocks.values())
 
 
