@@ -30,5 +30,5 @@ repos:
           - PyJWT>=2.12,<3
           - platformdirs
           - prometheus-client
-          - psycopg>=3.2.1
+          - psycopg>=3.2.10
           - websockets>=16

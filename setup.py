@@ -571,8 +571,8 @@ TLS = [
 # user lists: argon2 strings are rare, and their library is compiled; 23.1 is the first with
 # InvalidHashError
 ARGON2 = ["argon2-cffi>=23.1"]
-# streams in PostgreSQL; 3.2 waits for notifications with a time limit, and 3.2.0 does not install
-POSTGRESQL = ["psycopg[binary]>=3.2.1"]
+# streams in PostgreSQL; 3.2.10 is the first with wheels for Python 3.14
+POSTGRESQL = ["psycopg[binary]>=3.2.10"]
 # spans of messages and operations; the exporter has the version of the SDK
 OPENTELEMETRY = ["opentelemetry-sdk>=1.40", "opentelemetry-exporter-otlp-proto-http>=1.40"]
 # an archive of streams in S3
