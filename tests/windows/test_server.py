@@ -155,7 +155,7 @@ def test_connections_beyond_the_reactor_are_refused_and_the_others_served(tmp_pa
             idle = [connect(urlsplit(server.http_url).port) for _ in range(150)]
             wait_for(lambda: "more than 512 sockets is not available on Windows" in server.log)
             assert idle[-1].recv(1) == b""
-            first.write(b"PING\r\n")
+            first.send(b"PING\r\n")
             assert next(line for line in first if line != b"PING\r\n") == PONG
         wait_for(lambda: is_served(server))
 
