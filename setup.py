@@ -688,7 +688,8 @@ setup(
     install_requires=[
         # CVE-2026-42304
         "twisted>=26.4,<27",
-        "zope.interface>=5.4",
+        # the first for Python 3.14
+        "zope.interface>=8.1",
         "bcrypt>=4.3",
         # CVE-2025-69277
         "PyNaCl>=1.6.2",
