@@ -33,6 +33,7 @@ LEFT_OUT = {
     "the server refuses the stores sqlite and postgresql": (
         "*[sqlite]",
         "launch/embedding/test_life.py::test_threads_of_postgresql_end_with_the_server",
+        "testing/test_reset.py::test_other_places_are_refused[*postgresql*",
     ),
     "the server refuses Unix sockets and other endpoints of Twisted": (
         "transport/test_unix.py",
