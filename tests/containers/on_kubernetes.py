@@ -12,6 +12,9 @@ from tests.containers.progress import say, wait_for
 from tests.containers.web import get
 
 _PODS = [f"pubsub-{number}" for number in range(3)]
+_ROLLING_RESTART = (
+    "kubectl rollout restart statefulset/pubsub; kubectl rollout status statefulset/pubsub"
+)
 
 
 def service(terminal: Terminal, name: str = "pubsub") -> list[str]:
@@ -45,6 +48,14 @@ def _wait_for_equal_replicas(terminal: Terminal) -> None:
     wait_for(lambda: len(found := _stored(terminal)) == 1 and all(found), "equal replicas")
 
 
+def _delete_pods(terminal: Terminal, pods: list[str], flags: str = "") -> None:
+    """kubectl 1.34 may wait for the successor of a pod instead (kubernetes/kubernetes#135562)."""
+    old = terminal.run(f"kubectl get pod {' '.join(pods)} -o jsonpath={{..metadata.uid}}").split()
+    terminal.run(f"kubectl delete pod --wait=false {flags} {' '.join(pods)}")
+    listing = "kubectl get pods -o jsonpath={..metadata.uid}"
+    wait_for(lambda: set(old).isdisjoint(terminal.run(listing).split()), "the end of the pods")
+
+
 def _install(terminal: Terminal) -> Ledger:
     terminal.follow("install three servers")
     return Ledger(service(terminal))
@@ -73,13 +84,13 @@ def single(terminal: Terminal) -> None:
 def restarts(terminal: Terminal) -> None:
     """A rolling restart, a killed pod, and the deletion of all pods lose nothing."""
     with _install(terminal).running() as ledger:
-        for command in (
-            "kubectl rollout restart statefulset/pubsub; kubectl rollout status statefulset/pubsub",
-            "kubectl delete pod pubsub-0 --now",
-            "kubectl delete pods --all",
-        ):
-            say(f"  {command}")
-            terminal.run(command)
+        for name, action in {
+            "rolling restart": lambda: terminal.run(_ROLLING_RESTART),
+            "kill one pod": lambda: _delete_pods(terminal, _PODS[:1], "--now"),
+            "delete all pods": lambda: _delete_pods(terminal, _PODS),
+        }.items():
+            say(f"  {name}")
+            action()
             wait_until_healthy(terminal)
             ledger.advance()
 
@@ -160,7 +171,7 @@ def all_empty(terminal: Terminal) -> None:
     for lost in _PODS[1:], _PODS[:1]:
         say(f"  {' and '.join(lost)}: back with an empty volume")
         terminal.run(f"kubectl delete pvc --wait=false data-{' data-'.join(lost)}")
-        terminal.run(f"kubectl delete pod --now {' '.join(lost)}")
+        _delete_pods(terminal, lost, "--now")
         wait_for(lambda: all(len(peers(pod)) == 2 for pod in _PODS), "the routes")
         if len(lost) == 2:
             wait_for(lambda: _has_failed_its_probe(terminal, _PODS[1:]), "the startup probes")
