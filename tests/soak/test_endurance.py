@@ -14,6 +14,7 @@ import pytest
 from nats.js.errors import NotFoundError
 
 from tests.soak.endurance import ledger
+from tests.soak.endurance.ledger import sequence_of
 from tests.soak.endurance.run import excuse
 from tests.soak.endurance.schedule import WATCHED, Restart, Surge, schedule
 from tests.soak.endurance.usage import Sample, judge, measure
@@ -31,14 +32,21 @@ class _Stream:
         self.deduplicates = True
         self.undoes_delivery = False
         self.late: list[int] = []
-        self.add_stream, self.pull_subscribe = AsyncMock(), AsyncMock(return_value=self)
+        self.pull_subscribe = AsyncMock(return_value=self)
+
+    async def restore(self, config, messages) -> None:
+        self.messages = {each.sequence: each.payload for each in messages}
+        self.last = self.floor = messages[-1].sequence
+        self.limited = [each.sequence for each in messages if each.subject == config["name"]]
+        assert len(self.limited) == config["max_msgs_per_subject"]
 
     async def publish(self, _: str, payload: bytes, headers: dict[str, str]) -> object:
         key = headers["Nats-Msg-Id"]
         if (is_new := key not in self.ids) or not self.deduplicates:
             self.ids[key] = self.last = self.last + 1
             self.messages[self.last] = payload
-            self.messages.pop(self.last - _MAX_MSGS, None)
+            self.limited.append(self.last)
+            self.messages.pop(self.limited.pop(0), None)
         if is_new:
             raise TimeoutError
         return SimpleNamespace(seq=self.ids[key])
@@ -69,30 +77,34 @@ def _fast_retries(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def _write(fault: Callable[[_Stream], object]) -> int:
-    """Write twelve messages, with a fault after the tenth."""
+    """Write twelve messages, with a fault after the tenth; return how many were consumed."""
     stream = _Stream()
     writer = ledger.Ledger(stream, "L", _MAX_MSGS)
-    await writer.create()
+    await writer.create(stream.restore)
     for number in range(12):
         if number == 10:
             fault(stream)
         await writer.advance()
     await writer.audit()
-    return stream.floor
+    return stream.floor - sequence_of(0)
 
 
 def test_timeouts_and_late_or_undone_deliveries_are_no_loss() -> None:
-    assert asyncio.run(_write(lambda stream: stream.late.append(10))) == 12
+    assert asyncio.run(_write(lambda stream: stream.late.append(sequence_of(10)))) == 12
     assert asyncio.run(_write(lambda stream: setattr(stream, "undoes_delivery", True))) == 12
 
 
 _FAULTS = {
-    **{f"lost message {n}": lambda stream, n=n: stream.messages.pop(n) for n in range(6, 11)},
-    "changed message 7": lambda stream: stream.messages.update({7: stream.messages[8]}),
-    "message 11 at sequence 10": lambda stream: setattr(stream, "last", 9),
-    "message 11 at sequence 12": lambda stream: setattr(stream, "deduplicates", False),
-    "lost an acknowledgement": lambda stream: setattr(stream, "floor", 9),
-    "consuming message 11 of L has failed": lambda stream: setattr(stream, "floor", 11),
+    **{
+        f"lost message {each}": lambda stream, each=each: stream.messages.pop(each)
+        for each in map(sequence_of, (-9, -5, *range(6, 11)))
+    },
+    "changed message 7": lambda stream: stream.messages.update({sequence_of(7): b""}),
+    "changed message -7": lambda stream: stream.messages.update({sequence_of(-7): b""}),
+    f"11 at sequence {sequence_of(10)}": lambda stream: setattr(stream, "last", sequence_of(9)),
+    f"11 at sequence {sequence_of(12)}": lambda stream: setattr(stream, "deduplicates", False),
+    "lost an acknowledgement": lambda stream: setattr(stream, "floor", sequence_of(9)),
+    "consuming message 11 of L": lambda stream: setattr(stream, "floor", sequence_of(11)),
 }
 
 

@@ -24,6 +24,7 @@ from tests.operations.application import Application, connect
 from tests.operations.deployment import HUB, Deployment
 from tests.operations.logins import Deciders
 from tests.operations.runner import Runner
+from tests.soak.endurance.history import restore
 from tests.soak.endurance.ledger import (
     REQUEST_TIMEOUT,
     UNAVAILABLE,
@@ -119,7 +120,8 @@ class Run:
         await self._start_application(resume=False)
         for server in HUB:
             self._ledgers[server] = Ledger(self._js, f"LEDGER_{server}")
-            await retry("creating a ledger", self._ledgers[server].create)
+            create = partial(self._ledgers[server].create, partial(restore, self._clients["app"]))
+            await retry("creating a ledger", create)
 
     # concurrent tasks
 
