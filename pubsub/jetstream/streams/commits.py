@@ -107,6 +107,8 @@ class Commits:
         self._failed = failed
         self.begun = self.ended = self.durable = self.failed_last = self.confirmations = 0
         self._failure = StoreFailed("")
+        #: the value of ``begun`` when the store last undid changes; those commits fail together
+        self._undone = 0
         self.broken: StoreFailed | None = None
         self._confirmed_until = 0.0
         #: runs while the previous leader may still act; and the callbacks that wait for its end
@@ -371,11 +373,24 @@ class Commits:
                 "the stream is stopped until the server restarts"
             )
         self._failure, self.failed_last = error, number
+        if number > self._undone:
+            self._undone = self.begun
+            group = group + self._fail_collected(error)
         for callback, revert in group:
             if not callback:
                 revert(error)
         self._due.add([partial(failed, error) for callback, failed in group if callback])
         self._failed(error)
+
+    def _fail_collected(self, error: StoreFailed) -> list[Waiting]:
+        """Let what waits for the next commit fail in its turn; return the reverts among it.
+
+        It has seen the lost changes, as an acknowledgement does that finds its message purged. If
+        it has changed nothing itself, its own commit would succeed.
+        """
+        collected = self._collecting
+        self._collecting = [(partial(failed, error), failed) for call, failed in collected if call]
+        return [each for each in collected if not each[0]]
 
     def release(self, destroy: Callable[[], Deferred[None]]) -> Deferred[None]:
         """Delete the stream, and let the callbacks wait for that instead of their commits.

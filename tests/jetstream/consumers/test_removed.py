@@ -266,6 +266,28 @@ def test_consumer_returns_to_a_message_that_was_missing_when_it_was_reset(slow: 
     assert numbers(slow.world.pull({"batch": 5, "no_wait": True})) == [2, 3]
 
 
+@pytest.mark.parametrize("turns", range(4))
+@pytest.mark.parametrize("request_", ["acknowledgement", "purge"])
+def test_nothing_is_confirmed_because_of_a_purge_that_fails(
+    slow: Slow, request_: str, turns: int
+) -> None:
+    """The request finds nothing to change, and its commit may begin after the failure."""
+    world = slow.world
+    world.stream()
+    world.publish("S.a")
+    world.consumer()
+    (message,) = world.pull()
+    world.advance(1)
+    slow.is_slow = True
+    begin(world, "STREAM.PURGE.S")
+    answers = world.begin("$JS.API.STREAM.PURGE.S" if request_ == "purge" else message.reply)
+    for _ in range(turns):
+        world.turn()
+    slow.recover(fails=True)
+    is_confirmed = any(b"error" not in each.payload for each in answers)
+    assert world.request("CONSUMER.INFO.S.c")["num_ack_pending"] == (0 if is_confirmed else 1)
+
+
 @pytest.mark.thorough
 @pytest.mark.parametrize("seed", range(rounds(13, 40)))
 def test_no_message_is_skipped_and_no_confirmed_one_returns(slow: Slow, seed: int) -> None:

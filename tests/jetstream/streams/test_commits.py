@@ -217,6 +217,25 @@ def test_lost_changes_are_reverted_at_once_and_reported_in_order(setting: _Setti
     assert setting.called == first + [f"not {text}" for text in second]
 
 
+def test_what_has_seen_lost_changes_fails_although_its_own_commit_succeeds(setting) -> None:
+    commits, reverted = setting.commits, []
+    for text in "first", "second":
+        commits.changed()
+        setting.call_after(text)
+        commits.flush()
+    commits.changed()
+    setting.call_after("collected")
+    commits.if_lost(reverted.append)
+    setting.store.commits[0].errback(failure := StoreFailed("full"))
+    assert reverted == [failure]
+    setting.call_after("afterwards")
+    setting.store.commits[1].errback(failure)
+    commits.flush()
+    setting.store.commits[2].callback(None)
+    assert setting.called == ["not first", "not second", "not collected", "afterwards"]
+    assert reverted == [failure]
+
+
 def test_release_calls_many_callbacks_in_several_turns(setting: _Setting) -> None:
     texts = setting.commit_many()
     deleted = setting.commits.release(lambda: succeed(None))
