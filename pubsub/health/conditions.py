@@ -324,7 +324,7 @@ DEAD_LETTERS_BLOCKED = _row(
     "dead_letters_blocked",
     (),
     "The dead letters of a consumer cannot be stored, or have no receiver.",
-    "Create or repair the stream for their subject, or raise the limit that the error names.",
+    "Create or repair the stream for their subject, unless the error names a limit or a remedy.",
 )
 MEMORY_LOW = _row(
     "memory_low",
