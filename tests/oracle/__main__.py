@@ -21,13 +21,10 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from concurrent.futures import FIRST_COMPLETED, ProcessPoolExecutor, wait
-from itertools import count, islice
-from typing import NamedTuple
 
 from pubsub._release import NATS_VERSION
-from tests.oracle.findings import explore, is_confirmed, shrink
 from tests.oracle.run import Programs
+from tests.oracle.search import Outcome, search
 from tests.oracle.ways import WAYS
 from tests.support.needs.programs import version_of
 
@@ -60,46 +57,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
         parser.error(f"set NATS_SERVER to the path of nats-server {NATS_VERSION}")
     first = random.randrange(10**9) if options.seed is None else options.seed
     seconds = 60 * (options.minutes or 0)
-    return _report(first, _search(Programs([command]), first, seconds, options))
+    return _report(first, search(Programs([command]), first, seconds, options))
 
 
-class _Outcome(NamedTuple):
-    steps: int
-    #: the reason of an early end
-    ended: str
-    #: ``finding``, ``once`` for a difference that did not repeat, or ``same``
-    verdict: str
-    text: str
-
-
-def _examine(programs: Programs, seed: int, options: argparse.Namespace) -> _Outcome:
-    history = explore(programs, seed, servers=options.servers, way=options.way)
-    verdict, lines = "same", [f"seed {seed}, {history}"] if options.show else []
-    if (mismatch := history.mismatch) and is_confirmed(programs, history):
-        verdict = "finding"
-        lines += [f"FINDING of seed {seed}: {mismatch.kind}", f"{shrink(programs, history)}\n"]
-    elif mismatch:
-        verdict = "once"
-        lines.append(f"seed {seed} differed once, but not when repeated: {mismatch.differences[0]}")
-    return _Outcome(len(history.steps), history.ended, verdict, "\n".join(lines))
-
-
-def _search(
-    programs: Programs, first: int, seconds: float, options: argparse.Namespace
-) -> Iterator[_Outcome]:
-    """Begin histories until the time is over, and finish all that were begun."""
-    deadline = time.monotonic() + seconds
-    with ProcessPoolExecutor(options.jobs) as pool:
-        begun = (pool.submit(_examine, programs, seed, options) for seed in count(first))
-        running = {*islice(begun, options.jobs if seconds else 1)}
-        while running:
-            done, running = wait(running, return_when=FIRST_COMPLETED)
-            if time.monotonic() < deadline:
-                running |= {*islice(begun, len(done))}
-            yield from (each.result() for each in done)
-
-
-def _report(first: int, outcomes: Iterator[_Outcome]) -> int:
+def _report(first: int, outcomes: Iterator[Outcome]) -> int:
     began = reported = time.monotonic()
     verdicts: Counter[str] = Counter()
     ends: Counter[str] = Counter()

@@ -5,8 +5,11 @@
 
 from __future__ import annotations
 
+import os
+import subprocess
 import sys
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -45,6 +48,14 @@ def test_three_servers_answer_as_three_of_nats_server(followed_server: str, seed
     if is_finding(programs, history, f"seed {seed}"):
         pytest.fail(f"seed {seed}, {history}", pytrace=False)
     assert history.steps
+
+
+@pytest.mark.slow
+def test_the_command_examines_a_history_in_another_process(followed_server):
+    command = [sys.executable, "-m", "tests.oracle", "--seed", "1"]
+    variables = os.environ | {"NATS_SERVER": followed_server}
+    output = subprocess.check_output(command, cwd=Path(__file__).parents[2], env=variables)
+    assert b" 1 histories from seed 1," in output
 
 
 @pytest.mark.slow
