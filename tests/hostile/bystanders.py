@@ -5,16 +5,40 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 from tempfile import TemporaryDirectory
+from types import SimpleNamespace
+from urllib.request import urlopen
 
 from bench.bystanders.action import STORE, Action
 from bench.bystanders.bystander import Bystander
 from bench.bystanders.ping import processor_time
 from tests.hostile.servers import Server, Starter, eventually
+from tests.support.patience import PATIENCE
 
 #: Milliseconds. The aim is 20, but on a shared machine the same work takes from 5 to 22.
 MOST = 50.0
 #: Noise only lengthens a wait, so the best attempt counts.
 ATTEMPTS = 3
+
+
+class Target:
+    """A server, with the methods of :class:`bench.bystanders.action.Server`."""
+
+    def __init__(self, server: Server) -> None:
+        self._server = server
+
+    def client(self, **connect: object) -> SimpleNamespace:
+        peer = self._server.client(**connect)
+        return SimpleNamespace(sock=peer.socket, send=peer.send, ping=peer.ping, hang_up=peer.close)
+
+    def reload(self, old: str, new: str) -> None:
+        text = (self._server.directory / "server.conf").read_text()
+        assert old in text
+        self._server.reload(text.replace(old, new))
+
+    def download(self, path: str) -> None:
+        with urlopen(f"{self._server.http_url}/{path}", timeout=PATIENCE) as answer:
+            while answer.read(1 << 20):
+                pass
 
 
 def quiet(server: Server) -> None:
@@ -53,7 +77,7 @@ def check_delay(start: Starter, action: Action) -> None:
         with TemporaryDirectory() as store:
             server = start(action.config.replace(STORE, store))
             try:
-                waits.append(additional_wait(server, action, action.prepare(server, 1)))
+                waits.append(additional_wait(server, action, action.prepare(Target(server), 1)))
             finally:
                 server.stop()
         if waits[-1] <= MOST:

@@ -7,13 +7,14 @@ time, in addition to its longest wait on an idle server. Only the compiled route
 
 from __future__ import annotations
 
+from typing import get_protocol_members
 from unittest.mock import Mock
 
 import pytest
 
-from bench.bystanders.action import Action
+from bench.bystanders.action import Action, Client, Server
 from bench.bystanders.actions import ACTIONS
-from tests.hostile.bystanders import check_delay
+from tests.hostile.bystanders import Target, check_delay
 from tests.hostile.servers import Starter
 
 
@@ -22,6 +23,20 @@ from tests.hostile.servers import Starter
 @pytest.mark.parametrize("action", ACTIONS, ids=lambda action: action.name)
 def test_hostile_client_does_not_delay_a_bystander(start: Starter, action: Action) -> None:
     check_delay(start, action)
+
+
+def test_a_target_has_all_that_actions_use(start):
+    """Only the release gate runs the actions themselves."""
+    server = start("max_payload: 1000")
+    target = Target(server)
+    assert get_protocol_members(Server) <= {*dir(target)}
+    client = target.client()
+    assert get_protocol_members(Client) <= {*dir(client)}
+    target.reload("max_payload: 1000", "max_payload: 2000")
+    target.download("connz")
+    client.ping()
+    client.hang_up()
+    assert server.varz("max_payload") == 2000
 
 
 def test_the_best_of_three_attempts_counts(monkeypatch: pytest.MonkeyPatch) -> None:
