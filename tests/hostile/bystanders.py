@@ -77,7 +77,7 @@ def check_delay(start: Starter, action: Action) -> None:
         with TemporaryDirectory() as store:
             server = start(action.config.replace(STORE, store))
             try:
-                waits.append(additional_wait(server, action, action.prepare(Target(server), 1)))
+                waits.append(additional_wait(server, action, action.prepare(server, 1)))
             finally:
                 server.stop()
         if waits[-1] <= MOST:

@@ -22,7 +22,10 @@ from tests.hostile.servers import Starter
 @pytest.mark.usefixtures("measured")
 @pytest.mark.parametrize("action", ACTIONS, ids=lambda action: action.name)
 def test_hostile_client_does_not_delay_a_bystander(start: Starter, action: Action) -> None:
-    check_delay(start, action)
+    def prepare(server, scale):
+        return action.prepare(Target(server), scale)
+
+    check_delay(start, action._replace(prepare=prepare))
 
 
 def test_a_target_has_all_that_actions_use(start):
