@@ -305,30 +305,16 @@ class _Administrator:
         self._missing = [(create, config(name))]
         self._seqs: list[int] = []
         self._is_covered = True
-        self._created = ""
 
     def restore(self) -> _Script:
         for request in (*self._missing, *self._restore):
             origin = self._phase.chance.choice((None, self._origin))
-            answer, _ = yield from self._phase.insist(*request, origin)
-            if self._is_answered_by_deleted(answer):
-                self._phase.simulation.totals["creations answered by a deleted stream"] += 1
-                self._is_covered = False
+            yield from self._phase.insist(*request, origin)
         self._missing, self._seqs = [], []
         for _ in range(2):
             answer, _ = yield from self._phase.ask(f"local.{self.name}", "new")
             if answer and "error" not in answer:
                 self._seqs.append(answer["seq"])
-
-    def _is_answered_by_deleted(self, answer: dict[str, Any]) -> bool:
-        """The only server of a stream cannot know of its deletion while it has no meta leader."""
-        if self._change != "delete" or "created" not in answer:
-            return False
-        before, self._created = self._created, answer["created"]
-        if before != self._created or answer["config"]["num_replicas"] > 1:
-            return False
-        server = next(m for m in self._phase.machines if m.name == answer["cluster"]["leader"])
-        return _is_awake(server) and not server.meta.leader
 
     def work(self) -> _Script:
         phase = self._phase
