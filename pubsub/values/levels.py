@@ -23,6 +23,7 @@ LEVEL_2: Final = 2
 #: In a planned handover, its successor buffers such changes.
 LEVEL_6: Final = 6
 #: Consumers can have turns and priorities, which an earlier leader would ignore.
+#: A deletion can have a time.
 LEVEL_7: Final = 7
 #: That of this release.
 LEVEL: Final = LEVEL_7

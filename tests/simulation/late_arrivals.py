@@ -115,6 +115,8 @@ class LateArrivals:
         lost = [each for each, seq in self._acknowledged.items() if stored.get(seq) != each]
         require(not lost, 1, f"{_WRITTEN} has lost {lost[:5]}")
         self.simulation.totals["acks without an id or a retry"] += len(self._acknowledged)
+        for each in administrators:
+            each.recover()
         names = [_WRITTEN, *(each.name for each in administrators)]
         self._join(*(self.insist(f"STREAM.DELETE.{each}") for each in names))
 
@@ -303,18 +305,32 @@ class _Administrator:
             ],
         }[change]
         self._missing = [(create, config(name))]
-        self._seqs: list[int] = []
+        #: The payloads of the acknowledged messages, by sequence.
+        self._seqs: dict[int, bytes] = {}
         self._is_covered = True
+        #: Whether a server has confirmed the last creation while it knew of no meta leader at all.
+        self._is_unconfirmed = False
+        #: What a deleted stream may have acknowledged, with the finding if it is not set aside.
+        self._strays: dict[bytes, tuple[int, str]] = {}
 
     def restore(self) -> _Script:
         for request in (*self._missing, *self._restore):
             origin = self._phase.chance.choice((None, self._origin))
-            yield from self._phase.insist(*request, origin)
-        self._missing, self._seqs = [], []
+            answer, _ = yield from self._phase.insist(*request, origin)
+            self._is_unconfirmed = self._change == "delete" and self._is_from_minority(answer)
+        self._missing, self._seqs = [], {}
         for _ in range(2):
-            answer, _ = yield from self._phase.ask(f"local.{self.name}", "new")
+            text = f"new {self._phase.simulation.count()}"
+            answer, _ = yield from self._phase.ask(f"local.{self.name}", text)
             if answer and "error" not in answer:
-                self._seqs.append(answer["seq"])
+                self._seqs[answer["seq"]] = json.dumps(text).encode()
+
+    def _is_from_minority(self, answer: dict[str, Any]) -> bool:
+        leader = answer.get("cluster", {}).get("leader")
+        metas = [
+            each.meta for each in filter(_is_awake, self._phase.machines) if each.name == leader
+        ]
+        return any(not (each.leader or each.others_have_leader) for each in metas)
 
     def work(self) -> _Script:
         phase = self._phase
@@ -339,9 +355,34 @@ class _Administrator:
         number, cause = (
             (30, f"a change from {self._origin}") if self._origin else (29, "a late request")
         )
-        require("error" not in answer, number, f"{cause} has deleted it: {api} gets {answer}")
+        lost = [*self._seqs] if "error" in answer else []
+        text = f"{cause} has deleted it: {api} gets {answer}"
+        require("error" not in answer or self._is_unconfirmed, number, text)
         # While there is no leader, the members describe their own copies.
         if "state" in answer and answer.get("cluster", {}).get("leader"):
             state = answer["state"]
             lost = [seq for seq in self._seqs if not state["first_seq"] <= seq <= state["last_seq"]]
-            require(not lost, number, f"{cause} has removed {lost} from {name}")
+        text = f"{cause} has removed {lost} from {name}"
+        require(not lost or self._change == "delete", number, text)
+        self._strays.update((self._seqs[seq], (number, text)) for seq in lost)
+
+    def recover(self) -> None:
+        """Find in ``lost+found`` what a server has acknowledged while it could not know of a
+        deletion, and remove its notice."""
+        simulation, machines = self._phase.simulation, self._phase.machines
+        if self._change != "delete":
+            return
+        key = "A", self.name
+        simulation.run(30, lambda: not any(key in m.meta.catalog.tombstones for m in machines))
+        kept = []
+        for machine in machines:
+            tree = machine.disk.tree
+            notices = [path for path in tree if f"/set-aside/{self.name}." in path]
+            if notices:
+                kept += [file for path, file in tree.items() if file and "lost+found" in path]
+                simulation.totals["deleted streams set aside"] += len(notices)
+            for path in notices:
+                machine.disk.remove(path)
+                machine.disk.sync_directory(path.rpartition("/")[0])
+        for payload, finding in self._strays.items():
+            require(any(payload in file for file in kept), *finding)

@@ -149,6 +149,7 @@ class MetaGroup(metaclass=Slotted):
     :ivar group: ``None`` while this server is no member.
     :ivar reports: of the online servers, this one included.
     :ivar domains: those of the same servers, which differ during a change of the domain.
+    :ivar others_have_leader: whether one of the others has announced that it knows a meta leader.
     :ivar set_aside: reports this server's copies that the catalog had no use for.
     :ivar problem: why the catalog cannot be stored or applied; ``""`` if it can.
     """
@@ -183,7 +184,7 @@ class MetaGroup(metaclass=Slotted):
         self.changes: ChangeHandover | None = None
         self._transfers = 0
         self.problem = ""
-        self.was_forked = False
+        self.was_forked = self.others_have_leader = False
         self._contacts: Collection[int] = ()
         #: that of ``catalog``, and of the file; ``None`` while it is unknown
         self.position: Position | None = None

@@ -132,18 +132,23 @@ class Tombstone(NamedTuple):
     created: int
     #: the servers that have not confirmed yet that they have removed it
     servers: tuple[int, ...]
+    #: that of its :class:`Delete`
+    time: int = 0
 
 
 class Delete(NamedTuple):
     """Replaces the record of this incarnation by a tombstone.
 
     :ivar version: that which the record must have; 0 for any.
+    :ivar time: in nanoseconds since 1970, if most servers of the stream were out of reach, and so
+        may have gone on; otherwise 0. It does not allow them to remove later messages.
     """
 
     account: str
     name: str
     created: int
     version: int = 0
+    time: int = 0
 
 
 class Confirm(NamedTuple):

@@ -250,7 +250,7 @@ class Catalog:
                 raise Conflict
 
     def _delete(self, change: Delete) -> Steps[None]:
-        account, name, created, version = change
+        account, name, created, version, time = change
         record = self.find(account, name)
         if record is None or record.created != created or version not in (0, record.version):
             raise Conflict
@@ -263,7 +263,7 @@ class Catalog:
             del self.accounts[account]
         count_load(self.load, record, -1)
         self.version += 1
-        self._keep(Tombstone(account, name, created, record.servers))
+        self._keep(Tombstone(account, name, created, record.servers, time))
         self.changed(account, name)
 
     def _confirm(self, change: Confirm) -> None:

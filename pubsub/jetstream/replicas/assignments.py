@@ -28,6 +28,7 @@ from pubsub.jetstream.replicas.scrub import Scrub
 from pubsub.jetstream.streams import protection
 from pubsub.jetstream.streams.config import MEMORY
 from pubsub.store_interfaces import StoreProblem
+from pubsub.values.levels import LEVEL_7
 
 if TYPE_CHECKING:
     from twisted.python.failure import Failure
@@ -311,8 +312,10 @@ class Assignments:
                 raise Misdirected
             if not force:
                 protection.check_stored_deletion(name, record.config)
+            unreached = sum(not self.meta.is_in_reach(each) for each in record.present)
+            may_go_on = 2 * unreached > len(record.present) and self.meta.level >= LEVEL_7
             # With the version, an update that protects the stream meanwhile is a conflict.
-            return Delete(account, name, record.created, record.version)
+            return Delete(*record[:3], record.version, self.now() if may_go_on else 0)
 
         await self.meta.update(account, name, deletion)
         tombstones = {**self.meta.catalog.tombstones.get((account, name), {})}
