@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import sys
 import time
 from contextlib import ExitStack, closing, contextmanager
 
@@ -354,7 +355,8 @@ def test_with_an_operator_an_entry_names_its_account(tmp_path):
     limits = {**UNLIMITED, "disk_storage": -1, "mem_storage": -1, "streams": 1, "consumer": -1}
     key = world.account.public_key
     config = f"""
-        http_port: -1, operator: "{world.operator_jwt()}", resolver: MEMORY, workers: 2
+        http_port: -1, operator: "{world.operator_jwt()}", resolver: MEMORY
+        {"workers: 2" * (sys.platform == "linux")}
         resolver_preload {{
           {key}: "{world.account_jwt(limits=limits)}"
           {world.system.public_key}: "{world.account_jwt(world.system, name="SYS")}"

@@ -35,6 +35,7 @@ def install() -> None:
     for module, names in _LINUX_ONLY.items():
         for name in names:
             vars(module).pop(name, None)
+    os.process_cpu_count = os.cpu_count
     socket.TCP_KEEPALIVE = vars(socket).pop("TCP_KEEPIDLE")
     sys.meta_path.insert(0, _UnbuiltModules)
     # Like the original, this is no Python call, which some tests count, and no method in a class.

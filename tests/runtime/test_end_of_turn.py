@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import sys
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -36,6 +37,8 @@ class Event:
 
 @pytest.fixture(params=[python_reactor, batching_reactor])
 def reactor(request: pytest.FixtureRequest) -> Iterator[Any]:
+    if sys.platform != "linux":
+        pytest.skip("only Linux has epoll")
     if request.param is batching_reactor:
         native_backend()
     made = request.param()()
