@@ -66,7 +66,7 @@ class ArchiveLedger:
         self._disk, self._root, self._archive = disk, root, archive
         self._clock, self._in_thread = clock, in_thread
         self._ownership = ArchiveOwnership(disk, root)
-        #: Held while the files of that change.
+        #: Held while the files of that change, and while its marks are uploaded.
         self._saving = Lock()
         #: Held while the next three change, and never during I/O.
         self._lock = Lock()
@@ -158,10 +158,10 @@ class ArchiveLedger:
         with self._saving:
             ownership.save()
             ownership.refresh()
-        if not self._is_marked:
-            for mark in ownership.marks():
-                self._archive.add(mark, f"{ownership.directory}/owner")
-            self._is_marked = True
+            if not self._is_marked:
+                for mark in ownership.marks():
+                    self._archive.add(mark, f"{ownership.directory}/owner")
+                self._is_marked = True
         name = f"{segment}-{secrets.token_hex(4)}"
         self._create(name)
         self._disk.sync_directory(ownership.directory)

@@ -3,13 +3,19 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from threading import Thread
+from types import SimpleNamespace
 
 import pytest
+from twisted.internet.defer import execute
+from twisted.internet.task import Clock
 
 from pubsub.health.conditions import ARCHIVE_LEFTOVERS, STORE_FAULT, classified
 from pubsub.jetstream.store.files import ledger
 from pubsub.jetstream.store.files.cold_reads import ColdReads
+from pubsub.jetstream.store.files.disk import Disk
 from pubsub.jetstream.store.files.ledger import ArchiveLedger
+from pubsub.jetstream.store.files.ownership import ArchiveOwnership
 from pubsub.store_interfaces import StoreFailed
 from tests.jetstream.store.files.crashes import contents
 from tests.jetstream.store.files.looking import every_file, let_work
@@ -158,3 +164,23 @@ def test_failed_reads_are_reported_only_during_the_outage(make, is_control, monk
         assert len(reads) <= 3 + 60 // 5
     wait(files, 20)
     assert conditions(files) == [STORE_FAULT] * 3 * is_control
+
+
+def test_streams_that_begin_their_first_uploads_together_write_one_mark(tmp_path) -> None:
+    """Two writers of one file in a directory archive take each other's temporary file."""
+    marks, root = [], str(tmp_path)
+
+    def add(name, path):
+        marks.append(name)
+        if len(marks) == 1:
+            second.start()
+            # It does not end before this call does, unless it writes the mark, too.
+            second.join(0.1)
+
+    ArchiveOwnership(Disk(), root).set_location("archive")
+    uploads = ArchiveLedger(Disk(), root, SimpleNamespace(add=add), Clock(), execute)
+    uploads.load()
+    second = Thread(target=uploads.begin, args=["second"])
+    uploads.begin("first")
+    second.join()
+    assert len(marks) == 1
