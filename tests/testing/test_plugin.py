@@ -7,6 +7,8 @@ import signal
 import socket
 import subprocess
 import sys
+from collections.abc import Callable
+from functools import partial
 
 import pytest
 
@@ -141,6 +143,18 @@ def _refused(port: int) -> bool:
     return False
 
 
+def _watch(port: int, pid: int) -> Callable[[], bool]:
+    """Return a function that tells whether a running server has ended."""
+    assert not _refused(port)
+    if sys.platform != "win32":
+        return partial(_refused, port)
+    import _winapi
+
+    # Wine can go on listening at the port of a process that was killed.
+    process = _winapi.OpenProcess(_winapi.SYNCHRONIZE, False, pid)
+    return lambda: _winapi.WaitForSingleObject(process, 0) == _winapi.WAIT_OBJECT_0
+
+
 _WITHOUT_TWISTED = ["-p", "no:pytest_twisted", "-p", "no:twisted"]
 
 
@@ -164,7 +178,8 @@ def test_servers_end_when_pytest_is_killed(
 
         def test_long(pubsub_server_factory):
             for _ in range(2):
-                print(f"\\nport {pubsub_server_factory().port}", flush=True)
+                server = pubsub_server_factory()
+                print(f"\\nport {server.port} {server.pid}", flush=True)
             while True:
                 # not signal.pause(), which waits for ever after a signal that came just before it
                 time.sleep(0.05)
@@ -174,14 +189,14 @@ def test_servers_end_when_pytest_is_killed(
         assert run.stdout is not None
         try:
             lines = (line for line in run.stdout if line.startswith("port "))
-            ports = [int(next(lines).split()[1]) for _ in range(2)]
-            assert not any(map(_refused, ports))
+            ends = [_watch(*map(int, next(lines).split()[1:])) for _ in range(2)]
+            assert not any(has_ended() for has_ended in ends)
             for name in signals:
                 run.send_signal(getattr(signal, name))
         except BaseException:
             run.kill()
             raise
-    wait_for(lambda: all(map(_refused, ports)), "the end of the servers")
+    wait_for(lambda: all(has_ended() for has_ended in ends), "the end of the servers")
 
 
 def test_unused_plugin_imports_no_server_code(pytester: pytest.Pytester) -> None:
