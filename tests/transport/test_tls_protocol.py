@@ -25,7 +25,7 @@ from pubsub.connection.handshake_settings import TlsDetails, loss_text
 from pubsub.transport.tcp import listen_tcp
 from pubsub.transport.tls import ServerTls
 from tests.support.certs import Authority
-from tests.support.patience import PATIENCE, until
+from tests.support.patience import PATIENCE, until, wait_for
 from tests.support.tls_peer import Conversation, client_context
 
 reactor: Any = installed
@@ -183,10 +183,13 @@ async def test_client_that_distrusts_the_server_is_logged_with_the_text_of_go(
     other_authority = Authority(tmp_path_factory.mktemp("stranger"))
 
     def client(plain: socket.socket) -> None:
-        with pytest.raises(ssl.SSLCertVerificationError):
-            client_context(other_authority.cert_file).wrap_socket(
-                plain, server_hostname="localhost"
-            )
+        with client_context(other_authority.cert_file).wrap_socket(
+            plain, server_hostname="localhost", do_handshake_on_connect=False
+        ) as secure:
+            with pytest.raises(ssl.SSLCertVerificationError):
+                secure.do_handshake()
+            # Closing with unread data resets the connection, and Windows then drops the alert.
+            wait_for(lambda: served.sides[0].lost.called, "the end of the connection")
 
     await served.run_client(client)
     assert await served.sides[0].lost == "remote error: tls: unknown certificate authority"
