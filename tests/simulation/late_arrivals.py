@@ -308,29 +308,19 @@ class _Administrator:
         #: The payloads of the acknowledged messages, by sequence.
         self._seqs: dict[int, bytes] = {}
         self._is_covered = True
-        #: Whether a server has confirmed the last creation while it knew of no meta leader at all.
-        self._is_unconfirmed = False
         #: What a deleted stream may have acknowledged, with the finding if it is not set aside.
         self._strays: dict[bytes, tuple[int, str]] = {}
 
     def restore(self) -> _Script:
         for request in (*self._missing, *self._restore):
             origin = self._phase.chance.choice((None, self._origin))
-            answer, _ = yield from self._phase.insist(*request, origin)
-            self._is_unconfirmed = self._change == "delete" and self._is_from_minority(answer)
+            yield from self._phase.insist(*request, origin)
         self._missing, self._seqs = [], {}
         for _ in range(2):
             text = f"new {self._phase.simulation.count()}"
             answer, _ = yield from self._phase.ask(f"local.{self.name}", text)
             if answer and "error" not in answer:
                 self._seqs[answer["seq"]] = json.dumps(text).encode()
-
-    def _is_from_minority(self, answer: dict[str, Any]) -> bool:
-        leader = answer.get("cluster", {}).get("leader")
-        metas = [
-            each.meta for each in filter(_is_awake, self._phase.machines) if each.name == leader
-        ]
-        return any(not (each.leader or each.others_have_leader) for each in metas)
 
     def work(self) -> _Script:
         phase = self._phase
@@ -355,9 +345,8 @@ class _Administrator:
         number, cause = (
             (30, f"a change from {self._origin}") if self._origin else (29, "a late request")
         )
-        lost = [*self._seqs] if "error" in answer else []
-        text = f"{cause} has deleted it: {api} gets {answer}"
-        require("error" not in answer or self._is_unconfirmed, number, text)
+        require("error" not in answer, number, f"{cause} has deleted it: {api} gets {answer}")
+        lost = []
         # While there is no leader, the members describe their own copies.
         if "state" in answer and answer.get("cluster", {}).get("leader"):
             state = answer["state"]
