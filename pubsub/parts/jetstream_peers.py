@@ -88,6 +88,8 @@ class JetStreamPeers:
         #: whether this server replicates; the ids of the linked servers that have said so, too
         self._replicates = self._is_clustered = False
         self._heard: set[str] = set()
+        #: The same, also before a cut. After one, statistics can come long before an announcement.
+        self._once_heard: set[str] = set()
         #: By id: since when a server is awaited. In a cluster that is 0 until its first statistics,
         #: which may overtake the announcement of a server that starts slowly.
         self._awaited: dict[str, float] = {}
@@ -129,6 +131,7 @@ class JetStreamPeers:
         """This server replicates, and these have announced that they do so, too."""
         self._replicates, self._is_clustered = True, is_clustered
         self._heard.update(servers)
+        self._once_heard.update(servers)
         self._separate_domains()
 
     def unreached(self, *, yet: bool = False) -> list[str]:
@@ -210,6 +213,8 @@ class JetStreamPeers:
         }
         linked = dict(self._linked())
         self._heard &= linked.keys()
+        if len(self._once_heard) > _MOST:
+            self._once_heard = {*self._heard}
         self._awaited = {
             key: self._awaited.get(key)
             or (self._clock.seconds() if peer.received or not self._is_clustered else 0.0)
@@ -256,8 +261,10 @@ class JetStreamPeers:
         if not self._is_unheard(server_id, peer):
             return False
         if self._replicates and peer.is_pubsub and not peer.database:
-            # A cluster goes on beside a server that is only silent: statistics take the same way as
-            # announcements, and show that this one sends none.
+            if self._is_clustered and server_id in self._once_heard:
+                return False
+            # A cluster goes on beside a server that is only silent: statistics show that this one
+            # sends no announcements.
             now: float = self._clock.seconds()
             proven = peer.received if self._is_clustered else now
             return proven >= (self._awaited.get(server_id) or now) + _AWAITED

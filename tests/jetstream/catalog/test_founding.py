@@ -394,6 +394,27 @@ def test_a_cluster_goes_on_beside_a_new_server_that_is_only_silent() -> None:
         assert (cluster.client().publish("S.a")["seq"], health(cluster["n1"])) == (1, "")
 
 
+def test_a_cluster_goes_on_if_statistics_overtake_the_announcements_after_a_cut() -> None:
+    with Cluster(3) as cluster:
+        cluster.client().stream()
+        held, announce = [True], Presence.announce
+        cluster.patch.setattr(
+            Presence,
+            "announce",
+            lambda self, hello: (held and hello.record.name == "n3") or announce(self, hello),
+        )
+        cluster.partition("n3")
+        cluster.until(lambda: len(cluster["n1"].server.cluster.members.remotes) == 1, 300)
+        cluster.advance(2)
+        cluster.heal()
+        cluster.until(lambda: len(cluster["n1"].server.cluster.members.remotes) == 2)
+        cluster.advance(8)
+        assert cluster.client().publish("S.a")["seq"] == 1
+        held.clear()
+        cluster.settle()
+        assert not logged(cluster, "suspended")
+
+
 def test_a_cluster_goes_on_if_statistics_overtake_a_first_announcement() -> None:
     with Cluster(3) as cluster:
         held, announce = [True], Presence.announce
