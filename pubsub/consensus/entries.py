@@ -194,10 +194,14 @@ class GroupLog:
 
     def release(self, index: int) -> None:
         """Forget the entries up to an applied one."""
+        self.discard(index)
+        self.log.release(self.group, index, self._base_term)
+
+    def discard(self, index: int) -> None:
+        """The same, without telling the log of the server."""
         count, term = index - self.base, self.term_at(index)
         del self.entries[:count], self._sums[:count]
         self.base, self._base_term = index, term
-        self.log.release(self.group, index, term)
 
     def reset(self, index: int, term: int) -> None:
         """Forget all entries, and go on after a committed one."""

@@ -335,6 +335,8 @@ class RaftGroup(metaclass=Slotted):
         logged = self._entries.log.recovered.get(self.id)
         if forget and logged is not None and logged.replica == self.replica:
             self._host.forget(self.id)
+            # The group is in reference cycles, so it stays until a full garbage collection.
+            self._entries.discard(max(self.applied.index, self._entries.base))
 
     # What the other parts of the host call
 

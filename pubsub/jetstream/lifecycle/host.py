@@ -94,7 +94,7 @@ class HostedStream:
     :ivar fence: set before it starts, if an earlier leader may have stored messages.
     :ivar take_over: in a handover, the steps that subscribe the stream and its consumers instead.
     :ivar is_handed_over: whether it has started with these steps.
-    :ivar on_listening: called when all has subscribed, with the subscriptions of the service.
+    :ivar on_listening: called once when all has subscribed, with the subscriptions of the service.
     """
 
     def __init__(
@@ -230,7 +230,9 @@ class HostedStream:
         for client in {each.client for each in entrances}:
             if self.fence is not None and isinstance(client, MessageSink):
                 self.fence.protect(client)
-        self.on_listening(entrances)
+        # It refers to the buffer of a handover, and that to routes which may close.
+        on_listening, self.on_listening = self.on_listening, len
+        on_listening(entrances)
 
     @property
     def has_backlog(self) -> bool:

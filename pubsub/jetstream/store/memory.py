@@ -389,10 +389,13 @@ class MemoryStream(ReplicatedStream):
         return succeed(None)
 
     def destroy(self) -> Deferred[None]:
-        """Free the messages."""
+        """Free the messages and the consumers."""
         self._end_unknown(self._step_down())
         self._destroy_former()
         self.remove_before(self.last_seq + 1)
+        dropped, self._consumers = self._consumers, {}
+        self._progressed.clear()
+        self._index.discard(dropped)
         return succeed(None)
 
 

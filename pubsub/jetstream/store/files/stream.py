@@ -890,6 +890,11 @@ class FileStream(ReadableStream, metaclass=Slotted):
 
     def _destroy(self, _: object) -> Deferred[None]:
         self.free()
+        # The stream is in reference cycles, so it stays until a full garbage collection.
+        dropped = [*self._consumers.values(), *self._deleted, *self._undo]
+        for each in self._consumers, self._changed, self._written, self._deleted, self._undo:
+            each.clear()
+        self._group.slices.empty(dropped)
         self._packer.remove_upload(self._group.in_thread)
         if self._eraser.segments():
             # The files go anyway, but a journal would stay. One that cannot be removed is logged.
