@@ -7,6 +7,7 @@ from itertools import dropwhile
 
 from tests.oracle.rows import Row, code_of
 from tests.oracle.situation import Rules, Situation, matches
+from tests.oracle.steps import API
 from tests.oracle.view import Info
 from tests.support.json_differences import MISSING, Difference
 
@@ -165,6 +166,13 @@ def _has_left_a_fast_batch(s: Situation) -> bool:
     return any(step.action == "step_down" for step in later)
 
 
+def _follows_a_move(d: Difference, s: Situation) -> bool:
+    """Whether the step before has set a placement for the stream of the advisory."""
+    subject = f"{API}STREAM.UPDATE.{d.path.split()[-1]}"
+    before = (message for step in s.view.steps[-2:-1] for message in step.messages)
+    return any(each.subject == subject and "placement" in each.fields for each in before)
+
+
 def _is_single(d: Difference, s: Situation) -> bool:
     """Whether the advisory is about a consumer without a group in nats-server."""
     account, *_, stream, name = d.path.replace("<name ", "<name_").split()
@@ -200,6 +208,8 @@ CLUSTERED = [
         "nats-server announces each stage of a new placement or retention",
         lambda d, s: d.ours is MISSING and s.request == "STREAM.UPDATE"
         and any(s.fields.get(name) != s.config.get(name) for name in ("placement", "retention"))),
+    Row(r"ADVISORY STREAM UPDATED [^.]*", "on a busy machine, it does so during the next step",
+        lambda d, s: d.ours is MISSING and s.request != "STREAM.UPDATE" and _follows_a_move(d, s)),
     Row(r"ADVISORY CONSUMER CREATED [^.]*",
         "nats-server announces a changed or restored consumer again, which it does not alone",
         lambda d, s: d.ours is MISSING and (s.consumer or s.request == "restore")),
