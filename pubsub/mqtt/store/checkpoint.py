@@ -215,4 +215,5 @@ class Checkpoint:
         attachment.last_id, attachment.repeats = last_id, [*unpack_ids(repeats)]
         if unanswered:
             attachment.is_present = unanswered[0]
-            state.wills.precede(session.client_id, partial(state.answer, attachment, request, True))
+            answer = partial(state.answer, attachment, request, True)
+            state.wills.precede(server.name, cid, session.client_id, answer)

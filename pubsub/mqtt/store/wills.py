@@ -50,6 +50,8 @@ class _Held:
     is_outdated: bool = False
     #: answers the next connection of its client
     then: Callable[[], object] | None = None
+    #: the server and connection of the client's will that was held when this one came
+    previous: tuple[bytes, int] | None = None
 
 
 class Wills:
@@ -118,8 +120,9 @@ class Wills:
     def _add(self, held: _Held) -> None:
         if (same := self._find(held.server, held.cid)) is not None:
             self._remove(same)
-        if (earlier := self._latest.get(held.client_id)) is not None and earlier.then is None:
-            earlier.is_outdated = True
+        if (earlier := self._latest.get(held.client_id)) is not None:
+            held.previous = earlier.server, earlier.cid
+            earlier.is_outdated |= earlier.then is None
         self._held.setdefault(held.server, {})[held.cid] = self._latest[held.client_id] = held
 
     def _find(self, server: bytes, cid: int) -> _Held | None:
@@ -171,11 +174,19 @@ class Wills:
         if self._due:
             self._deadlines.add(0.0, Wills._publish_due, self)
 
-    def precede(self, client_id: bytes, then: Callable[[], object]) -> None:
+    def precede(
+        self, server: bytes, cid: int, client_id: bytes, then: Callable[[], object]
+    ) -> None:
         """Call a function when the will of a client's previous connection is out of the way."""
         held = self._latest.get(client_id)
-        if held is None or held.is_answered:
-            self.outdate(client_id)
+        if self.is_held(server, cid):
+            # Its own will is here from an attempt on an earlier channel, or with an earlier leader.
+            previous = self._held[server][cid].previous
+            held = None if previous is None else self._find(*previous)
+        if held is None:
+            then()
+        elif held.is_answered:
+            held.is_outdated = True
             then()
         else:
             held.then = then

@@ -281,6 +281,23 @@ def wills_become_due_in_a_handover(it: Situation) -> None:
     assert {it.wills.received[each.will] for each in (*delayed, *prompt)} == {1}
 
 
+def a_connack_waits_for_an_earlier_will_in_a_handover(it: Situation) -> None:
+    """The will of the waiting connection is stored, too, and must not pass for the earlier one."""
+    earlier = it.device._will
+    it.edge.crash()
+    it.device.move(it.leader)
+    it.run(0.05)
+    assert not it.device.is_connected
+    it.insist(f"STREAM.LEADER.STEPDOWN.{STATE_STREAM}")
+    it.run(3)
+    assert it.device.is_connected
+    assert it.wills.received[earlier]
+    assert not any(
+        it.wills.received[will] for will, each in it.wills.accepted.items() if each.is_open
+    )
+    it.faults.start(it.edge)
+
+
 def a_clean_session_connects_twice_to_a_leader_that_cannot_commit(it: Situation) -> None:
     it.move_to(it.leader)
     it.cluster.partition(it.leader)
@@ -317,6 +334,7 @@ def a_clean_session_connects_twice_to_a_leader_that_cannot_commit(it: Situation)
         a_leader_dies_with_a_message_that_only_it_has,
         the_streams_hand_over_their_leads,
         wills_become_due_in_a_handover,
+        a_connack_waits_for_an_earlier_will_in_a_handover,
         a_clean_session_connects_twice_to_a_leader_that_cannot_commit,
     ],
 )
