@@ -34,8 +34,10 @@ _BUSY_SHARE = 0.05
 _OLD_INTERVAL = 300.0
 #: The memory blocks that are worth a full collection in a small server: about ten megabytes.
 _MIN_OLD_GROWTH = 100_000
-#: Seconds between two checks for free memory, and the CPU time after which there may be some.
-_FREE_INTERVAL, _FREE_AFTER = 1.0, 0.5
+#: Seconds between two checks for free memory.
+_FREE_INTERVAL = 1.0
+#: The CPU time after which an idle process returns it, and a busy one, which soon needs some again.
+_FREE_IF_IDLE, _FREE_IF_BUSY = 0.5, 30.0
 #: The largest process that returns free memory. That cannot be done in steps, and takes about a
 #: tenth of a millisecond for each free megabyte.
 _LARGEST_TRIMMED = 256 << 20
@@ -116,8 +118,8 @@ def _resident_bytes() -> int:
 
 
 class FreeMemory:
-    """Returns free memory when the process comes to rest. glibc keeps the buffers of commits and
-    compactions: tens of megabytes, for a bucket that needs a few.
+    """Returns free memory when the process comes to rest, and seldom if it does not. glibc keeps
+    the buffers of commits and compactions: tens of megabytes, for a bucket that needs a few.
 
     :param cpu_seconds: returns the processor time of all threads.
     """
@@ -138,7 +140,7 @@ class FreeMemory:
         self._clock.callLater(_FREE_INTERVAL, self.check)
         before, self._used = self._used, self._cpu_seconds()
         is_idle = self._used - before <= _BUSY_SHARE * _FREE_INTERVAL
-        if is_idle and self._used - self._released > _FREE_AFTER:
+        if self._used - self._released > (_FREE_IF_IDLE if is_idle else _FREE_IF_BUSY):
             self._released = self._used
             if self._resident() <= _LARGEST_TRIMMED:
                 self._release()

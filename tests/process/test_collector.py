@@ -100,6 +100,9 @@ def test_old_cycles_are_collected_when_the_heap_has_doubled(monkeypatch, steps, 
         ([1, 1, 1], 50, []),
         ([1, 1, 0, 0, 0.1, 0, 1, 0], 50, [3, 8]),
         ([1, 1, 0], 300, []),
+        ([1] * 70, 50, [31, 62]),
+        ([0.25] * 130, 50, [121]),
+        ([1] * 70, 300, []),
     ],
 )
 def test_free_memory_is_returned_once_after_work(
