@@ -48,7 +48,7 @@ __all__ = [
 #: Connections that begin in one turn, so that existing ones are served in between.
 AT_ONCE = 64
 #: The same in a crowd: a connection takes its place only a turn after it has begun.
-AMONG_HANDSHAKES, AMONG_ANSWERS = 4, 16
+IN_CROWD = 16
 #: The places for the processor, and the fewest for answers. One host that sends wrong passwords
 #: takes at most half of the latter.
 HANDSHAKES, ANSWERS = 16, 128
@@ -119,7 +119,7 @@ class Admission:
         self._window = _LONGEST
         #: when places for answers were freed, within the window; when a login last succeeded
         self._freed: deque[float] = deque()
-        self._progress = self._logged = self._handshake_at = self._full_at = -inf
+        self._progress = self._logged = self._crowded_at = -inf
         #: when a login last failed after it had hung
         self._failed_at = -inf
         self._latest = -1
@@ -134,8 +134,7 @@ class Admission:
     def admit(self) -> None:
         """Begin connections while there are places, and go on in later turns."""
         waiting, now = self._waiting, self._clock.seconds()
-        most = AMONG_ANSWERS if now - self._full_at < STANDING else AT_ONCE
-        for _ in range(AMONG_HANDSHAKES if now - self._handshake_at < STANDING else most):
+        for _ in range(IN_CROWD if now - self._crowded_at < STANDING else AT_ONCE):
             if not waiting:
                 return
             waited = now - waiting[0].since
@@ -145,7 +144,7 @@ class Admission:
                 self._drop(waiting.popleft())
                 continue
             if self._is_full(now):
-                self._full_at = now
+                self._crowded_at = now
                 self._plan(_PAUSE)
                 return
             accepted = waiting.pop() if waited > STANDING else waiting.popleft()
@@ -204,7 +203,7 @@ class Admission:
         """See :func:`take_place`."""
         now = self._clock.seconds()
         if is_handshake:
-            self._handshakes[connection] = self._handshake_at = now
+            self._handshakes[connection] = self._crowded_at = now
             return
         # logins that time out together and are retried are no new beginning
         if not self._logins and now - self._failed_at > DEAD:

@@ -157,9 +157,13 @@ class PubSubEPollReactor(EPollReactor):
             self._serve_part(_SHORT, descriptor, event)
 
     def _serve_part(self, size: int, descriptor: int, event: int) -> None:
-        """Process an event, but read at most ``size`` bytes."""
+        """Process an event, but read at most ``size`` bytes.
+
+        A TLS handshake has a pace of its own, where each piece of a message would wait anew.
+        """
         selectable: Any = self._selectables.get(descriptor)
-        if not hasattr(selectable, "bufferSize"):
+        protocol = getattr(selectable, "protocol", None)
+        if not hasattr(selectable, "bufferSize") or getattr(protocol, "is_paced", False):
             self._serve(descriptor, event)
             return
         usual, selectable.bufferSize = selectable.bufferSize, size

@@ -3,13 +3,16 @@
 The server needs up to 3 ms for one handshake, depending on key and curve. When hundreds of clients
 connect at once, their handshakes are done in several turns, and other clients are served in
 between. A handshake that has begun goes before new ones, and none begins for a peer that has gone.
+
+Their time grows with that of the other work in a turn. Otherwise the requests of the first clients
+would leave so little of it that the last clients time out.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import Any, cast
+from typing import Any, ClassVar, cast
 
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
@@ -20,6 +23,8 @@ from pubsub.values.links import TURN
 
 __all__ = ["HandshakePace"]
 
+#: The least and the most seconds in one turn; between them, a multiple of the other work's time.
+_LEAST, _MOST, _MULTIPLE = TURN / 2, 6 * TURN, 4
 #: a transport, the function for its data, and these
 _Message = tuple[Any, Callable[[bytes], None], bytes]
 
@@ -31,6 +36,9 @@ class HandshakePace:
     """
 
     _log = Logger()
+    #: When the other work began. All ports share it: if one counted the handshakes of another as
+    #: such work, each would take the most time.
+    _yielded_at: ClassVar[float] = 0.0
 
     def __init__(self, clock: IReactorTime | None = None) -> None:
         if clock is None:
@@ -39,7 +47,7 @@ class HandshakePace:
             clock = cast("IReactorTime", reactor)
         self._clock = clock
         #: the time that handshakes may still take until a later turn renews it
-        self._left = TURN / 2
+        self._left = _LEAST
         #: what the next turns have to do, for new handshakes and for others
         self._new: deque[_Message] = deque()
         self._begun: deque[_Message] = deque()
@@ -60,10 +68,16 @@ class HandshakePace:
             self._left -= self._clock.seconds() - began
             # A turn without many handshakes needs no delayed call.
             if self._left <= 0:
-                self._clock.callLater(0, self._next_turn)
+                self._yield()
+
+    def _yield(self) -> None:
+        self._left = 0.0
+        HandshakePace._yielded_at = self._clock.seconds()
+        self._clock.callLater(0, self._next_turn)
 
     def _next_turn(self) -> None:
-        end = self._clock.seconds() + TURN / 2
+        now = self._clock.seconds()
+        end = now + min(max(_MULTIPLE * (now - self._yielded_at), _LEAST), _MOST)
         while (queue := self._begun or self._new) and self._clock.seconds() < end:
             transport, receive, data = queue.popleft()
             free_place(transport)
@@ -78,7 +92,6 @@ class HandshakePace:
             except Exception:  # noqa: BLE001  the reactor does the same after an error in a protocol
                 self._log.failure("A TLS handshake failed")
                 transport.abortConnection()
-        self._left = end - self._clock.seconds()
+        self._left = min(end - self._clock.seconds(), _LEAST)
         if self._begun or self._new or self._left <= 0:
-            self._left = 0.0
-            self._clock.callLater(0, self._next_turn)
+            self._yield()

@@ -71,6 +71,11 @@ class TlsProtocol(TLSMemoryBIOProtocol):
         """The records of the connection."""
         return record_layer().create(self._tlsConnection)
 
+    @property
+    def is_paced(self) -> bool:
+        """Whether input waits for the pace of handshakes."""
+        return not self._handshakeDone and self.factory.pace is not None
+
     def dataReceived(self, data: bytes) -> None:
         """Process encrypted bytes: those of the handshake perhaps in a later turn."""
         if self._handshakeDone:

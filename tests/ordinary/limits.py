@@ -56,8 +56,9 @@ NEAR = {
     # connections and logins
     "transport.accepting: _MOST _MOST_SHARED": "devices-local applications-workers",
     "transport.tcp: BACKLOG": "devices-local",
-    "transport.admission: AT_ONCE AMONG_HANDSHAKES HANDSHAKES": "applications-tls",
-    "transport.admission: AMONG_ANSWERS ANSWERS SESSION_PLACES DEAD STANDING LONGEST_WAIT": (
+    "transport.admission: AT_ONCE IN_CROWD HANDSHAKES": "applications-tls",
+    "transport.handshake_pace: _LEAST _MOST _MULTIPLE": "applications-tls",
+    "transport.admission: ANSWERS SESSION_PLACES DEAD STANDING LONGEST_WAIT": (
         "applications-passwords devices-slow-disk devices-haproxy"
     ),
     "auth.slowwork: PARALLEL PER_HOST IN_ALL": "applications-passwords",

@@ -16,11 +16,11 @@ from twisted.logger import Logger, formatEvent
 from pubsub.client.authentication import authenticate
 from pubsub.interfaces import ANONYMOUS
 from pubsub.transport.admission import (
-    AMONG_HANDSHAKES,
     ANSWERS,
     AT_ONCE,
     DEAD,
     HANDSHAKES,
+    IN_CROWD,
     LONGEST_WAIT,
     SESSION_PLACES,
     STANDING,
@@ -234,7 +234,7 @@ def test_few_begin_before_the_last_ones_have_shown_their_handshakes(site: Site) 
         free_place(transport)
     site.peers += [socket.create_connection(site.peers[0].getpeername()) for _ in range(AT_ONCE)]
     site.port.doRead()
-    assert len(site.begun) == HANDSHAKES + AMONG_HANDSHAKES
+    assert len(site.begun) == HANDSHAKES + IN_CROWD
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells that a waiting peer has gone")

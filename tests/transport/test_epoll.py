@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import select
 import socket
 import sys
 import time
 from collections import Counter
 from collections.abc import Callable
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -154,6 +156,25 @@ def test_reads_of_a_crowd_are_shorter_for_the_router_in_python(count: int, large
         each.close()
     assert max(sizes) == largest
     assert {each.bufferSize for each in readers} == {65536}
+
+
+def test_handshake_is_not_read_in_pieces(make: Callable[[], Any]) -> None:
+    reactor, sizes = make()(), []
+
+    class Greeting(Reader):
+        bufferSize = 65536
+        protocol = SimpleNamespace(is_paced=True)
+
+        def doRead(self) -> None:
+            sizes.append(self.bufferSize)
+
+    reactor.addReader(reader := Greeting([], ""))
+    for is_paced in (True, False):
+        reader.protocol.is_paced = is_paced
+        reactor.serve_briefly([(reader.fileno(), select.EPOLLIN)])
+    reactor.removeReader(reader)
+    reader.close()
+    assert sizes == [65536, 128]
 
 
 def test_reader_without_a_log_prefix_is_called_directly(

@@ -91,3 +91,34 @@ def test_error_closes_only_its_connection(handshakes: Handshakes, logged_failure
     assert len(logged_failures.flush(RuntimeError)) == 1
     assert not last.aborted
     assert handshakes.received == [b"a", b"c"]
+
+
+class Turns(Clock):
+    """Runs only the calls that were planned before a turn, as a reactor does."""
+
+    def turn(self, other_work):
+        self.rightNow += other_work
+        calls, self.calls = self.calls, []
+        for call in calls:
+            call.func()
+
+
+@pytest.mark.parametrize(
+    ("ports", "other_work", "milliseconds"),
+    [(1, 0, 2), (1, 0.0021, 9), (1, 0.1, 19), (3, 0, 6), (3, 0.1, 23)],
+)
+def test_time_grows_with_the_other_work_up_to_a_limit(ports, other_work, milliseconds):
+    clock, received = Turns(), []
+
+    def receive(data):
+        received.append(data)
+        clock.rightNow += 0.00099
+
+    for _ in range(ports):
+        pace = HandshakePace(clock)
+        for _ in range(100):
+            pace.receive(Transport(), receive, b"")
+    for _ in range(3):
+        received.clear()
+        clock.turn(other_work)
+    assert len(received) == milliseconds

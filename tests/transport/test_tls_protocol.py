@@ -366,3 +366,5 @@ def test_handshakes_are_paced(ca: Authority, first_byte: bool) -> None:
     busy = False
     clock.advance(0)
     assert second.transport.value()
+    assert second.transport.protocol.is_paced
+    assert not conversation(ca).handshake().transport.protocol.is_paced
