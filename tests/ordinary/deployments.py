@@ -136,6 +136,16 @@ class Deployment(Processes):
         wait_for(lambda: _is_open(front), "the start of HAProxy")
         self.places["haproxy"] = Place(f"nats://{_address(front)}", mqtt)
 
+    def await_balance(self):
+        """Wait until HAProxy uses all its servers, which an earlier row may have left unhealthy."""
+
+        def is_balanced():
+            log = (self.directory / "haproxy.log").read_text()
+            return log.count(" is DOWN") == log.count(" is UP")
+
+        self.await_health()
+        wait_for(is_balanced, "the return of all servers to HAProxy")
+
 
 def _is_open(port):
     with socket.socket() as probe:

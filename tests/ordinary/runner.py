@@ -13,6 +13,7 @@ from pubsub.testing.logged import logged_exception
 from tests.ordinary.deployments import LAYOUTS, Deployment
 from tests.ordinary.scripts import SCRIPTS
 from tests.ordinary.verdict import Figures
+from tests.support.patience import WaitTimedOut
 
 _ROOT = Path(__file__).parents[2]
 #: Seconds after which a client counts as hung. The most patient one gives up before.
@@ -65,6 +66,8 @@ def _client(stack, program, work, job):
 
 def _measure(row, deployment, program):
     job = _job(row, deployment)
+    if "haproxy" in row.entries:
+        deployment.await_balance()
     logged = {name: len(server.log) for name, server in deployment.servers.items()}
     with ExitStack() as stack:
         bystander = _client(stack, program, "bystander", job)
@@ -101,7 +104,7 @@ def run(rows, directory, command, program, conditions, *, is_ours):
             for row in rows:
                 try:
                     yield _measure(row, deployment, program)
-                except (Breakdown, subprocess.TimeoutExpired) as error:
+                except (Breakdown, subprocess.TimeoutExpired, WaitTimedOut) as error:
                     yield Figures(breakdown=str(error))
     finally:
         # The stores take gigabytes, and only the logs explain a failure.
