@@ -94,7 +94,10 @@ def push_consumer_follows_its_subscriber(v: Visit) -> None:
         assert (last.subject, last.payload) == (f"{v.data}.a", payload), last
         v.ask(last.reply)
         v.until(lambda: v.info()["num_ack_pending"], 0)
-        v.until(lambda: v.info().get("push_bound"), True)
+        if v.is_peer:
+            v.until(lambda: v.info().get("push_bound"), True)
+        else:
+            assert v.info()["push_bound"]
         v.unsubscribe(v.to)
         v.until(lambda: v.info().get("push_bound"), None)
         if payload == b"new":

@@ -66,12 +66,13 @@ def servers(
 def test_all_features_work_together_while_somebody_looks(
     servers: Mapping[str, Server], way: str, request: pytest.FixtureRequest
 ) -> None:
-    left_out = _LOST_BY_NATS_SERVER if request.node.get_closest_marker("interop") else ()
+    is_peer = bool(request.node.get_closest_marker("interop"))
+    left_out = _LOST_BY_NATS_SERVER if is_peer else ()
     features = [each for each in FEATURES if (way, each.__name__) not in left_out]
 
     def use(feature: Callable[[Visit], None]) -> str:
         try:
-            with Visit(servers, WAYS[way]) as visit:
+            with Visit(servers, WAYS[way], is_peer=is_peer) as visit:
                 visit.settle()
                 feature(visit)
                 visit.api(f"STREAM.DELETE.{visit.name}")

@@ -25,11 +25,12 @@ def status(message: Message) -> int:
 class Visit(ExitStack):
     """:ivar name: that of the stream, whose subjects are below ``data``.
     :ivar to: a subject on which the client can get messages of the stream's account.
+    :ivar is_peer: whether the servers are nats-server.
     """
 
-    def __init__(self, servers: Mapping[str, Server], way: Way) -> None:
+    def __init__(self, servers: Mapping[str, Server], way: Way, *, is_peer: bool = False) -> None:
         super().__init__()
-        self.way, self._servers = way, servers
+        self.way, self._servers, self.is_peer = way, servers, is_peer
         self.name = f"S{next(_NUMBERS)}"
         self.data, self.to = f"data.{self.name}", f"to.{self.name}"
         self.server = servers.get(way.server, servers["e1"])
