@@ -92,6 +92,7 @@ class HandshakePace:
             except Exception:  # noqa: BLE001  the reactor does the same after an error in a protocol
                 self._log.failure("A TLS handshake failed")
                 transport.abortConnection()
-        self._left = min(end - self._clock.seconds(), _LEAST)
+        HandshakePace._yielded_at = now = self._clock.seconds()
+        self._left = min(end - now, _LEAST)
         if self._begun or self._new or self._left <= 0:
             self._yield()

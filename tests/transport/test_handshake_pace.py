@@ -122,3 +122,19 @@ def test_time_grows_with_the_other_work_up_to_a_limit(ports, other_work, millise
         received.clear()
         clock.turn(other_work)
     assert len(received) == milliseconds
+
+
+def test_port_that_has_finished_does_not_lengthen_the_time_of_the_next():
+    clock, received = Turns(), []
+
+    def receive(data):
+        received.append(data)
+        clock.rightNow += 0.00099
+
+    for count in (17, 100):
+        pace = HandshakePace(clock)
+        for _ in range(count):
+            pace.receive(Transport(), receive, b"")
+    received.clear()
+    clock.turn(0.1)
+    assert len(received) == 15 + 2
