@@ -297,12 +297,16 @@ class Increment:
 
     async def _remove_replaced(self, replaced: dict[int, int]) -> None:
         """Remove those. If a subject has room for several messages, the count does not show which
-        of them are gone: a deletion makes room, and saves the oldest. So ask for each."""
+        of them are gone: a deletion makes room, and saves the oldest. So ask for each.
+
+        After a snapshot, no other one can follow. If the deleted message stayed in the chain, a
+        restore would apply the limit, and drop the oldest."""
         if self._limit != 1 and replaced:
             doubted = await asyncio.to_thread(self._find_doubted, replaced)
-            self._spend(len(doubted))
+            if self._late is None:
+                self._spend(len(doubted))
             async for message in messages_at(self._side, self._stream.name, sorted(doubted)):
-                if message.seq in replaced:
+                if message.seq in replaced and self._late is None:
                     raise NeedsSnapshot("messages were removed")
                 del doubted[message.seq]
             replaced = doubted

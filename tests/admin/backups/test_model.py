@@ -12,7 +12,7 @@ import signal
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import asynccontextmanager, contextmanager
 
 import pytest
 
@@ -330,3 +330,35 @@ def test_keys_that_a_snapshot_of_nats_server_loses_are_added(
     assert commands.restore() == 0, commands.output
     assert (contents(target, "KEYS") == contents(source, "KEYS")) != is_faulty
     assert (target.stored("KEYS") < len(keys)) == is_faulty
+
+
+@pytest.mark.parametrize("kind", ["native", pytest.param("newer", marks=pytest.mark.interop)])
+def test_a_deletion_during_a_snapshot_saves_the_oldest_value(
+    site, capsys, tmp_path, monkeypatch, kind
+):
+    world = World(empty_server(site, "old", kind), Commands(site, capsys, tmp_path), 0)
+    for _ in range(3):
+        world.put("HISTORY", 0)
+    # beyond the window, so that the snapshot waits for its reader
+    for key in range(1, 40):
+        world.put("HISTORY", key, payload=world.random.randbytes(300_000).hex())
+    backup = Side.backup
+
+    @asynccontextmanager
+    async def disturbed(side, name, **options):
+        async def chunks_of(chunks):
+            yield await anext(chunks)
+            if name == "HISTORY":
+                _delete_and_put(world)
+                # more than this server copies, so that its snapshot has another round
+                for key in range(20, 40):
+                    world.put("HISTORY", key, is_rollup=True)
+            async for chunk in chunks:
+                yield chunk
+
+        async with backup(side, name, **options) as (saved, chunks):
+            yield saved, chunks_of(chunks)
+
+    monkeypatch.setattr(Side, "backup", disturbed)
+    world.back_up()
+    world.check(empty_server(site, "new", kind))
