@@ -152,6 +152,7 @@ async def damage(scenario: Scenario, is_wanted: Callable[[str], bool], *, all_do
         for path in chance.sample(paths, min(len(paths), chance.randint(1, 3))):
             chance.choice((machine.flip, machine.flip, machine.cut))(path, chance)
             machine.needs_repair |= path.endswith(".journal")
+            machine.may_set_aside |= scenario.was_single and "/streams/" in path
             scenario.totals.add("damaged files")
     # they have the best chance to be elected
     await scenario.start(scenario.fragile)
@@ -209,6 +210,7 @@ async def _disturb(scenario: Scenario) -> None:
 async def scale(scenario: Scenario, replicas: int) -> None:
     """Ask for another number of replicas, and do not wait for them."""
     scenario.replicas = replicas
+    scenario.was_single |= replicas == 1
     for workload in scenario.workloads:
         update = partial(scenario.clients.api, f"STREAM.UPDATE.{workload.name}")
         await eventually(f"scaling {workload.name}", partial(update, **workload.config(replicas)))

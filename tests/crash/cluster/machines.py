@@ -47,6 +47,8 @@ class Machine:
         self.is_up = False
         #: whether a fault has damaged a journal, which fails the health until a repair
         self.needs_repair = False
+        #: whether damage may have cost the entries that made a single stream a replica again
+        self.may_set_aside = False
 
     def start(self) -> None:
         """Start or continue the server."""
@@ -110,6 +112,14 @@ class Machine:
         self.stop()
         self.settle()
         for path in [each for each in self.storage.tree if ".journal.damaged-" in each]:
+            self.storage.remove(path)
+        self.storage.sync_all()
+
+    def remove_notices(self) -> None:
+        """Stop the server, and give up the copies that it has set aside, like an operator."""
+        self.stop()
+        self.settle()
+        for path in self.files(lambda path: "/set-aside/" in path):
             self.storage.remove(path)
         self.storage.sync_all()
 

@@ -46,6 +46,8 @@ class Scenario:
         self.chance = chance = Random(seed)
         self.totals = totals
         self.replicas = replicas
+        #: whether the streams have been scaled to one replica
+        self.was_single = False
         self.network = RouteRelays()
         options = f'key: "{"0123456789abcdef" * 2}"' if encrypted else ""
         self.machines = create_machines(directory, library, self.network, servers, options)
@@ -177,6 +179,9 @@ class Scenario:
         for machine in self.machines:
             if machine.needs_repair:
                 await self.each([machine], Machine.repair)
+                await self.start([machine])
+            if machine.may_set_aside:
+                await self.each([machine], Machine.remove_notices)
                 await self.start([machine])
             await eventually(f"the health of {machine.name}", partial(self._is_healthy, machine))
         await self.each(self.machines, Machine.stop)

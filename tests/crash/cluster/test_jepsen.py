@@ -81,6 +81,35 @@ def test_7545_changes_of_members_amid_kills_and_partitions_lose_nothing(cluster)
 
 
 @pytest.mark.slow
+def test_replica_cut_back_to_a_single_stream_is_set_aside_and_loses_nothing(cluster):
+    async def cut_back(scenario):
+        await faults.scale(scenario, 1)
+        (machine,) = await scenario.members(scenario.workloads[0])
+        await scenario.progress()
+
+        async def segments():
+            await faults.crash(scenario, [machine])
+            paths = machine.files(lambda path: "/LOG." in path and path.endswith(".log"))
+            return {path: machine.storage.file(path) for path in paths}
+
+        sizes = {path: len(file.data.rstrip(b"\0")) for path, file in (await segments()).items()}
+        await scenario.heal()
+        await faults.scale(scenario, 3)
+        for workload in scenario.workloads:
+            await scenario.members(workload)
+        await scenario.progress()
+        for path, file in (await segments()).items():
+            file.truncate(sizes.get(path, 0))
+            file.sync()
+        machine.may_set_aside = True
+
+    scenario = cluster()
+    survives(scenario, cut_back)
+    notice = "LOG: the cluster does not use this server's copy, and may lack"
+    assert sum(notice in each.server.log for each in scenario.machines) == 1
+
+
+@pytest.mark.slow
 def test_6888_killed_servers_keep_the_stream(cluster):
     survives(cluster(), faults.kill_of_a_leader, faults.kill_of_some)
 
