@@ -184,13 +184,14 @@ class GroupCommit(metaclass=Slotted):
             _log.warn("{text}", text=problem.text)
         self._harmless.add(problem)
 
-    def forget(self, stream: Committed) -> None:
+    def forget(self, stream: Committed, *, is_deleted: bool) -> None:
         """End the reports and the retries of a stream that is closed."""
         self.reserve.remove_replica(stream)
         if stream in self._delayed:
-            # their journal stays for the next start
-            self.failed.add(stream.log.directory)
-            self.troubles.pop(stream.log.held, None)
+            if not is_deleted:
+                # their journal stays for the next start
+                self.failed.add(stream.log.directory)
+                self.troubles.pop(stream.log.held, None)
             self._end_delay(stream)
         self.troubles.pop(stream.log, None)
         self.troubles.pop(stream.log.directory, None)

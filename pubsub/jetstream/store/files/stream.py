@@ -862,7 +862,7 @@ class FileStream(ReadableStream, metaclass=Slotted):
     def _close_files(self, result: Failure | None) -> Failure | None:
         self.committer.close()
         self.log.close()
-        self._group.forget(self)
+        self._group.forget(self, is_deleted=self._packer.deleted)
         return result
 
     def mark_deleted(self) -> Deferred[None]:

@@ -405,6 +405,21 @@ def test_a_stream_closes_while_its_delayed_writes_fail(make: type[Files], turns:
     busy.check()
 
 
+def test_a_deleted_stream_keeps_no_journal_for_its_failed_writes(make: type[Files]) -> None:
+    busy = Busy(make)
+    stream, other = busy.files.streams.pop("A"), busy.files.streams["B"]
+    busy.fail("write", stream.log.directory)
+    destroyed = stream.destroy()
+    rest(busy.files)
+    assert busy.files.settle(destroyed) is None
+    other.remove(1, erase=True)
+    assert busy.files.settle(other.commit()) is None
+    rest(busy.files)
+    assert (JOURNAL in busy.disk.tree, busy.problems()) == (False, "")
+    del busy.confirmed["A"], busy.confirmed["B"][0]
+    busy.check(1)
+
+
 @pytest.mark.parametrize("fails", [False, True])
 def test_a_stream_with_delayed_writes_becomes_a_replica(make: type[Files], fails: bool) -> None:
     busy = Busy(make)
