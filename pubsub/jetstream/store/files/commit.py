@@ -46,6 +46,7 @@ from pubsub.jetstream.store.files.jobs import CommitJob, LogWork
 from pubsub.jetstream.store.files.journal import FULL, remove_journal
 from pubsub.jetstream.store.files.pending import SMALL
 from pubsub.jetstream.store.files.reserve import Reserve
+from pubsub.jetstream.store.files.side_syncs import SideSyncs
 from pubsub.runtime.end_of_turn import EndOfTurnCall
 from pubsub.runtime.slots import Slotted
 from pubsub.steps import NOTICEABLE, Slices, report_operation
@@ -156,8 +157,9 @@ class GroupCommit(metaclass=Slotted):
         self._settling: IDelayedCall | None = None
         #: the logs whose syncs have failed since the start
         self.failed: set[str] = set()
+        self.side_syncs = SideSyncs(clock)
         #: see :meth:`distrust`
-        self._distrusted: set[str] = set()
+        self._distrusted = self.side_syncs.distrusted
         #: the last journal that has to stay until the next start, if any
         self._kept = ""
         self.reserve = Reserve(disk, clock, in_thread, self._free_journal)
@@ -407,7 +409,8 @@ class GroupCommit(metaclass=Slotted):
         self, path: str, covered: Sequence[str], erase: bool
     ) -> Generator[Any, Any]:
         try:
-            yield self.in_thread(sync_paths, self._disk, covered)
+            yield self.in_thread(sync_paths, self._disk, covered, self.side_syncs.of)
+            yield self.side_syncs.ended(covered)
             yield from self._jobs_in_flight()
             self._check_syncs(covered)
             yield self.in_thread(remove_journal, self._disk, path, erase)
@@ -430,7 +433,9 @@ class GroupCommit(metaclass=Slotted):
 
     def distrust(self, directory: str, error: OSError) -> None:
         """Let the next commit of a log fail, since another sync of its files has failed."""
-        if directory not in self.failed:
+        if directory in self.failed:
+            self._distrusted.discard(directory)
+        else:
             self._distrusted.add(directory)
             text = f"{store_failed(f'sync {directory}', error)}; check the disk, and restart"
             self.report(directory, WRITE_FAILED.problem(text))
@@ -513,8 +518,14 @@ class GroupCommit(metaclass=Slotted):
 
     # ending them
 
-    def _ended(self, job: CommitJob) -> None:
+    def _ended(self, job: CommitJob, *, is_trusted: bool = False) -> None:
         """End the commits of a job. Their clients wait for all that is done here."""
+        if self.side_syncs.running and not is_trusted:
+            is_journaled = job.journal is not None and not job.journal.failed
+            synced = [] if is_journaled else [work.sync[0] for work in job.logs if work.sync]
+            ended = self.side_syncs.ended(set[str]().union(*synced))
+            ended.addCallback(lambda _: self._ended(job, is_trusted=True))
+            return
         if job is not self._writing:
             seconds = self.clock.seconds() - job.began
             self.syncs.add(seconds if seconds > 0 else 0.0)

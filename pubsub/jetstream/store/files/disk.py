@@ -399,9 +399,14 @@ def sync_file(disk: Disk, descriptor: int, path: str) -> None:
         raise SyncFailed(error.errno, error.strerror, path) from error
 
 
-def sync_paths(disk: Disk, paths: Collection[str]) -> None:
+def sync_paths(
+    disk: Disk,
+    paths: Collection[str],
+    context: Callable[[str], contextlib.AbstractContextManager[object]] = contextlib.nullcontext,
+) -> None:
     """Sync files, except for those that do not exist any more.
 
+    :param context: encloses the sync of each path.
     :raises SyncFailed: a sync has failed.
     :raises OSError: a file cannot be opened, for example because too many are open.
     """
@@ -414,7 +419,8 @@ def sync_paths(disk: Disk, paths: Collection[str]) -> None:
         except FileNotFoundError:
             continue
         try:
-            sync_file(disk, descriptor, path)
+            with context(path):
+                sync_file(disk, descriptor, path)
         finally:
             disk.close(descriptor)
 

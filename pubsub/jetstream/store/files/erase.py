@@ -241,7 +241,8 @@ class Eraser:
         log = self._log
         yield self._make_local(segment)
         path = log.owned_path(segment)
-        reasons = yield self._upkeep.change(overwrite, log.files.disk, path, messages, log.salt)
+        work = self._group.side_syncs.of(path)(overwrite)
+        reasons = yield self._upkeep.change(work, log.files.disk, path, messages, log.salt)
         log.files.changed(path)
         yield self._erased(segment, [each.seq for each in messages])
         if reasons:

@@ -228,6 +228,37 @@ def test_next_commit_fails_after_a_failed_sync_for_the_journal() -> None:
     assert missing(files) == ["S2"]
 
 
+@pytest.mark.parametrize("erased", ["S2", "S1"], ids=["journal", "erasure"])
+@pytest.mark.parametrize("fails", [False, True])
+def test_commit_waits_for_another_sync_of_its_segment(erased, fails) -> None:
+    """Of two syncs that overlap, only one may get the error for the data of both."""
+    files = make_streams()
+    commit_all(files)
+    stream, results, skipped = files.streams["S1"], [], []
+    path = stream.log.active.path
+
+    def commit_meanwhile(name, synced):
+        if (name, synced) != ("sync", path) or (erased == "S1" and not skipped):
+            # an erasure syncs its segment after it has written its list
+            skipped.extend([synced] * synced.endswith(".erase"))
+            return
+        files.disk.on_call = lambda name, path: None
+        stream.append(1, b"a", b"", b"meanwhile")
+        stream.commit().addBoth(results.append)
+        for _ in range(4):
+            files.clock.advance(0)
+        results.append("ended")
+        if fails:
+            raise OSError(errno.EIO, "Input/output error")
+
+    files.disk.on_call = commit_meanwhile
+    erase_first(files, erased)
+    files.clock.pump([0.01] * 4)
+    ended, result = results
+    assert ended == "ended"
+    assert isinstance(result, Failure) == fails
+
+
 def test_too_many_open_files_do_not_end_a_stream() -> None:
     """Clients can cause that; the journal stays, and no data is lost."""
     files = make_streams()
