@@ -178,6 +178,14 @@ class Interleaving:
         files.clock, files.threads = Clock(), self.threads  # type: ignore[assignment]
         files.open()
         files.disk.on_call = self._called
+        side_syncs, self._polls = files.store._group.side_syncs, []
+        ended = side_syncs.ended
+
+        def noted(paths: Any) -> Deferred[bool]:
+            self._polls.append(done := ended(paths))
+            return done
+
+        side_syncs.ended = noted  # type: ignore[method-assign]
 
     def run(self, steps: int) -> None:
         """Live for some steps, and check what is left."""
@@ -290,10 +298,16 @@ class Interleaving:
         """Do what is due without new requests."""
         calm, self._calm = self._calm, True
         for _ in range(100_000):
-            if until() or not self.work():
+            if until() or not (self.work() or self._pass_time_for_polls()):
                 self._calm = calm
                 return
         raise AssertionError("the store never comes to rest")
+
+    def _pass_time_for_polls(self) -> bool:
+        """Return whether a wait for a side sync is open, which ends only with its next look."""
+        self._polls = [each for each in self._polls if not each.called]
+        self.files.clock.rightNow += 0.01 * bool(self._polls)
+        return bool(self._polls)
 
     def _wait(self, done: Deferred[Any]) -> None:
         results: list[object] = []
