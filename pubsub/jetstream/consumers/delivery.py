@@ -450,7 +450,8 @@ class Sender(metaclass=Slotted):
     def _next(self) -> tuple[int, bool]:
         """The next message and whether it is a redelivery; 0 if there is none."""
         seq = self._progress.next_again()
-        if seq:
+        # the sequence of a lost message may now belong to one that is about to be refused
+        if seq and self._stream.once_visible <= self._stream.visible:
             return seq, True
         if self._is_full() or self._delay() or self._ahead.is_waiting:
             self.cursor.is_searching = False

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Callable
 from pathlib import Path
 from random import Random
@@ -81,6 +82,34 @@ def test_only_some_changes_wait_for_their_sync(change: str) -> None:
         assert [waits(), waits()] == [True, False]
         stream.update(b"{ }") if change == "update" else stream.remove(2, change == "erase")
     assert [waits(), waits()] == [change != "remove", False]
+
+
+def test_a_refused_message_is_not_redelivered_in_place_of_a_lost_one() -> None:
+    """After a failed sync, it has the sequence of a pending one until its commit has failed."""
+
+    def fail(name, path):
+        if name == "sync":
+            raise OSError(errno.EIO, "Input/output error")
+
+    disk = TestDisk()
+    world = World(files=lambda clock: file_store(clock, disk))
+    world.stream(persist_mode="async")
+    world.consumer()
+    world.advance(120)
+    for _ in range(COUNT):
+        world.publish("S.a", b"lost")
+    assert len(world.pull(COUNT)) == COUNT
+    disk.on_call = fail
+    world.advance(120)
+    assert last(world, "S") == 0
+    pulls = []
+    for _ in range(COUNT):
+        for _ in range(COUNT):
+            world.begin("S.a", b"refused")
+        pulls.append(world.begin("$JS.API.CONSUMER.MSG.NEXT.S.c", b"1"))
+        world.turn()
+    world.advance(1)
+    assert [each.payload for got in pulls for each in got if each.payload] == []
 
 
 def test_closing_syncs_even_if_the_last_commit_fails() -> None:
