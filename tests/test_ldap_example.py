@@ -157,6 +157,9 @@ class Site:
         fields = json.dumps({"verbose": False, "user": user, "pass": password})
         login = f"CONNECT {fields}\r\n{then}PING\r\n".encode()
         if protocol == "websocket":
+            # The library uses one TLS socket in two threads. If a session ticket of TLS 1.3
+            # arrives while it sends the request, it can hang or see a false end of the stream.
+            context.maximum_version = ssl.TLSVersion.TLSv1_2
             url = f"wss://localhost:{port}"
             peer = websockets.connect(url, ssl=context, open_timeout=PATIENCE, proxy=None)
             self.stack.enter_context(peer).recv(PATIENCE)
