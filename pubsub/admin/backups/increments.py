@@ -50,6 +50,8 @@ _MOST_HELD = 250_000
 _ROUNDS = 200
 #: The subjects that one info lists.
 _MOST_SUBJECTS = 100_000
+#: How often to ask for the deleted messages after a snapshot, and the most in one list.
+_LISTS, _MOST_DELETED = 4, 2_000_000
 #: The messages to read one by one if no round is without a gap.
 _WALK = 500
 #: The gets sent together that take about as long as a single one, and the most between two looks at
@@ -191,13 +193,39 @@ class Increment:
             self.is_whole = False
             with suppress(NeedsSnapshot):
                 await self._read_rounds()
+                if self._drops_oldest:
+                    await self._remove_deleted()
                 self.is_whole = True
             with suppress(NeedsSnapshot):
-                self.is_whole = self.is_whole or await self._walk()
+                self.is_whole = self.is_whole or (await self._walk() and not self._drops_oldest)
         with suppress(NeedsSnapshot):
             if self._index.has_subjects and self._limit and self._late < self._index.total:
                 await asyncio.to_thread(self._touch_from, self._late)
             await self._remove_replaced(await asyncio.to_thread(self._find_replaced))
+
+    @property
+    def _drops_oldest(self) -> bool:
+        config = self._stream.config
+        return bool(config["discard"] == "old" and max(config["max_msgs"], config["max_bytes"]) > 0)
+
+    async def _remove_deleted(self) -> None:
+        """Keep the chain within ``max_msgs`` and ``max_bytes``, or a restore would drop its oldest
+        messages in place of those that were deleted during the snapshot."""
+        for _ in range(_LISTS):
+            if self._surplus(await asyncio.to_thread(self._find_replaced)) <= 0:
+                return
+            if self._info["state"].get("num_deleted", 0) > _MOST_DELETED:
+                break
+            info = await self._side.api(f"STREAM.INFO.{self._stream.name}", deleted_details=True)
+            # only then does the chain have the messages that have replaced them
+            await self._read_rounds()
+            deleted = info["state"].get("deleted") or ()
+            self._remove(await asyncio.to_thread(self._positions, deleted))
+        raise NeedsSnapshot("messages were removed")
+
+    def _positions(self, seqs: Iterable[int]) -> list[int]:
+        wanted = {*seqs}
+        return [each.position for each in self._index.select(bool) if each.seq in wanted]
 
     async def _walk(self) -> bool:
         """Return whether nothing is newer. Unlike a round, this finds even the busiest key."""

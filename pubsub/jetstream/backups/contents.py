@@ -44,9 +44,13 @@ class MessageRun(NamedTuple):
 
 
 class Removal(NamedTuple):
-    """Earlier messages that were deleted: the first and the last sequence of each range."""
+    """Messages that were deleted: the first and the last sequence of each range.
+
+    :ivar last: messages up to this sequence may still follow, and be among them.
+    """
 
     ranges: Iterable[tuple[int, int]]
+    last: int = 0
 
 
 class SavedConsumer(NamedTuple):

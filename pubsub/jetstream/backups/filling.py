@@ -6,6 +6,7 @@ of the server recognizes and removes it.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
 from functools import lru_cache, partial
@@ -139,6 +140,8 @@ class StreamFiller:
         self._consumers: dict[str, _ReadConsumer] = {}
         self._records: dict[str, SavedRecord] = {}
         self._created: int | None = None
+        #: those whose messages may not all be stored yet
+        self._removals: deque[Removal] = deque()
         #: the number of consumers that limits apply to
         self._counted = 0
         self._failure: Failure | None = None
@@ -149,13 +152,15 @@ class StreamFiller:
         :raises InvalidArchive: it is invalid.
         """
         if isinstance(content, StoredMessage):
+            yield from self._remove_before(content.seq)
             self._append(content)
         elif isinstance(content, MessageRun):
-            self._append_run(content)
+            yield from self._append_run(content)
         elif isinstance(content, SequenceRange):
             self._set_range(content)
         elif isinstance(content, Removal):
-            yield from self._remove(content)
+            self._removals.append(content)
+            yield from self._remove_before(self._next)
         elif isinstance(content, Creation):
             created = _in_range(content.time)
             # our prefix has the time of the stream; nats-server's files have that of one replica
@@ -203,22 +208,13 @@ class StreamFiller:
             subject = escape_line_breaks(subject)
             if not is_publishable(subject):
                 raise InvalidArchive(f"message {seq} has an invalid subject")
-        if seq > self._last:
-            self._make_room(store, subject)
         self._check_space(store.size + store.size_of(subject, headers, payload))
         if seq > self._next:
             store.skip(seq - self._next)
         store.append(_in_range(time), subject, headers, payload)
         self._next = seq + 1
 
-    def _make_room(self, store: IStreamStore, subject: bytes) -> None:
-        """Remove what a message beyond the announced end has replaced (see ``scan``), so that the
-        restore needs no more space than the stream."""
-        state = store.subject_state(subject)
-        if state is not None and 0 < self._config.max_msgs_per_subject <= state.messages:
-            store.remove(state.first)
-
-    def _append_run(self, run: MessageRun) -> None:
+    def _append_run(self, run: MessageRun) -> Steps[None]:
         store = self.store
         assert store is not None, "an archive begins with its sequences"
         if is_compiled_store(store) and self._next <= run.first and run.last <= self._last:
@@ -227,7 +223,12 @@ class StreamFiller:
             self._check_space(store.size)
             return
         for subject, time, seq, headers, payload in ArchiveReader().feed(MAGIC + run.entries):
-            self._append(StoredMessage(seq, time, subject, headers, payload))
+            yield from self.add(StoredMessage(seq, time, subject, headers, payload))
+
+    def _remove_before(self, seq: int) -> Steps[None]:
+        while self._removals and self._removals[0].last < seq:
+            yield from self._remove(self._removals.popleft())
+            yield
 
     def _remove(self, content: Removal) -> Steps[None]:
         store, searches = self.store, 0
@@ -253,6 +254,7 @@ class StreamFiller:
         store = self.store
         if store is None or self._last == MAX_SEQ:
             raise InvalidArchive("the backup is not complete")
+        yield from self._remove_before(MAX_SEQ)
         self._end_at_last(store)
         for number, record in enumerate(self._records.values()):
             yield from self._add_record(store, record)

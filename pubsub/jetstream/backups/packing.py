@@ -28,7 +28,13 @@ from pubsub.jetstream.backups.progress import (
     has_marks,
     progress_to_json,
 )
-from pubsub.jetstream.backups.records import pack_consumer, pack_end, pack_record, pack_start
+from pubsub.jetstream.backups.records import (
+    pack_consumer,
+    pack_end,
+    pack_record,
+    pack_removals,
+    pack_start,
+)
 from pubsub.jetstream.backups.scan import StreamScan
 from pubsub.jetstream.errors import OutcomeUnknown
 from pubsub.jetstream.store.memory import MemoryConsumer
@@ -135,9 +141,18 @@ def _pack(
     hosted: HostedStream,
     consumers: bool,
 ) -> Archive:
-    records = _Records(hosted)
-    with StreamScan(hosted.stream.context, records.note) as scan:
-        yield from encode(hosted, consumers, records, scan)
+    records, removals = _Records(hosted), list[Iterable[int]]()
+
+    def began(outdated: Iterable[int]) -> Steps[None]:
+        removals.append(outdated)
+        return records.note()
+
+    with StreamScan(hosted.stream.context, began) as scan:
+        for part in encode(hosted, consumers, records, scan):
+            # before the messages of the round, so that a restore needs no space for both
+            while removals:
+                yield from map(EncodedChunk, pack_removals(removals.pop(0)))
+            yield part
 
 
 def _pack_messages(

@@ -8,14 +8,16 @@ The entry ``created`` has the time at which the stream was created. An entry ``r
 record of the store (see ``store/server_records.py``): its data as the payload, and its
 progress as the headers. These are little-endian numbers of 64 bits: two for the position, and three
 for each pending message. An entry ``consumers/NAME`` is a consumer that an older nats-server would
-refuse.
+refuse. An entry ``removed`` names messages of the backup that the stream has removed meanwhile (see
+``scan``). Its headers have two such numbers for each range: its first and its last sequence.
 """
 
 from __future__ import annotations
 
 import sys
 from array import array
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from itertools import batched
 
 from pubsub.jetstream.backups.archive import (
     CONSUMERS,
@@ -30,18 +32,28 @@ from pubsub.jetstream.backups.contents import (
     Content,
     Creation,
     InvalidArchive,
+    Removal,
     SavedConsumer,
     SavedRecord,
 )
+from pubsub.jetstream.limits import MAX_SEQ
 from pubsub.wire.s2 import S2Reader, frames, skippable
 
-__all__ = ["CHUNK_TYPE", "RecordReader", "pack_consumer", "pack_end", "pack_record", "pack_start"]
+__all__ = [
+    "CHUNK_TYPE",
+    "RecordReader",
+    "pack_consumer",
+    "pack_end",
+    "pack_record",
+    "pack_removals",
+    "pack_start",
+]
 
 #: One of the types that S2 lets readers skip. It uses 0x99 for an index, and 0xFE for padding.
 CHUNK_TYPE = 0xB5
-_CREATED, _RECORDS = b"created", b"records/"
-#: the bytes of a position, and of a pending message
-_POSITION, _PENDING = 16, 24
+_CREATED, _RECORDS, _REMOVED = b"created", b"records/", b"removed"
+#: the bytes of a position, of a pending message, and of a range
+_POSITION, _PENDING, _RANGE = 16, 24, 16
 #: The bytes in one chunk: their checksum takes a millisecond without compiled code.
 _PART = 16384
 
@@ -67,6 +79,13 @@ def pack_consumer(consumer: SavedConsumer) -> Iterator[bytes]:
     return _chunks(ArchiveEntry(CONSUMERS + consumer.name, payload=consumer.text))
 
 
+def pack_removals(ends: Iterable[int]) -> Iterator[bytes]:
+    """The chunks of removed ranges, from the first and the last sequence of each."""
+    for part in batched(ends, _PART // _RANGE, strict=False):
+        numbers = _little_endian(array("Q", part))
+        yield from _chunks(ArchiveEntry(_REMOVED, headers=numbers.tobytes()))
+
+
 def _chunks(entry: ArchiveEntry) -> Iterator[bytes]:
     data = pack_entry(entry)
     for at in range(0, len(data), _PART):
@@ -82,6 +101,14 @@ def _little_endian(numbers: array[int]) -> array[int]:
     if sys.byteorder == "big":
         numbers.byteswap()
     return numbers
+
+
+def _read_removal(data: bytes) -> Removal:
+    if 0 < len(data) <= _PART and not len(data) % _RANGE:
+        ends = _little_endian(array("Q", data))
+        if min(ends) > 0 and (last := max(ends)) < MAX_SEQ:
+            return Removal(zip(ends[::2], ends[1::2], strict=True), last)
+    raise InvalidArchive("a list of removed messages is invalid")
 
 
 class RecordReader:
@@ -115,6 +142,8 @@ class RecordReader:
                 self._bounds.hold(len(name) + len(headers) + len(payload))
                 if name == _CREATED:
                     yield Creation(time)
+                elif name == _REMOVED:
+                    yield _read_removal(headers)
                 elif name.startswith(CONSUMERS):
                     yield SavedConsumer(name.removeprefix(CONSUMERS), payload)
                 elif name.startswith(_RECORDS):

@@ -7,14 +7,17 @@ rollup or a purge. If a copy is impossible, the round drops all copies, and anot
 
 The last round is complete. So the backup has all messages of the moment when that round began,
 except for those that have been discarded since: by age, size, acknowledgement or deletion. These
-are never copied. It may also have older messages, which earlier rounds have read.
+are never copied. It may also have older messages, which earlier rounds have read. Each round names
+those, since a restore would otherwise apply the stream's limits, and drop others in their place.
 """
 
 from __future__ import annotations
 
 import heapq
+from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Sequence
+from itertools import chain
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from pubsub.jetstream.compiled import is_compiled_store
@@ -61,11 +64,12 @@ def _size(message: StoredMessage) -> int:
 class StreamScan:
     """A context in which the messages of a stream are read once, in their order.
 
-    :param began: its steps are done at once when a round after the first one has begun.
+    :param began: its steps are done at once when a round after the first one has begun. It gets
+        the first and the last sequence of each range that was read, and has been removed since.
     :ivar last: the end of the present round.
     """
 
-    def __init__(self, stream: StreamContext, began: Callable[[], Steps[None]]) -> None:
+    def __init__(self, stream: StreamContext, began: Callable[[array[int]], Steps[None]]) -> None:
         self._stream, self._store, self._began = stream, stream.store, began
         #: the first sequence that has not had its turn
         self._next = max(self._store.first_seq, 1)
@@ -76,11 +80,13 @@ class StreamScan:
         self._order: list[int] = []
         self._nbytes = 0
         self._needs_round = False
+        #: the ranges for ``began``, and the number of commits before this round's removals
+        self._outdated, self._commits = array("Q"), stream.commits.begun
         self._share = MemoryShare(stream.account.memory, stream.account.name)
 
     def __enter__(self) -> StreamScan:
         self._stream.watchers[self._removing] = None
-        self._share.hold(lambda: Holdings(copies=self._nbytes))
+        self._share.hold(lambda: Holdings(copies=self._nbytes + 8 * len(self._outdated)))
         return self
 
     def __exit__(self, *exception: object) -> None:
@@ -92,7 +98,7 @@ class StreamScan:
     def messages(self) -> _Messages:
         """The messages; ``None`` where the work can be interrupted, and Deferreds to wait for.
 
-        :raises StoreFailed: a message cannot be read, or the writers are too fast.
+        :raises StoreFailed: a message cannot be read or written, or the writers are too fast.
         """
         return self._rounds(self._read_some)
 
@@ -114,7 +120,12 @@ class StreamScan:
             if stalls == _STALLS:
                 raise StoreFailed("messages are replaced faster than the backup is transferred")
             self.last, self._needs_round = store.last_seq, False
-            yield from self._began()
+            outdated, self._outdated = self._outdated, array("Q")
+            commits, self._commits = self._commits, self._stream.commits.begun
+            yield from self._began(outdated)
+            # it may have brought some of them back
+            if outdated and (failure := self._stream.commits.failure_since(commits)):
+                raise failure
 
     @property
     def _limit(self) -> int:
@@ -153,6 +164,7 @@ class StreamScan:
             copy = self._copies.pop(heapq.heappop(self._order))
             self._next, count = copy.seq + 1, count + 1
             self._nbytes -= _size(copy)
+            self._note_outdated((copy.seq,))
             self._share.count()
             yield copy
 
@@ -164,6 +176,8 @@ class StreamScan:
         return config.max_msgs_per_subject > 0 and config.retention == LIMITS
 
     def _removing(self, seqs: Sequence[int], replaced: bool) -> None:
+        if seqs[0] < self._next:
+            self._note_outdated(seqs[: bisect_left(seqs, self._next)])
         if self._needs_round or not (replaced or self._has_keys or self._copies):
             return
         unread = seqs[bisect_left(seqs, self._next) : bisect_right(seqs, self.last)]
@@ -171,6 +185,17 @@ class StreamScan:
             return
         if len(unread) > _AT_ONCE or not all(map(self._copy if replaced else self._can_go, unread)):
             self._copies, self._order, self._nbytes, self._needs_round = {}, [], 0, True
+        self._share.count()
+
+    def _note_outdated(self, seqs: Sequence[int]) -> None:
+        ranges, first, last = self._outdated, seqs[0], seqs[-1]
+        if last - first >= len(seqs):
+            ranges.extend(chain.from_iterable(zip(seqs, seqs, strict=True)))
+        elif ranges and ranges[-1] == first - 1:
+            ranges[-1] = last
+            return
+        else:
+            ranges.extend((first, last))
         self._share.count()
 
     def _can_go(self, seq: int) -> bool:

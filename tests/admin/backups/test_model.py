@@ -332,13 +332,7 @@ def test_keys_that_a_snapshot_of_nats_server_loses_are_added(
     assert (target.stored("KEYS") < len(keys)) == is_faulty
 
 
-@pytest.mark.parametrize("kind", ["native", pytest.param("newer", marks=pytest.mark.interop)])
-def test_a_deletion_during_a_snapshot_saves_the_oldest_value(
-    site, capsys, tmp_path, monkeypatch, kind
-):
-    world = World(empty_server(site, "old", kind), Commands(site, capsys, tmp_path), 0)
-    for _ in range(3):
-        world.put("HISTORY", 0)
+def _back_up_during(work, world, monkeypatch):
     # beyond the window, so that the snapshot waits for its reader
     for key in range(1, 40):
         world.put("HISTORY", key, payload=world.random.randbytes(300_000).hex())
@@ -349,7 +343,7 @@ def test_a_deletion_during_a_snapshot_saves_the_oldest_value(
         async def chunks_of(chunks):
             yield await anext(chunks)
             if name == "HISTORY":
-                _delete_and_put(world)
+                work()
                 # more than this server copies, so that its snapshot has another round
                 for key in range(20, 40):
                     world.put("HISTORY", key, is_rollup=True)
@@ -361,4 +355,35 @@ def test_a_deletion_during_a_snapshot_saves_the_oldest_value(
 
     monkeypatch.setattr(Side, "backup", disturbed)
     world.back_up()
+
+
+@pytest.mark.parametrize("kind", ["native", pytest.param("newer", marks=pytest.mark.interop)])
+def test_a_deletion_during_a_snapshot_saves_the_oldest_value(
+    site, capsys, tmp_path, monkeypatch, kind
+):
+    world = World(empty_server(site, "old", kind), Commands(site, capsys, tmp_path), 0)
+    for _ in range(3):
+        world.put("HISTORY", 0)
+    _back_up_during(lambda: _delete_and_put(world), world, monkeypatch)
     world.check(empty_server(site, "new", kind))
+
+
+@pytest.mark.parametrize("kind", ["native", pytest.param("newer", marks=pytest.mark.interop)])
+def test_a_deletion_during_a_snapshot_saves_the_oldest_key_of_a_full_stream(
+    site, capsys, tmp_path, monkeypatch, kind
+):
+    monkeypatch.setitem(STREAMS, "HISTORY", STREAMS["HISTORY"] | {"max_msgs": 45})
+    world = World(empty_server(site, "old", kind), Commands(site, capsys, tmp_path), 0)
+    for key in ("first", "second", 0, 0, 0):
+        world.put("HISTORY", key)
+
+    def replace_keys():
+        # leaves room for a rollup
+        for seq in (2, 3):
+            world.delete("HISTORY", seq)
+        world.put("HISTORY", "other")
+        # so that the run has a second link
+        world.put("HISTORY", 0)
+
+    _back_up_during(replace_keys, world, monkeypatch)
+    world.check(empty_server(site, "new"))

@@ -11,11 +11,13 @@ from twisted.internet.task import Clock
 
 from pubsub.jetstream.backups import scan
 from pubsub.jetstream.backups.packing import PACKERS
+from pubsub.jetstream.backups.records import pack_removals, pack_start
 from pubsub.jetstream.limits import ServerLimits
 from pubsub.jetstream.store.keyvalue import stream as key_value_stream
 from pubsub.jetstream.store.memory import MemoryStore
 from pubsub.jetstream.store.sqlite.store import SqliteStore
 from pubsub.store_interfaces import IStore
+from pubsub.wire.s2 import frames
 from tests.jetstream.backups.busy_bucket import (
     _BUCKET,
     _KEYS,
@@ -312,7 +314,7 @@ def test_copies_count_in_the_memory_budget_and_leave_room(
     budget.configure(2**28, 2**27)
     budget.configure(2**28, budget.used + spare)
     result = transfer(world, once(work))
-    assert 80_000 < counted[0] < 160_000 if is_copied else counted == [0]
+    assert 80_000 < counted[0] < 160_000 if is_copied else counted[0] < 100
     assert (archived(result[0])[-1].seq == _KEYS) == is_copied
     assert_whole(restored(world, result))
     assert (budget.used, len(budget.shares)) == (context(world).memory.size, 1)
@@ -345,6 +347,77 @@ def test_restore_of_several_rounds_needs_only_the_space_of_the_bucket(
     other.jetstream.change_server_limits(ServerLimits(), most)
     load(other, (archive, context(world).config.to_json()))
     assert context(other).store.messages == _KEYS
+
+
+def _delete_and_put(world: World) -> None:
+    assert world.request("STREAM.MSG.DELETE.S", {"seq": 2})["success"]
+    put(world, [0], "new")
+
+
+#: limits, and what makes room for as many new messages as it stores
+_FULL: dict[str, tuple[dict[str, Any], Callable[[World], object]]] = {
+    "history": ({"max_msgs_per_subject": 3}, _delete_and_put),
+    "deletion": ({"max_msgs": _KEYS + 3}, _delete_and_put),
+    "rollups": (
+        {"max_msgs": _KEYS + 3},
+        lambda w: [put(w, [k], "new", _ROLLUP) for k in (3, 7, 5)],
+    ),
+    "purge": (
+        {"max_bytes": 1028 * (_KEYS + 3)},
+        lambda w: (w.request("STREAM.PURGE.S", {"filter": "S.4"}), put(w, [4], "new")),
+    ),
+}
+
+
+@formats
+@pytest.mark.parametrize("is_faulty", [False, True])
+@pytest.mark.parametrize("way", _FULL)
+def test_what_earlier_rounds_have_read_displaces_nothing(
+    way: str, is_faulty: bool, backup_format: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def work(number: int) -> None:
+        if number == 4:
+            make_room(world)
+            # one is copied and read, and then the others need another round
+            put(world, [_KEYS - 40], "new", _ROLLUP)
+        elif number == 12:
+            for key in range(_KEYS - 5, _KEYS):
+                put(world, [key], "new", _ROLLUP)
+
+    monkeypatch.setattr(scan, "_ROOM", 3000)
+    if is_faulty:
+        monkeypatch.setattr(scan.StreamScan, "_note_outdated", lambda *arguments: None)
+    (limits, make_room), world, other = _FULL[way], World(), World()
+    world.stream(allow_rollup_hdrs=True, **limits)
+    put(world, [0, 0, *range(_KEYS)], "old")
+    archive, _ = transfer(world, work, backup_format)
+    load(other, (archive, context(world).config.to_json()))
+    original, copy = (context(each).store.search(None, 1)[0] for each in (world, other))
+    assert original[0] == 1
+    assert (copy[0] == 1, [*copy] == [*original]) == (not is_faulty, not is_faulty)
+
+
+def test_no_removal_is_saved_that_a_failed_commit_may_have_reverted(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def work() -> None:
+        free, disk.free = disk.free, 0
+        assert "error" in world.publish("S.0", bytes(500_000))
+        disk.free = free
+        wait(world, 2)
+        put(world, _LATE, "new")
+
+    monkeypatch.setattr(scan, "_ROOM", 0)
+    disk = TestDisk()
+    world = bucket(World(files=lambda clock: file_store(clock, disk)))
+    assert transfer(world, once(work))[1].startswith("NATS/1.0 500")
+    assert context(world).store.subject_of(1)
+
+
+@pytest.mark.parametrize("ends", [[0, 1], [1, 2**64 - 1], [1, 2, 3]])
+def test_invalid_removals_are_refused(ends: list[int]) -> None:
+    with pytest.raises(ValueError, match="list of removed messages"):
+        archived(b"".join([frames(b"", first=True), pack_start(1), *pack_removals(ends)]))
 
 
 @formats
