@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from pubsub.admin.backups.heads import StreamHead
     from pubsub.admin.backups.index import IndexedMessage
     from pubsub.admin.backups.pieces import PieceWriter, Progress
+    from pubsub.admin.backups.snapshots import Overlap
     from pubsub.admin.move.side import Fields, Side
     from pubsub.admin.move.streams import DescribedStream
 
@@ -103,8 +104,8 @@ async def has_diverged(side: Side, stream: DescribedStream, chain: Chain) -> boo
 class Increment:
     """One link after the first. The chain is unusable if it fails.
 
-    :param late: after a snapshot of the same run, the position of the first message that was stored
-        during it. Nothing in such a chain was removed before the run, so the counts may differ.
+    :param overlap: that of a snapshot of the same run. Nothing in such a chain was removed before
+        the run, so the counts may differ.
     :ivar added: the number of new messages.
     :ivar is_whole: whether the chain has each subject that the stream had throughout.
     """
@@ -113,15 +114,15 @@ class Increment:
     _progress: Progress
 
     def __init__(
-        self, side: Side, stream: DescribedStream, chain: Chain, late: int | None = None
+        self, side: Side, stream: DescribedStream, chain: Chain, overlap: Overlap | None = None
     ) -> None:
         assert chain.head is not None
-        self._side, self._stream, self._chain, self._late = side, stream, chain, late
+        self._side, self._stream, self._chain, self._overlap = side, stream, chain, overlap
         self._parent, self._index = chain.head, chain.index
         self._info, self._newest = chain.head.info, chain.head.newest
         #: the sequence up to which all was read, and the gets that are left
         self._last: int = self._info["state"]["last_seq"]
-        self._gets = most_gets(stream.state) * (2 if late is None else 10)
+        self._gets = most_gets(stream.state) * (2 if overlap is None else 10)
         self._limit = max(stream.config.get("max_msgs_per_subject", 0), 0)
         #: the subjects of new messages that may have replaced some: the last roll-up of each, or 0
         self._touched: dict[bytes, int] = {}
@@ -139,8 +140,8 @@ class Increment:
         with suppress(_Unneeded):
             async with writing(chain.place, chain.next_archive()) as self._writer:
                 await self._write_head(head)
-                await (self._follow() if self._late is None else self._complete())
-                if head is None and not self.added and not self._removed:
+                await (self._complete(self._overlap) if self._overlap else self._follow())
+                if head is None and not self.added and self._index.remaining == self._index.total:
                     raise _Unneeded
                 await self._put(pack_entry(END), is_last=True)
             state = self._info["state"] | {"last_seq": self._last}
@@ -185,10 +186,10 @@ class Increment:
             raise NeedsSnapshot("messages were removed")
         await self._remove_replaced(replaced)
 
-    async def _complete(self) -> None:
+    async def _complete(self, overlap: Overlap) -> None:
         """Deal with the values that have replaced others during a snapshot. pubsub may have sent
         both, and nats-server neither."""
-        assert self._late is not None
+        await self._remove_ranges(each for it in overlap.removals for each in it.ranges)
         if self._index.has_subjects and self._side.is_nats_server:
             self.is_whole = False
             with suppress(NeedsSnapshot):
@@ -199,8 +200,8 @@ class Increment:
             with suppress(NeedsSnapshot):
                 self.is_whole = self.is_whole or (await self._walk() and not self._drops_oldest)
         with suppress(NeedsSnapshot):
-            if self._index.has_subjects and self._limit and self._late < self._index.total:
-                await asyncio.to_thread(self._touch_from, self._late)
+            if self._index.has_subjects and self._limit and overlap.late < self._index.total:
+                await asyncio.to_thread(self._touch_from, overlap.late)
             await self._remove_replaced(await asyncio.to_thread(self._find_replaced))
 
     @property
@@ -219,13 +220,11 @@ class Increment:
             info = await self._side.api(f"STREAM.INFO.{self._stream.name}", deleted_details=True)
             # only then does the chain have the messages that have replaced them
             await self._read_rounds()
-            deleted = info["state"].get("deleted") or ()
-            self._remove(await asyncio.to_thread(self._positions, deleted))
+            await self._remove_ranges((seq, seq) for seq in info["state"].get("deleted") or ())
         raise NeedsSnapshot("messages were removed")
 
-    def _positions(self, seqs: Iterable[int]) -> list[int]:
-        wanted = {*seqs}
-        return [each.position for each in self._index.select(bool) if each.seq in wanted]
+    async def _remove_ranges(self, ranges: Iterable[tuple[int, int]]) -> None:
+        self._removed += await asyncio.to_thread(self._index.remove_ranges, ranges)
 
     async def _walk(self) -> bool:
         """Return whether nothing is newer. Unlike a round, this finds even the busiest key."""
@@ -331,10 +330,10 @@ class Increment:
         restore would apply the limit, and drop the oldest."""
         if self._limit != 1 and replaced:
             doubted = await asyncio.to_thread(self._find_doubted, replaced)
-            if self._late is None:
+            if self._overlap is None:
                 self._spend(len(doubted))
             async for message in messages_at(self._side, self._stream.name, sorted(doubted)):
-                if message.seq in replaced and self._late is None:
+                if message.seq in replaced and self._overlap is None:
                     raise NeedsSnapshot("messages were removed")
                 del doubted[message.seq]
             replaced = doubted

@@ -8,10 +8,11 @@ from __future__ import annotations
 import struct
 import sys
 from array import array
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import compress
+from functools import lru_cache
+from itertools import batched, compress
 from tempfile import SpooledTemporaryFile
 from typing import NamedTuple
 
@@ -38,6 +39,8 @@ _BLOCK, _BLOCK_BYTES = 8192, 2**20
 #: The bytes of blocks from which on they are in a temporary file.
 _IN_MEMORY = 64 * 1024
 _PAGE = 4096
+#: The ranges to sort at once, so that each block is read once for them.
+_SORTED = 250_000
 
 
 def compressed(data: bytes) -> bytes:
@@ -195,6 +198,25 @@ class ChainIndex:
         if at < len(self._blocks):
             floor = self._blocks[at].position + bisect_left(self._read(self._blocks[at])[0], seq)
         self.removed.floor = max(self.removed.floor, floor)
+
+    def remove_ranges(self, ranges: Iterable[tuple[int, int]]) -> list[int]:
+        """Note removals, by the first and the last sequence of each range. Return the positions
+        that the floor does not cover."""
+        self._end_block()
+        blocks, read, positions = self._blocks, lru_cache(1)(self._read), list[int]()
+        for part in batched(ranges, _SORTED, strict=False):
+            for first, last in sorted(part):
+                at = bisect_left(blocks, first, key=lambda each: each.last)
+                for block in blocks[at : bisect_right(blocks, last, key=lambda each: each.first)]:
+                    seqs = read(block)[0]
+                    start = block.position + bisect_left(seqs, first)
+                    end = block.position + bisect_right(seqs, last)
+                    if start <= self.removed.floor:
+                        self.removed.floor = max(self.removed.floor, end)
+                    else:
+                        positions += range(start, end)
+        self.removed.add(positions)
+        return positions
 
     @property
     def remaining(self) -> int:

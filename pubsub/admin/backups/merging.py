@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from contextlib import closing
-from itertools import chain as chained
 from itertools import compress
 from typing import TYPE_CHECKING
 
@@ -18,9 +17,9 @@ from pubsub.jetstream.backups.archive import (
     pack_entry,
     split_run,
 )
-from pubsub.jetstream.backups.contents import MessageRun, Removal, SavedConsumer, SavedRecord
+from pubsub.jetstream.backups.contents import MessageRun, SavedConsumer, SavedRecord
 from pubsub.jetstream.backups.formats import BackupReader
-from pubsub.jetstream.backups.records import pack_end, pack_record, pack_removals, pack_start
+from pubsub.jetstream.backups.records import pack_end, pack_record, pack_start
 from pubsub.jetstream.fields import parse_moment
 from pubsub.store_interfaces import StoredMessage
 from pubsub.wire.s2 import frames, skippable
@@ -97,8 +96,6 @@ def _merged(chain: Chain, progress: Progress) -> Iterator[bytes]:
                 position += 1
             elif isinstance(content, SavedRecord) and archive == chain.with_consumers:
                 encoded += b"".join(pack_record(content))
-            elif isinstance(content, Removal):
-                encoded += b"".join(pack_removals(chained.from_iterable(content.ranges)))
             if content is None or len(data) >= _CHUNK:
                 yield bytes(encoded + frames(bytes(data), first=False)) or _PADDING
                 data, encoded = bytearray(), bytearray()

@@ -213,11 +213,12 @@ class BackupJob:
         needs_head = side.has_archives and lacks_consumers(side, stream)
         head = await read_head(side, stream) if needs_head else None
         with showing_progress(name, stream.state["bytes"]) as progress:
-            late = await take_snapshot(side, stream, chain, fingerprint, progress)
+            overlap = await take_snapshot(side, stream, chain, fingerprint, progress)
             assert chain.head is not None
-            may_be_inexact = side.is_nats_server or late < chain.index.total
-            if not chain.head.is_tar and (head or (chain.head.has_subjects and may_be_inexact)):
-                increment = Increment(side, stream, chain, late)
+            may_be_inexact = side.is_nats_server or overlap.late < chain.index.total
+            needs_link = head or overlap.removals or (chain.head.has_subjects and may_be_inexact)
+            if needs_link and not chain.head.is_tar:
+                increment = Increment(side, stream, chain, overlap)
                 await increment.write(head, fingerprint, progress)
                 if not increment.is_whole:
                     text = "nats-server leaves out keys that are overwritten during its snapshot"

@@ -5,14 +5,16 @@ from __future__ import annotations
 import asyncio
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from pubsub.admin.backups.chains import ChainLink
 from pubsub.admin.backups.pieces import writing
 from pubsub.admin.move.side import MoveFailed
 from pubsub.jetstream.backups.archive import MAGIC, ArchiveEntry, ArchiveReader, split_run
-from pubsub.jetstream.backups.contents import MessageRun
+from pubsub.jetstream.backups.bounds import Bounds
+from pubsub.jetstream.backups.contents import MessageRun, Removal
 from pubsub.jetstream.backups.formats import BackupReader
+from pubsub.jetstream.backups.records import CHUNK_TYPE, RecordReader
 from pubsub.wire.s2 import S2Reader
 
 if TYPE_CHECKING:
@@ -22,9 +24,20 @@ if TYPE_CHECKING:
     from pubsub.admin.move.side import Side
     from pubsub.admin.move.streams import DescribedStream
 
-__all__ = ["take_snapshot"]
+__all__ = ["Overlap", "take_snapshot"]
 
 _JOINED = 256 * 1024
+
+
+class Overlap(NamedTuple):
+    """What has happened during a snapshot.
+
+    :ivar late: the position of the first message that was stored.
+    :ivar removals: messages of the snapshot that it lists as removed.
+    """
+
+    late: int
+    removals: Sequence[Removal]
 
 
 def _messages_of(run: MessageRun) -> list[ArchiveEntry]:
@@ -51,12 +64,15 @@ class _Indexer:
 
     def __init__(self, index: ChainIndex, announced: int, progress: Progress) -> None:
         self._index, self._announced, self._progress = index, announced, progress
-        self._frames, self._archive = S2Reader(), ArchiveReader()
+        self._bounds, self._archive = Bounds(), ArchiveReader()
+        self._records = RecordReader(self._bounds)
+        self._frames = S2Reader(known={CHUNK_TYPE: self._records.add})
         #: the chunks until the format is known
         self._start: bytes | None = b""
         self._last: MessageRun | ArchiveEntry = ArchiveEntry(b"")
         self.tar: BackupReader | None = None
         self.late: int | None = None
+        self.removals: list[Removal] = []
 
     @property
     def is_complete(self) -> bool:
@@ -86,6 +102,8 @@ class _Indexer:
                 elif each.seq:
                     self._add([each.seq], [each.name.replace(b" ", b"\0")])
                     self._last = each
+        self._bounds.received += len(chunk)
+        self.removals += (each for each in self._records.read() if isinstance(each, Removal))
 
     def _add_run(self, run: MessageRun) -> None:
         self._last, seqs = run, range(run.first, run.last + 1)
@@ -102,10 +120,9 @@ class _Indexer:
 
 async def take_snapshot(
     side: Side, stream: DescribedStream, chain: Chain, fingerprint: str, progress: Progress
-) -> int:
+) -> Overlap:
     """Write the first link of a chain.
 
-    :returns: the position of the first message that was stored while it was taken.
     :raises MoveFailed: the snapshot is incomplete.
     """
     async with (
@@ -129,4 +146,4 @@ async def take_snapshot(
     link = ChainLink(writer.piece, None, info, stream.consumers, fingerprint, indexer.newest)
     link.has_subjects, link.is_tar = chain.index.has_subjects, is_tar
     await asyncio.to_thread(chain.append, link)
-    return chain.index.total if indexer.late is None else indexer.late
+    return Overlap(chain.index.total if indexer.late is None else indexer.late, indexer.removals)

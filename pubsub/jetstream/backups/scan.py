@@ -18,6 +18,7 @@ from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from itertools import chain
+from math import inf
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from pubsub.jetstream.compiled import is_compiled_store
@@ -82,6 +83,7 @@ class StreamScan:
         self._needs_round = False
         #: the ranges for ``began``, and the number of commits before this round's removals
         self._outdated, self._commits = array("Q"), stream.commits.begun
+        self._first_capacity = self._capacity
         self._share = MemoryShare(stream.account.memory, stream.account.name)
 
     def __enter__(self) -> StreamScan:
@@ -98,7 +100,8 @@ class StreamScan:
     def messages(self) -> _Messages:
         """The messages; ``None`` where the work can be interrupted, and Deferreds to wait for.
 
-        :raises StoreFailed: a message cannot be read or written, or the writers are too fast.
+        :raises StoreFailed: a message cannot be read or written, the writers are too fast, or a
+            limit was raised.
         """
         return self._rounds(self._read_some)
 
@@ -119,6 +122,12 @@ class StreamScan:
             before, stalls = rest, stalls + (rest >= _GAIN * before)
             if stalls == _STALLS:
                 raise StoreFailed("messages are replaced faster than the backup is transferred")
+            if any(
+                0 < old < (new or inf)
+                for old, new in zip(self._first_capacity, self._capacity, strict=True)
+            ):
+                # a restore would apply the old ones to this round
+                raise StoreFailed("a limit of the stream was raised during the backup")
             self.last, self._needs_round = store.last_seq, False
             outdated, self._outdated = self._outdated, array("Q")
             commits, self._commits = self._commits, self._stream.commits.begun
@@ -126,6 +135,14 @@ class StreamScan:
             # it may have brought some of them back
             if outdated and (failure := self._stream.commits.failure_since(commits)):
                 raise failure
+
+    @property
+    def _capacity(self) -> list[int]:
+        """The limits that drop messages; 0 for none."""
+        config = self._stream.config
+        return [
+            max(it, 0) for it in (config.max_msgs, config.max_bytes, config.max_msgs_per_subject)
+        ]
 
     @property
     def _limit(self) -> int:

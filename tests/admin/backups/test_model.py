@@ -368,9 +368,10 @@ def test_a_deletion_during_a_snapshot_saves_the_oldest_value(
     world.check(empty_server(site, "new", kind))
 
 
-@pytest.mark.parametrize("kind", ["native", pytest.param("newer", marks=pytest.mark.interop)])
+@pytest.mark.interop
+@pytest.mark.parametrize(("kind", "target"), [("native", "newer"), ("newer", "native")])
 def test_a_deletion_during_a_snapshot_saves_the_oldest_key_of_a_full_stream(
-    site, capsys, tmp_path, monkeypatch, kind
+    site, capsys, tmp_path, monkeypatch, kind, target
 ):
     monkeypatch.setitem(STREAMS, "HISTORY", STREAMS["HISTORY"] | {"max_msgs": 45})
     world = World(empty_server(site, "old", kind), Commands(site, capsys, tmp_path), 0)
@@ -382,8 +383,11 @@ def test_a_deletion_during_a_snapshot_saves_the_oldest_key_of_a_full_stream(
         for seq in (2, 3):
             world.delete("HISTORY", seq)
         world.put("HISTORY", "other")
-        # so that the run has a second link
-        world.put("HISTORY", 0)
 
-    _back_up_during(replace_keys, world, monkeypatch)
-    world.check(empty_server(site, "new"))
+    with monkeypatch.context() as patch:
+        _back_up_during(replace_keys, world, patch)
+    assert f"messages: {len(world.streams['HISTORY'])}\n" in world.commands.output
+    world.put("HISTORY", 0)
+    world.back_up()
+    assert world.commands.kinds()["HISTORY"] == "increment"
+    world.check(empty_server(site, "new", target))

@@ -397,6 +397,24 @@ def test_what_earlier_rounds_have_read_displaces_nothing(
     assert (copy[0] == 1, [*copy] == [*original]) == (not is_faulty, not is_faulty)
 
 
+@pytest.mark.parametrize(("factor", "is_done"), [(0.9, True), (1, True), (2, False), (0, False)])
+@pytest.mark.parametrize(
+    ("name", "limit"), [("max_msgs", 200), ("max_bytes", 10**6), ("max_msgs_per_subject", 10)]
+)
+def test_no_round_follows_a_raised_limit(
+    name: str, limit: int, factor: float, is_done: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def work() -> None:
+        config = context(world).config.to_json() | {name: int(limit * factor) or -1}
+        assert "error" not in world.request("STREAM.UPDATE.S", config)
+        put(world, _LATE, "new", _ROLLUP)
+
+    monkeypatch.setattr(scan, "_ROOM", 0)
+    world = bucket(World(), **{name: limit})
+    refusal = "NATS/1.0 500 a limit of the stream was raised during the backup"
+    assert transfer(world, once(work))[1] == (_DONE if is_done else refusal)
+
+
 def test_no_removal_is_saved_that_a_failed_commit_may_have_reverted(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
