@@ -314,7 +314,8 @@ def test_copies_count_in_the_memory_budget_and_leave_room(
     budget.configure(2**28, 2**27)
     budget.configure(2**28, budget.used + spare)
     result = transfer(world, once(work))
-    assert 80_000 < counted[0] < 160_000 if is_copied else counted[0] < 100
+    # without copies, only one range of removed messages is left
+    assert 80_000 < counted[0] < 160_000 if is_copied else counted == [16]
     assert (archived(result[0])[-1].seq == _KEYS) == is_copied
     assert_whole(restored(world, result))
     assert (budget.used, len(budget.shares)) == (context(world).memory.size, 1)
