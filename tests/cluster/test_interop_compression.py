@@ -22,6 +22,9 @@ pytestmark = pytest.mark.compared
 #: larger than a read from the socket, and easy to compress
 _LONG = b"0123456789abcdef" * 20_000
 
+#: On a busy machine, the one round trip before the next ping can exceed the default of 10 ms.
+_NEARBY = '{ mode: s2_auto, rtt_thresholds: ["1m"] }'
+
 _EITHER_END = [("newer", "native"), ("native", "newer")]
 
 
@@ -49,7 +52,7 @@ def _levels(processes: Processes, page: str) -> list[set[str]]:
         ("s2_fast", "s2_fast", ("s2_fast", "s2_fast")),
         ("s2_better", "accept", ("s2_better", "s2_better")),
         ("accept", "s2_best", ("s2_best", "s2_best")),
-        ("s2_auto", "s2_auto", ("s2_uncompressed", "s2_uncompressed")),
+        (_NEARBY, _NEARBY, ("s2_uncompressed", "s2_uncompressed")),
         ('{ mode: auto, rtt_thresholds: ["0", "0", "1m"] }', "s2_fast", ("s2_better", "s2_fast")),
         ("accept", "accept", ("off", "off")),
         ("off", "s2_fast", ("off", "off")),
@@ -99,7 +102,7 @@ def test_leaf_nodes_agree_on_compression(
     [
         ("s2_fast", "s2_best", ("s2_fast", "s2_best")),
         ("accept", "s2_better", ("s2_better", "s2_better")),
-        ("s2_auto", "accept", ("s2_uncompressed", "s2_fast")),
+        (_NEARBY, "accept", ("s2_uncompressed", "s2_fast")),
         ("accept", "accept", ("off", "off")),
         ("off", "s2_fast", ("off", "off")),
     ],
